@@ -57,7 +57,13 @@ pub(super) async fn read(mut socket: OwnedReadHalf, shared: Arc<Shared>) {
 /// A large frame is read in one piece where possible, so that its batches lie side by side without a second copy.
 fn room_wanted(buffer: &BytesMut, limits: &FrameLimits) -> usize {
     let Some(head) = buffer.first_chunk::<FRAME_HEADER_BYTES>() else {
-        return READ_BYTES;
+        // The last frame is still in use, so asking for more than it has left would take new memory every time.
+        let left = buffer.capacity() - buffer.len();
+        return if left >= READ_BYTES / 2 {
+            left
+        } else {
+            READ_BYTES
+        };
     };
     match FrameHeader::decode(head, limits) {
         Ok(header) => {

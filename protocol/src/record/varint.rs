@@ -99,11 +99,24 @@ pub(crate) enum VarintError {
 }
 
 /// Takes a 32-bit varint off the front of `bytes`.
-#[inline]
+#[inline(always)]
 pub(super) fn take_varint(bytes: &mut &[u8]) -> Result<i32, VarintError> {
-    let value = take_unsigned(bytes, MAX_VARINT_BYTES)?;
-    let value = u32::try_from(value).map_err(|_| VarintError::TooLong)?;
+    let value;
+    // A record has five, and nearly all of them have one byte or two.
+    (value, *bytes) = match *bytes {
+        [only @ ..0x80, rest @ ..] => (u32::from(*only), rest),
+        [low, high @ ..0x80, rest @ ..] => (u32::from(low & 0x7f) | u32::from(*high) << 7, rest),
+        longer => split_longer_varint(longer)?,
+    };
     Ok((value >> 1) as i32 ^ -((value & 1) as i32))
+}
+
+fn split_longer_varint(mut bytes: &[u8]) -> Result<(u32, &[u8]), VarintError> {
+    let value = take_unsigned(&mut bytes, MAX_VARINT_BYTES)?;
+    Ok((
+        u32::try_from(value).map_err(|_| VarintError::TooLong)?,
+        bytes,
+    ))
 }
 
 /// Takes a 64-bit varint off the front of `bytes`.
