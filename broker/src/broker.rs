@@ -34,6 +34,7 @@
 //!    the lock on the folder.
 
 mod import;
+mod recovery_time;
 mod resources;
 mod shard_thread;
 

@@ -16,3 +16,8 @@ pub mod metrics;
 pub mod partition;
 pub mod runtime;
 mod shard;
+
+/// The simulations do little but allocate.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -24,6 +24,7 @@ mod import;
 mod interop;
 mod kafka;
 mod kill_loop;
+mod large_produces;
 mod many_connections;
 mod metadata;
 mod metrics;

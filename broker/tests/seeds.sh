@@ -6,8 +6,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seeds=$1 first=${2:-0} tests=("${@:3}")
-if [ "$seeds" -ge 500 ]; then
-    # Optimised code is worth its compilation.
+# A seed takes the memory that the last one has freed.
+export MIMALLOC_PURGE_DELAY=-1
+if [ "$seeds" -ge "${CORELOG_TEST_OPTIMISE_FROM:-500}" ]; then
+    # Optimised code is worth its compilation, which takes five minutes or more.
     selection=(--profile seeds --package corelog-broker)
 else
     # That of .ci/run: nothing is compiled once more.

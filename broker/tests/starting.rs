@@ -42,3 +42,22 @@ fn a_broker_that_starts_says_so_before_it_serves() {
     assert_eq!(broker.health().status, 200);
     assert!(broker.stop().success());
 }
+
+#[test]
+fn a_limit_on_the_time_of_a_start_that_the_disk_cannot_keep_is_told_with_the_figure() {
+    let log_with = |millis: u32| {
+        let folder = TempDir::new().unwrap();
+        let setting = format!("\"journal.recovery.ms\" = {millis}\n");
+        let (status, log) = BrokerProcess::start_with(folder.path(), 1, &setting).stop_and_tell();
+        assert!(status.success(), "{log}");
+        log
+    };
+    let log = log_with(1);
+    assert!(
+        log.contains("journal.recovery.ms=1 cannot be kept"),
+        "{log}"
+    );
+    let (_, figure) = log.split_once("may need ").unwrap();
+    assert!(figure.split_once(" ms").unwrap().0.parse::<u64>().unwrap() > 1);
+    assert!(!log_with(3_600_000).contains("cannot be kept"));
+}

@@ -10,6 +10,7 @@ use corelog_protocol::{BrokerId, ShardId};
 use futures_util::future::{join, join_all};
 
 use super::import::Import;
+use super::recovery_time::flush_pace;
 use super::resources::Files;
 use crate::config::BrokerConfig;
 use crate::controller::{
@@ -280,9 +281,9 @@ async fn begin_broker(
     let recovered = recover_telling(storage, &topics, progress).await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
-    if took > LONG_RECOVERY {
+    if took > config.journal_recovery.unwrap_or(LONG_RECOVERY) {
         tracing::warn!(
-            "This disk took {:.0} s for what the last run had not finished. A lower \
+            "This disk took {:.1} s for what the last run had not finished. A lower \
              journal.checkpoint.bytes, now {}, makes such starts shorter, and pauses under load more \
              frequent.",
             took.as_secs_f64(),
@@ -302,7 +303,7 @@ async fn begin_broker(
     let found = Arc::new(Found {
         image: Arc::clone(&image),
         recovered,
-        flush_pace: Arc::default(),
+        flush_pace: Arc::new(flush_pace(storage, config, shards).await),
     });
     for other in first.others {
         // A shard that failed meanwhile has told the broker itself.
@@ -408,6 +409,7 @@ fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOpti
         open_files,
         producers: config.shard_producers_max,
         producer_expiration: config.producer_id_expiration,
+        removal_step_bytes: config.log_segment_delete_step_bytes.get(),
         bypass_bytes: config.journal_bypass_bytes.get(),
         lent_bytes: config.shard_memory_bytes.as_usize() / LENT_SHARE,
         index_bytes: others

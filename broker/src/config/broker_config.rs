@@ -133,20 +133,22 @@ config_table! {
             shard_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));
 
-        /// The part of a shard's memory that is registered with the kernel for disk I/O. More of
+        /// Only in a build with the feature `glommio`:
+        /// the part of a shard's memory that is registered with the kernel for disk I/O. More of
         /// it costs start-up time: 256 MiB about half a second. Not set, it is at most an eighth of
         /// `shard.memory.bytes`.
         "shard.io.memory.bytes" =>
             shard_io_memory_bytes: ByteSize = ByteSize::mib(10),
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(4));
 
-        /// Entries of each io_uring ring of a shard.
+        /// Entries of a shard's io_uring: so many operations are handed to the kernel at once.
         "shard.ring.entries" =>
             shard_ring_entries: usize = 256,
             Allowed::integer(32, 4096);
 
-        /// How long a shard without work is to spin before it sleeps. In this version it has no effect:
-        /// a shard sleeps at once.
+        /// How long a shard looks for work after its last request or I/O before it sleeps. A record that
+        /// comes in that time need not wake the core, which is fully busy meanwhile. A shard without traffic
+        /// does not spin.
         "shard.spin.us" =>
             shard_spin: Duration = Duration::ZERO,
             Allowed::Micros { min: 0, max: 1_000_000 };
@@ -200,11 +202,19 @@ config_table! {
             Allowed::millis(10, 3_600_000);
 
         /// The most bytes that the broker writes before it flushes them; a start after a power cut reads
-        /// them again. The broker flushes earlier if that would take more than 4 seconds. While a disk
+        /// them again. The broker flushes earlier if that would take more than 4 seconds, or than
+        /// `journal.recovery.ms` allows. While a disk
         /// flushes, it may do nothing else: with less than that, pauses are shorter and more frequent.
         "journal.checkpoint.bytes" =>
             journal_checkpoint_bytes: ByteSize = ByteSize::gib(4),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(64));
+
+        /// How long the disk may need at a start after a crash, for the journals and for what was not flushed.
+        /// If this is set, every start measures the disk with 16 MiB, and the broker flushes early enough. A
+        /// limit that the disk cannot keep is told in the log, with the time that it needs.
+        "journal.recovery.ms" =>
+            journal_recovery: Option<Duration> = None,
+            Allowed::Millis { min: 1, max: 3_600_000, unlimited: Some(-1) };
 
         /// Whether topics with `cleanup.policy=compact` are compacted.
         "log.cleaner.enable" =>
@@ -309,6 +319,12 @@ config_table! {
         "log.retention.check.interval.ms" =>
             log_retention_check_interval: Duration = Duration::from_secs(300),
             Allowed::millis(1, 86_400_000);
+
+        /// A deleted segment gives its space back in steps of this size, with pauses between, so that appends
+        /// do not wait for the disk. With 2 GiB it goes at once.
+        "log.segment.delete.step.bytes" =>
+            log_segment_delete_step_bytes: ByteSize = ByteSize::mib(1),
+            Allowed::blocks(ByteSize::mib(1), ByteSize::gib(2));
 
         /// Partitions of `__consumer_offsets`, when the first group makes it. They share the groups
         /// out among the cores.

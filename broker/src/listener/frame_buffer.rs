@@ -5,9 +5,10 @@
 //! - room grows with bytes received: never more than the greatest of 64 KiB, what has arrived of
 //!   this frame, and the length of the last whole frame of this connection. A header that
 //!   promises 100 MiB costs its sender the sending of them, while a producer of large frames has
-//!   each read straight into its place.
+//!   each read straight into its place;
+//! - a frame may be taken [in parts](FrameBuffer::begin_parts) if it is at most twice as long as the last.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::close::Close;
 
@@ -15,6 +16,8 @@ use super::close::Close;
 pub(super) const READ_STEP: usize = 64 * 1024;
 /// A part of a frame this short is copied to a buffer of its size while the rest is awaited.
 const SMALL_REMAINDER: usize = 4 * 1024;
+/// The first read of a frame that may be taken in parts: little, since what it brings of them is copied.
+const HEAD_STEP: usize = 4 * 1024;
 /// The most room made ahead of a header, however long the last frame was.
 const MAX_ROOM_AHEAD: usize = 2 * 1024 * 1024;
 
@@ -41,6 +44,8 @@ pub(super) struct FrameBuffer<F> {
     frame_length: Option<usize>,
     /// Length of the last whole frame: what this connection has shown that it delivers.
     last_frame: usize,
+    /// The next frame is likely to be taken in parts.
+    expects_parts: bool,
 }
 
 impl<F: Framing> FrameBuffer<F> {
@@ -51,6 +56,7 @@ impl<F: Framing> FrameBuffer<F> {
             framing,
             frame_length: None,
             last_frame: 0,
+            expects_parts: false,
         }
     }
 
@@ -71,6 +77,44 @@ impl<F: Framing> FrameBuffer<F> {
         }
     }
 
+    pub(super) fn framing(&mut self) -> &mut F {
+        &mut self.framing
+    }
+
+    /// Says whether the next frame is likely to be taken in parts.
+    pub(super) fn expect_parts(&mut self, expects_parts: bool) {
+        self.expects_parts = expects_parts;
+    }
+
+    /// What has arrived of the frame under way, if the connection has shown that it delivers such frames.
+    pub(super) fn begun_frame(&self) -> Option<&[u8]> {
+        (self.frame_length? <= 2 * self.last_frame).then_some(&self.buffer)
+    }
+
+    /// Leaves the [begun frame](Self::begun_frame) to the caller, who takes all of its bytes, from here and then
+    /// from the socket. Returns its length.
+    pub(super) fn begin_parts(&mut self) -> usize {
+        self.last_frame = self.frame_length.take().expect("a frame is begun");
+        self.last_frame
+    }
+
+    /// Moves what has arrived to `part`, as far as it has room.
+    pub(super) fn move_to(&mut self, part: &mut impl BufMut) -> usize {
+        let count = part.remaining_mut().min(self.buffer.len());
+        part.put_slice(&self.buffer[..count]);
+        self.buffer.advance(count);
+        count
+    }
+
+    /// Where the next read goes.
+    pub(super) fn room(&mut self) -> impl BufMut {
+        if self.expects_parts && self.buffer.is_empty() {
+            self.buffer.reserve(HEAD_STEP);
+            return (&mut self.buffer).limit(HEAD_STEP);
+        }
+        self.buffer_with_room().limit(usize::MAX)
+    }
+
     /// What the frame under way counts for in the shard's memory; `None` between frames.
     ///
     /// A connection that has shown that it delivers such frames is charged for the whole of it
@@ -88,6 +132,10 @@ impl<F: Framing> FrameBuffer<F> {
     pub(super) fn buffer_with_room(&mut self) -> &mut BytesMut {
         let room = match self.frame_length {
             Some(length) => (length - self.buffer.len()).min(self.step()),
+            // What the last small frame has left will do for the next.
+            None if self.last_frame < SMALL_REMAINDER && self.buffer.capacity() > READ_STEP / 2 => {
+                SMALL_REMAINDER
+            }
             // The beginning of a frame: as much as the last one had, so that a steady producer's
             // next frame is read into one piece of memory, with one call if it is there.
             None => READ_STEP.max(self.last_frame.min(MAX_ROOM_AHEAD)),

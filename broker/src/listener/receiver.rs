@@ -1,9 +1,12 @@
 //! The receiving side of a connection, up to whole frames.
 
 use std::future::{Future, poll_fn};
+use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
+
+use bytes::BufMut;
 
 use super::close::Close;
 use super::flow::{Flow, InFlight};
@@ -28,6 +31,8 @@ pub(super) struct Receiver<F> {
     charge: Option<ReceiveCharge>,
     /// Received since the last pause.
     turn: usize,
+    /// What has arrived of a frame that is taken in parts.
+    in_parts: usize,
 }
 
 impl<F: Framing> Receiver<F> {
@@ -44,6 +49,7 @@ impl<F: Framing> Receiver<F> {
             socket,
             charge: None,
             turn: 0,
+            in_parts: 0,
         }
     }
 
@@ -56,12 +62,20 @@ impl<F: Framing> Receiver<F> {
     /// # Errors
     /// Why it must end now.
     pub(super) async fn next_frame(&mut self) -> Result<Option<F::Frame>, Close> {
+        self.read_until(FrameBuffer::next_frame).await
+    }
+
+    /// As [`Receiver::next_frame`], for whatever `find` makes of the bytes that have arrived.
+    pub(super) async fn read_until<T>(
+        &mut self,
+        mut find: impl FnMut(&mut FrameBuffer<F>) -> Result<Option<T>, Close>,
+    ) -> Result<Option<T>, Close> {
         loop {
             if self.flow.is_closing() {
                 return Ok(None);
             }
-            if let Some(frame) = self.frames.next_frame()? {
-                return Ok(Some(frame));
+            if let Some(found) = find(&mut self.frames)? {
+                return Ok(Some(found));
             }
             if let Some(bytes) = self.frames.frame_charge()
                 && self.charge_for(bytes).await.is_none()
@@ -72,6 +86,39 @@ impl<F: Framing> Receiver<F> {
                 return Ok(None);
             }
         }
+    }
+
+    pub(super) fn frames(&mut self) -> &mut FrameBuffer<F> {
+        &mut self.frames
+    }
+
+    /// From here on the caller takes the begun frame, all of it, by [`Receiver::fill`]. `None` once the
+    /// connection is ending.
+    pub(super) async fn begin_parts(&mut self) -> Option<()> {
+        self.in_parts = 0;
+        let length = self.frames.begin_parts();
+        self.charge_for(length).await
+    }
+
+    /// Fills `part` with the frame's next bytes; `None` once the connection is ending.
+    ///
+    /// # Errors
+    /// Why it must end now.
+    pub(super) async fn fill(&mut self, mut part: impl BufMut) -> Result<Option<()>, Close> {
+        self.give_way().await;
+        self.in_parts += self.frames.move_to(&mut part);
+        while part.has_remaining_mut() {
+            self.flow.note_reading(self.in_parts);
+            let read = self
+                .flow
+                .unless_closing(self.socket.read_buf(&mut part))
+                .await;
+            match self.count(read, self.in_parts)? {
+                Some(count) => self.in_parts += count,
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(()))
     }
 
     /// Gives back what the last frame was charged: it was dealt with at once.
@@ -113,8 +160,16 @@ impl<F: Framing> Receiver<F> {
         }
     }
 
+    async fn give_way(&mut self) {
+        if self.turn >= TURN_BYTES {
+            self.turn = 0;
+            runtime::yield_now().await;
+        }
+    }
+
     /// Reads what the socket has. While it has nothing, an idle connection holds no buffer.
-    async fn read(&mut self) -> Result<Option<()>, Close> {
+    async fn read(&mut self) -> Result<Option<usize>, Close> {
+        self.give_way().await;
         let Self {
             flow,
             frames,
@@ -122,30 +177,36 @@ impl<F: Framing> Receiver<F> {
             turn,
             ..
         } = self;
-        if *turn >= TURN_BYTES {
-            *turn = 0;
-            runtime::yield_now().await;
-        }
         flow.note_reading(frames.unread());
         let read = flow.unless_closing(poll_fn(|context| {
             // A future of its own for each poll, so that no buffer is held between them. A read
             // that is dropped loses nothing.
-            let poll = pin!(socket.read_buf(frames.buffer_with_room())).poll(context);
+            let poll = pin!(socket.read_buf(&mut frames.room())).poll(context);
             if poll.is_pending() {
                 *turn = 0;
                 frames.release_unused_memory();
             }
             poll
         }));
-        match read.await {
+        let read = read.await;
+        self.count(read, self.frames.unread())
+    }
+
+    /// What a read brought, when `begun` bytes of a frame were there before.
+    fn count(
+        &mut self,
+        read: Option<io::Result<usize>>,
+        begun: usize,
+    ) -> Result<Option<usize>, Close> {
+        match read {
             None => Ok(None),
-            Some(Ok(0)) => Err(match frames.unread() {
+            Some(Ok(0)) => Err(match begun {
                 0 => Close::PeerClosed,
                 received => Close::Truncated { received },
             }),
             Some(Ok(count)) => {
-                *turn += count;
-                Ok(Some(()))
+                self.turn += count;
+                Ok(Some(count))
             }
             Some(Err(error)) => Err(Close::SocketFailed(error)),
         }

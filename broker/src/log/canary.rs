@@ -7,6 +7,14 @@ canaries! {
     FlushRemoved,
     /// The journal is recycled although the segments were not synced.
     RecycleBeforeSegmentSync,
+    /// The journal is left to a segment's flush although the segment had nothing to flush.
+    JournalRidesAlong,
+    /// The segment's flush, to which the journal is left, begins before the journal's write has ended.
+    FlushedTooEarly,
+    /// A berth joins the tail without the old bytes of the block that it begins in.
+    BegunBlockLeftBehind,
+    /// A berth joins the tail wherever the log ends.
+    GuessNotChecked,
     /// What was written for long is not flushed.
     AgeForgotten,
     /// A start does not look at the copy of the newest group in the page cache.

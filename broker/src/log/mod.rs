@@ -46,6 +46,7 @@ mod truncation;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, NewPartition, View};
 pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
+pub(crate) use partition::Berth;
 pub(crate) use partition::folder::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
 pub use partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules, SegmentOverview,

@@ -14,7 +14,7 @@ const SMALLEST_JOURNAL_FILE: u64 = 1 << 20;
 
 /// Of the segment files that may be open, one in so many may be one that was removed and is emptied.
 pub(super) const EMPTIED_SHARE: usize = 4;
-/// Segment files opened at a time: each takes a second descriptor for a moment.
+/// Segment files opened at a time: with glommio, each takes a second descriptor for a moment.
 pub(super) const OPENED_AT_ONCE: usize = 8;
 /// What a log opens for a moment beside its segments: small files, folders to be synced, the output of
 /// a compaction.

@@ -10,6 +10,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
+use super::batches::Batches;
 use super::reply::ProduceReply;
 use super::request::ProduceCommand;
 use crate::runtime::{Instant, Notify};
@@ -23,7 +24,7 @@ const KEPT_COMMANDS: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct QueuedProduce {
-    pub(crate) command: ProduceCommand,
+    pub(crate) command: ProduceCommand<Batches>,
     pub(crate) reply: ProduceReply,
 }
 
@@ -73,6 +74,11 @@ impl Mailbox {
             .set(self.bytes.get() - produce.command.batches.len());
         self.tell_of_room(was_full);
         Some(produce)
+    }
+
+    /// Bytes of the batches that wait.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.get()
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -12,6 +12,7 @@
 
 mod append_rules;
 mod batch_end;
+mod batches;
 mod canary;
 mod delete_records;
 mod leader_epochs;
@@ -32,6 +33,7 @@ mod tests;
 mod waiting_fetch;
 
 pub(crate) use batch_end::{batch_end, next_offset};
+pub(crate) use batches::Batches;
 pub(crate) use reply::ProduceReply;
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
@@ -50,8 +52,8 @@ use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp
 
 use crate::config::TopicConfig;
 use crate::log::{
-    LogConfig, LogFailure, PartitionLog, Portion, Producer, Producers, ReadBatches, ReadError,
-    RetentionRules, ShardLog,
+    Berth, LogConfig, LogFailure, PartitionLog, Portion, Producer, Producers, ReadBatches,
+    ReadError, RetentionRules, ShardLog,
 };
 use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
 use crate::runtime::{Event, Task, now, oneshot, spawn};
@@ -77,6 +79,8 @@ struct Shared {
     shard_log: ShardLog,
     retention: Cell<RetentionRules>,
     mailbox: Mailbox,
+    /// Bytes of the produce that has left the mailbox and is not in the log yet.
+    appending: Cell<usize>,
     waker: TaskWaker,
     /// Nothing new is taken; the task ends when all it took is answered.
     closing: Cell<bool>,
@@ -115,6 +119,7 @@ impl Partition {
             shard_log,
             retention: Cell::new(retention),
             mailbox: Mailbox::new(mailbox_commands),
+            appending: Cell::new(0),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
@@ -130,6 +135,18 @@ impl Partition {
 
     /// Puts a produce in line. Its place is settled when this returns.
     pub fn produce(&self, command: ProduceCommand) -> SubmittedProduce {
+        self.produce_batches(command.map(Batches::Received))
+    }
+
+    /// Memory in which to receive `length` bytes for the produce that is put in line next.
+    pub(crate) fn berth(&self, length: usize) -> Option<Berth> {
+        let shared = &self.shared;
+        let ahead = shared.appending.get() + shared.mailbox.bytes();
+        shared.log.berth(ahead, length)
+    }
+
+    /// As [`Partition::produce`], wherever the batches lie.
+    pub(crate) fn produce_batches(&self, command: ProduceCommand<Batches>) -> SubmittedProduce {
         let (sender, receiver) = oneshot::channel();
         self.submit(command, ProduceReply::Local(sender));
         SubmittedProduce {
@@ -139,13 +156,14 @@ impl Partition {
     }
 
     /// Puts a produce in line, the answer going wherever `reply` leads.
-    pub(crate) fn submit(&self, command: ProduceCommand, reply: ProduceReply) {
+    pub(crate) fn submit(&self, command: ProduceCommand<impl Into<Batches>>, reply: ProduceReply) {
         if self.shared.closing.get() {
             let replica = self.shared.replica.borrow();
             let refusal = replica.closed().cloned().unwrap_or_else(stopping);
             reply.send(Outcome::refused(refusal, Some(replica.marks())));
             return;
         }
+        let command = command.map(Into::into);
         self.shared.mailbox.push(QueuedProduce { command, reply });
         self.shared.waker.wake();
     }
@@ -401,22 +419,20 @@ impl Shared {
     fn advance(&self) {
         let mut answers = PartitionAnswers::default();
         self.advance_with(&mut answers);
+        send(&mut answers);
     }
 
     fn advance_with(&self, answers: &mut PartitionAnswers) {
-        {
-            let mut replica = self.replica.borrow_mut();
-            let marks = LogMarks {
-                log_start_offset: self.log.log_start_offset(),
-                log_end_offset: self.log.log_end_offset(),
-                durable_end_offset: self.log.end_offset_at(replica.durability()),
-            };
-            replica.advance(marks, answers);
-            if let Some(failure) = self.shard_log.failure() {
-                replica.refuse_waiting_produces(&refuse_failed(&failure), answers);
-            }
+        let mut replica = self.replica.borrow_mut();
+        let marks = LogMarks {
+            log_start_offset: self.log.log_start_offset(),
+            log_end_offset: self.log.log_end_offset(),
+            durable_end_offset: self.log.end_offset_at(replica.durability()),
+        };
+        replica.advance(marks, answers);
+        if let Some(failure) = self.shard_log.failure() {
+            replica.refuse_waiting_produces(&refuse_failed(&failure), answers);
         }
-        send(answers);
     }
 
     fn refuse_everything(&self, refusal: Refusal) {
@@ -441,12 +457,15 @@ pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
     next_offset(data).is_some_and(|next| next < until)
 }
 
-fn send(answers: &mut PartitionAnswers) {
-    // Readers first: they have a longer way to go until they have the records than a producer to its answer.
+fn wake_readers(answers: &mut PartitionAnswers) {
     for wake in answers.fetches.drain(..) {
         // A reader that went away is no error.
         let _ = wake.send(());
     }
+}
+
+fn send(answers: &mut PartitionAnswers) {
+    wake_readers(answers);
     for (reply, outcome) in answers.produces.drain(..) {
         reply.send(outcome);
     }

@@ -18,15 +18,28 @@ use crate::runtime::{Charge, Instant};
 
 /// Record batches for one partition.
 #[derive(Clone, Debug)]
-pub struct ProduceCommand {
+pub struct ProduceCommand<B = Bytes> {
     pub topic_partition: TopicPartition,
     /// The leader epoch the sender believes in; `None` when its dialect has none.
     pub leader_epoch: Option<LeaderEpoch>,
     pub acks: Acks,
     /// One or more whole record batches, as they arrived.
-    pub batches: Bytes,
+    pub batches: B,
     /// When to answer REQUEST_TIMED_OUT instead of waiting on.
     pub deadline: Instant,
+}
+
+impl<B> ProduceCommand<B> {
+    /// The same command with its batches in another form.
+    pub(crate) fn map<C>(self, change: impl FnOnce(B) -> C) -> ProduceCommand<C> {
+        ProduceCommand {
+            topic_partition: self.topic_partition,
+            leader_epoch: self.leader_epoch,
+            acks: self.acks,
+            batches: change(self.batches),
+            deadline: self.deadline,
+        }
+    }
 }
 
 /// A read from one partition.

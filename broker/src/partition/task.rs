@@ -14,16 +14,17 @@ use bytes::Bytes;
 use corelog_protocol::{ErrorCode, Offset, Timestamp};
 use futures_util::future::join;
 
+use super::batches::Batches;
 use super::mailbox::QueuedProduce;
 use super::producers::{Held, judge};
 use super::replica::{Appended, Retry};
 use super::reply::ProduceReply;
 use super::request::{Outcome, ProduceCommand, Produced, Refusal};
 use super::rewriting::{Rewriting, rewritten};
-use super::{PartitionAnswers, Shared, refuse_failed, send};
+use super::{PartitionAnswers, Shared, refuse_failed, send, wake_readers};
 use crate::log::{AppendError, Producers};
 use crate::runtime::{
-    Alarm, Elapsed, Instant, Permit, beside, now, timeout, unix_millis, yield_now,
+    Alarm, Elapsed, Instant, Permit, beside, now, pend_once, timeout, unix_millis, yield_now,
 };
 
 /// Bytes appended before the task lets the others of its core run.
@@ -62,8 +63,9 @@ pub(super) async fn run(shared: Rc<Shared>) {
 async fn append_in_order(shared: &Shared) {
     let mut turn_bytes = 0;
     while let Some(produce) = next_produce(shared).await {
-        turn_bytes += produce.command.batches.len();
+        shared.appending.set(produce.command.batches.len());
         append(shared, produce).await;
+        turn_bytes += shared.appending.take();
         if turn_bytes >= BYTES_PER_TURN {
             turn_bytes = 0;
             yield_now().await;
@@ -111,30 +113,33 @@ async fn append(shared: &Shared, produce: QueuedProduce) {
     } else {
         Held::Nothing
     };
-    let (batches, first) = match held {
-        Held::Nothing => (&command.batches[..], None),
-        Held::First { held, rest_from } => (&command.batches[rest_from..], Some(held)),
+    let (mut batches, first) = match held {
+        Held::Nothing => (command.batches, None),
+        Held::First { held, rest_from } => {
+            let rest = command.batches.into_bytes().slice(rest_from..);
+            (rest.into(), Some(held))
+        }
         Held::All(held) => return answer_retry(shared, &command, held, reply),
     };
-    let stored;
-    let batches = if checked.rewriting == Rewriting::None {
-        batches
-    } else {
-        let batches = command.batches.slice_ref(batches);
-        let rewritten = rewrite(shared, checked.rewriting, batches, time, command.deadline);
-        stored = match rewritten.await {
-            Ok(stored) => stored,
+    let _rewriting;
+    if checked.rewriting != Rewriting::None {
+        let received = batches.into_bytes();
+        let rewritten = rewrite(shared, checked.rewriting, received, time, command.deadline);
+        (_rewriting, batches) = match rewritten.await {
+            Ok((permit, stored)) => (permit, Bytes::from(stored).into()),
             Err(refusal) => return refuse(shared, reply, refusal),
         };
-        stored.1.as_slice()
-    };
+    }
     let bytes = batches.len() as u64;
     let base_offset = shared.log.log_end_offset();
     let leader_epoch = shared.replica.borrow().leader_epoch();
-    let append = shared
-        .log
-        .append(batches, base_offset, leader_epoch, checked.append_time);
-    let appended = append.await;
+    let appended = match (batches, checked.append_time) {
+        (Batches::Berthed(berth), None) => shared.log.append_berth(berth, leader_epoch).await,
+        (batches, time) => {
+            let append = shared.log.append(&batches, base_offset, leader_epoch, time);
+            append.await.map(drop)
+        }
+    };
     let end_offset = shared.log.log_end_offset();
     let produced = (end_offset > base_offset).then(|| Produced {
         base_offset,
@@ -208,7 +213,12 @@ async fn rewrite(
 
 /// Answers for batches that are in the log already, when they are as durable as a new one would
 /// have to be.
-fn answer_retry(shared: &Shared, command: &ProduceCommand, held: Produced, reply: ProduceReply) {
+fn answer_retry(
+    shared: &Shared,
+    command: &ProduceCommand<Batches>,
+    held: Produced,
+    reply: ProduceReply,
+) {
     shared.metrics.produce_retries.add(1);
     let mut answers = PartitionAnswers::default();
     {
@@ -264,6 +274,12 @@ async fn answer(shared: &Shared) {
             Event::LogChanged => {
                 failed = shared.shard_log.failure().is_some();
                 shared.advance_with(&mut answers);
+                if !answers.fetches.is_empty() && !answers.produces.is_empty() {
+                    // Records go out before their acknowledgements, and have one task more on their way.
+                    wake_readers(&mut answers);
+                    pend_once().await;
+                }
+                send(&mut answers);
             }
             Event::DeadlineReached => shared.expire(&mut answers),
             Event::Closed => return,

@@ -11,7 +11,7 @@ use super::sim::Core;
 
 #[derive(Clone)]
 pub(super) enum Backend {
-    Glommio,
+    Real,
     Simulated(Rc<Core>),
 }
 

@@ -14,6 +14,9 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut, Range};
 use std::rc::Rc;
 
+use bytes::BufMut;
+use bytes::buf::UninitSlice;
+
 use super::memory::Memory;
 use super::sync::{Permit, Semaphore};
 
@@ -278,11 +281,9 @@ impl Drop for Lease {
         let Some(memory) = self.memory.take() else {
             return;
         };
-        // Memory that an abandoned write still uses is freed when that write completes. A trimmed block
-        // is freed too: the rest of it would be lost for as long as it is kept.
-        let whole = memory.len() == self.held.bytes();
+        // Memory that an abandoned write still uses is freed when that write completes.
         self.held.shrink_to(0);
-        if whole && memory.is_unshared() {
+        if memory.is_unshared() {
             self.pool.keep(memory);
             self.pool.make_room();
         }
@@ -305,8 +306,7 @@ impl AlignedBuffer {
         self.len == 0
     }
 
-    /// Shortens the buffer to a multiple of [`BLOCK`]. It cannot grow back, and memory of a shortened
-    /// buffer that was written to a file is not reused: ask for the right size where that is known.
+    /// Shortens the buffer to a multiple of [`BLOCK`]. It cannot grow back.
     pub fn truncate(&mut self, len: usize) {
         assert!(
             len.is_multiple_of(BLOCK),
@@ -315,12 +315,7 @@ impl AlignedBuffer {
         self.len = self.len.min(len);
     }
 
-    /// Makes the memory as long as the buffer says, which is what a direct write takes.
-    pub(super) fn fit_memory(&mut self) -> &Memory {
-        let len = self.len;
-        if self.lease.memory().len() > len {
-            self.lease.memory_mut().trim(len);
-        }
+    pub(super) fn memory(&self) -> &Memory {
         self.lease.memory()
     }
 }
@@ -380,6 +375,14 @@ impl AppendBuffer {
         self.0.bytes(0, self.len())
     }
 
+    /// What is filled, to be changed; `None` while a slice of it is held or written.
+    pub fn as_mut_slice(&mut self) -> Option<&mut [u8]> {
+        let Filled { len, lease } = Rc::get_mut(&mut self.0)?;
+        let memory = lease.memory_mut();
+        memory.mark_initialised(len.get());
+        memory.is_unshared().then(|| memory.slice_mut(len.get()))
+    }
+
     /// Appends as many of the bytes as there is room for, and says how many.
     #[expect(unsafe_code, reason = "writes beside slices that are lent out")]
     pub fn append(&mut self, bytes: &[u8]) -> usize {
@@ -419,6 +422,25 @@ impl AppendBuffer {
     }
 }
 
+// SAFETY: `chunk_mut` is the memory behind what is filled, and `advance_mut` fills no more than that.
+#[expect(unsafe_code, reason = "lets a socket append")]
+unsafe impl BufMut for AppendBuffer {
+    fn remaining_mut(&self) -> usize {
+        self.remaining()
+    }
+
+    unsafe fn advance_mut(&mut self, count: usize) {
+        assert!(count <= self.remaining(), "appending beyond the capacity");
+        self.0.len.set(self.len() + count);
+    }
+
+    fn chunk_mut(&mut self) -> &mut UninitSlice {
+        let start = self.0.lease.memory().start().as_ptr();
+        // SAFETY: within the memory, and as in `append`.
+        unsafe { UninitSlice::from_raw_parts_mut(start.add(self.len()), self.remaining()) }
+    }
+}
+
 impl Filled {
     #[expect(unsafe_code, reason = "reads memory that is filled further at its end")]
     fn bytes(&self, start: usize, end: usize) -> &[u8] {
@@ -453,10 +475,9 @@ impl BufferSlice {
         self.filled.lease.memory().len()
     }
 
-    /// The memory, if this slice is all of it: then it can be written without a copy.
-    pub(super) fn whole_memory(&self) -> Option<&Memory> {
-        let memory = self.filled.lease.memory();
-        (self.start == 0 && self.end == memory.len()).then_some(memory)
+    /// The memory that it lies in, and where.
+    pub(super) fn place(&self) -> (&Memory, Range<usize>) {
+        (self.filled.lease.memory(), self.start..self.end)
     }
 }
 

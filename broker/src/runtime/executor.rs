@@ -1,20 +1,13 @@
-//! Shard threads: one glommio executor each, pinned to a core.
-
-mod nudge;
+//! Shard threads: one executor each, pinned to a core.
 
 use std::future::Future;
 use std::io;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
-
 use super::backend::{self, Backend};
-use super::real;
-
-/// How long a new executor may take for its first round of tasks before it is nudged.
-const FIRST_ROUND: Duration = Duration::from_millis(20);
+use super::engine;
 
 /// How an executor thread is set up.
 #[derive(Debug, Clone)]
@@ -23,13 +16,13 @@ pub struct ExecutorOptions {
     pub name: String,
     /// Core to run on; `None` leaves it to the kernel.
     pub cpu: Option<usize>,
-    /// Bytes for I/O buffers that are registered with the kernel, where memlock allows. All of it is
-    /// touched at the start: 256 MiB take half a second.
+    /// Only with glommio: bytes for I/O buffers that are registered with the kernel, where memlock allows.
+    /// All of it is touched at the start: 256 MiB take half a second.
     pub io_memory: usize,
-    /// How long an executor with nothing to do looks for work before it sleeps. A sleeping one wakes
-    /// 60 µs later, a spinning one takes all of its core.
+    /// How long after its last I/O or message an executor looks for work before it sleeps. A sleeping one
+    /// wakes later, a spinning one takes all of its core. With glommio it sleeps at once.
     pub spin_before_park: Duration,
-    /// Entries of each submission ring.
+    /// Operations that are handed to the kernel at once.
     pub ring_depth: usize,
 }
 
@@ -86,49 +79,21 @@ where
     let thread = std::thread::Builder::new()
         .name(options.name.clone())
         .spawn(move || {
-            let executor = pin(options.cpu).and_then(|()| {
-                LocalExecutorBuilder::new(Placement::Unbound)
-                    .name(&options.name)
-                    .io_memory(options.io_memory)
-                    .spin_before_park(options.spin_before_park)
-                    .ring_depth(options.ring_depth)
-                    .preempt_timer(real::ROUND)
-                    // Inherits the core of this thread: a shard's file system calls burden no other.
-                    .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
-                    .make()
-                    .map_err(io::Error::from)
-            });
-            let executor = match executor {
-                Ok(executor) => executor,
-                Err(error) => {
-                    // The launcher waits for exactly one message.
-                    let _ = ready.send(Err(error));
-                    return None;
-                }
+            let _entered = backend::enter(Backend::Real);
+            // The launcher waits for exactly one message.
+            let runs = ready.clone();
+            let root = async move {
+                let _ = runs.send(Ok(()));
+                init().await
             };
-            let _entered = backend::enter(Backend::Glommio);
-            Some(executor.run(async move {
-                let _keeper = glommio::spawn_local(real::keep_awake());
-                let _ = ready.send(Ok(()));
-                let output = init().await;
-                real::settle().await;
-                output
-            }))
+            let output = pin(options.cpu).and_then(|()| engine::run(&options, root));
+            output.map_err(|error| ready.send(Err(error))).ok()
         })?;
-    loop {
-        match started.recv_timeout(FIRST_ROUND) {
-            Ok(started) => {
-                started?;
-                break;
-            }
-            Err(RecvTimeoutError::Timeout) => nudge::nudge(&thread),
-            Err(RecvTimeoutError::Disconnected) => {
-                return Err(io::Error::other(
-                    "the executor thread died while it started",
-                ));
-            }
-        }
-    }
+    #[cfg(feature = "glommio")]
+    let started = engine::nudge_until(&started, &thread);
+    #[cfg(not(feature = "glommio"))]
+    let started = started.recv().ok();
+    started.ok_or_else(|| io::Error::other("the executor thread died while it started"))??;
     Ok(ShardThread { thread })
 }
 

@@ -64,6 +64,10 @@ pub struct FreeSpace {
     pub total_bytes: u64,
 }
 
+/// A disk with a cache of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Device(pub(super) u64);
+
 /// A root of files. A clone is the same root.
 #[derive(Clone)]
 pub struct Storage {
@@ -79,7 +83,7 @@ enum Root {
 
 impl Storage {
     /// A directory of the real file system, created if it is missing. Call it once on every executor,
-    /// before that executor opens any other file on the device: it decides how glommio reads there.
+    /// before that executor opens any other file on the device: with glommio, it decides how that reads there.
     pub async fn real(root: PathBuf) -> io::Result<Self> {
         let root = real::Directory::open(root).await?;
         Ok(Self::new(Root::Real(Rc::new(root))))
@@ -370,11 +374,10 @@ impl File {
         position: u64,
     ) -> (io::Result<()>, AlignedBuffer) {
         check_blocks(position, buffer.len());
-        let mut buffer = buffer;
         let result = match &self.0 {
             FileInner::Real(file) => {
-                let memory = buffer.fit_memory().dma();
-                file.write_memory(memory, &buffer, position).await
+                file.write_memory(buffer.memory(), 0..buffer.len(), position)
+                    .await
             }
             FileInner::Simulated(file) => write_split(file, &buffer, position).await,
         };
@@ -384,7 +387,7 @@ impl File {
     /// Writes a full append buffer without copying it; it may be read meanwhile.
     ///
     /// # Panics
-    /// When the buffer is not full: only whole memory can be written without a copy.
+    /// When the buffer is not full.
     pub async fn write_append_buffer_at(
         &self,
         buffer: &AppendBuffer,
@@ -398,15 +401,15 @@ impl File {
             .await
     }
 
-    /// Writes a slice of whole blocks: without a copy if it is the whole of its buffer, otherwise
+    /// Writes a slice of whole blocks: without a copy if it begins at a block of its buffer, otherwise
     /// through memory of its own.
     pub async fn write_slice_at(&self, slice: BufferSlice, position: u64) -> io::Result<()> {
         check_blocks(position, slice.len());
         match &self.0 {
-            FileInner::Real(file) => match slice.whole_memory() {
-                Some(memory) => file.write_memory(memory.dma(), &slice, position).await,
-                None => file.write_copied(&slice, position).await,
-            },
+            FileInner::Real(file) => {
+                let (memory, part) = slice.place();
+                file.write_memory(memory, part, position).await
+            }
             FileInner::Simulated(file) => write_split(file, &slice, position).await,
         }
         .map_err(|error| self.at("write", &error))
@@ -434,6 +437,23 @@ impl File {
             FileInner::Simulated(file) => file.sync_data().await,
         }
         .map_err(|error| self.at("sync", &error))
+    }
+
+    /// The device whose whole cache [`File::sync_data`] flushes, where that is certain.
+    pub fn flushes(&self) -> Option<Device> {
+        match &self.0 {
+            FileInner::Real(file) => file.flushes(),
+            FileInner::Simulated(file) => file.flushes(),
+        }
+    }
+
+    /// The device whose flush is all that writes within this file need to be durable, if they ended before it
+    /// began. To be asked right after a sync.
+    pub fn is_saved_by(&self) -> Option<Device> {
+        self.flushes().filter(|device| match &self.0 {
+            FileInner::Real(file) => file.is_saved_by(*device),
+            FileInner::Simulated(file) => file.is_written_in_place(),
+        })
     }
 
     /// Reserves space up to `position + len` and extends the file to there if it was shorter. What was

@@ -1,4 +1,4 @@
-//! Aligned memory: glommio's, which the kernel may have registered, or the heap's in a simulation.
+//! Aligned memory: the engine's, or the heap's in a simulation.
 //!
 //! Invariant: bytes below `initialised` have been written at least once, and only those are ever lent
 //! out as slices. That is what makes memory that nobody cleared safe to use.
@@ -9,13 +9,13 @@
 )]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
+use std::ops::Range;
 use std::ptr::NonNull;
 use std::rc::Rc;
 
-use glommio::io::DmaBuffer;
-
 use super::backend::{self, Backend};
 use super::buffer::BLOCK;
+use super::engine;
 
 /// A block of aligned memory of fixed size.
 #[derive(Debug)]
@@ -28,19 +28,20 @@ pub(super) struct Memory {
 
 #[derive(Debug)]
 enum Block {
-    /// Shared with glommio while a write is under way, also when its caller has given up.
-    Dma(Rc<DmaBuffer>),
+    /// Shared with the engine while a write is under way, also when its caller has given up.
+    Engine(Rc<engine::Buffer>),
     Heap(#[expect(dead_code, reason = "held to be freed")] HeapBlock),
 }
 
+/// Aligned memory of the allocator.
 #[derive(Debug)]
-struct HeapBlock {
+pub(super) struct HeapBlock {
     start: NonNull<u8>,
     layout: Layout,
 }
 
 impl HeapBlock {
-    fn new(len: usize) -> Self {
+    pub(super) fn new(len: usize) -> Self {
         let layout = Layout::from_size_align(len, BLOCK).expect("a buffer's size is bounded");
         assert!(len > 0, "an allocation has a size");
         // SAFETY: the layout's size is not zero.
@@ -49,6 +50,23 @@ impl HeapBlock {
             handle_alloc_error(layout);
         };
         Self { start, layout }
+    }
+}
+
+/// As the ring's buffer.
+#[cfg(not(feature = "glommio"))]
+impl HeapBlock {
+    pub(super) fn start(&self) -> NonNull<u8> {
+        self.start
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.layout.size()
+    }
+
+    /// No write uses it.
+    pub(super) fn is_unshared(self: &Rc<Self>) -> bool {
+        Rc::strong_count(self) == 1
     }
 }
 
@@ -67,10 +85,10 @@ impl Memory {
             "a buffer is made of whole blocks"
         );
         let (block, start) = match backend::current() {
-            Some(Backend::Glommio) => {
-                let mut buffer = glommio::allocate_dma_buffer(len);
-                let start = NonNull::new(buffer.as_mut_ptr()).expect("glommio's buffers exist");
-                (Block::Dma(Rc::new(buffer)), start)
+            Some(Backend::Real) => {
+                let buffer = engine::Buffer::new(len);
+                let start = buffer.start();
+                (Block::Engine(Rc::new(buffer)), start)
             }
             Some(Backend::Simulated(_)) | None => {
                 let heap = HeapBlock::new(len);
@@ -97,17 +115,33 @@ impl Memory {
     /// Whether nothing else uses this memory: no write that was abandoned is still under way.
     pub(super) fn is_unshared(&self) -> bool {
         match &self.block {
-            Block::Dma(buffer) => Rc::strong_count(buffer) == 1,
+            Block::Engine(buffer) => buffer.is_unshared(),
             Block::Heap(_) => true,
         }
     }
 
-    /// The memory as glommio takes it; `None` if this is heap memory.
-    pub(super) fn dma(&self) -> Option<Rc<DmaBuffer>> {
+    /// A part as the engine writes it. That is a copy if the memory was made outside an executor, or the part
+    /// begins inside a block.
+    pub(super) fn for_engine(&self, part: Range<usize>) -> (Rc<engine::Buffer>, Range<usize>) {
+        assert!(part.start <= part.end, "a range runs forward");
+        assert!(part.end <= self.len, "a part lies within the whole");
         match &self.block {
-            Block::Dma(buffer) => Some(Rc::clone(buffer)),
-            Block::Heap(_) => None,
+            Block::Engine(buffer) if part.start.is_multiple_of(BLOCK) => (Rc::clone(buffer), part),
+            _ => {
+                let copy = engine::Buffer::new(part.len().max(BLOCK));
+                // SAFETY: the part lies within the block, and the copy is new and has room for it.
+                unsafe {
+                    copy.start()
+                        .copy_from_nonoverlapping(self.start.add(part.start), part.len())
+                };
+                (Rc::new(copy), 0..part.len())
+            }
         }
+    }
+
+    /// The address of the first byte.
+    pub(super) fn start(&self) -> NonNull<u8> {
+        self.start
     }
 
     /// Clears what was never written, so that all of it may be read.
@@ -121,17 +155,6 @@ impl Memory {
     pub(super) fn mark_initialised(&mut self, upto: usize) {
         debug_assert!(upto <= self.len, "the mark lies within the block");
         self.initialised = self.initialised.max(upto);
-    }
-
-    /// Cuts the block. What is cut off is lost until the block is freed.
-    pub(super) fn trim(&mut self, len: usize) {
-        assert!(len <= self.len, "memory cannot grow");
-        if let Block::Dma(buffer) = &mut self.block {
-            let buffer = Rc::get_mut(buffer).expect("only unshared memory is trimmed");
-            buffer.trim_to_size(len);
-        }
-        self.len = len;
-        self.initialised = self.initialised.min(len);
     }
 
     pub(super) fn slice(&self, len: usize) -> &[u8] {

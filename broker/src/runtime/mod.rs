@@ -1,9 +1,10 @@
 //! The machine, as the rest of the broker sees it: executors, clock, tasks, sockets, direct files,
 //! buffers, and the mesh between cores.
 //!
-//! Each type stands in front of two back ends: glommio on io_uring, and a simulation that follows a
+//! Each type stands in front of two back ends: the real one, and a simulation that follows a
 //! seed. Which one it is, the free functions learn from the executor that runs on their thread, so the
-//! code above is the same for both and a test can cut its power.
+//! code above is the same for both and a test can cut its power. The real one reaches io_uring through
+//! its `engine`: `ring`, or `on_glommio` in a build with that feature.
 //!
 //! Invariants: nothing outside this module names glommio or io-uring; `unsafe` stands only here; all
 //! types belong to one thread, except those of `mesh` and the accepted socket; nothing above reads the
@@ -17,13 +18,22 @@ mod fs;
 mod memory;
 pub mod mesh;
 mod net;
+#[cfg(feature = "glommio")]
+mod on_glommio;
 mod probe;
 mod read_buffer;
 mod real;
+#[cfg(not(feature = "glommio"))]
+mod ring;
 pub mod sim;
 mod sync;
 mod task;
 mod time;
+
+#[cfg(feature = "glommio")]
+use on_glommio as engine;
+#[cfg(not(feature = "glommio"))]
+use ring as engine;
 
 pub use allowance::Allowance;
 pub use buffer::{
@@ -33,8 +43,8 @@ pub use buffer::{
 pub(crate) use executor::launch_small;
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard};
 pub use fs::{
-    Behind, CachedFile, DirEntry, File, FreeSpace, MAX_IO, OpenMode, Part, PartRead, SmallFile,
-    Storage,
+    Behind, CachedFile, Device, DirEntry, File, FreeSpace, MAX_IO, OpenMode, Part, PartRead,
+    SmallFile, Storage,
 };
 pub(crate) use fs::{first_reserve, holder_of_reserve, is_full, is_short_of_files};
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
@@ -48,6 +58,7 @@ pub use sim::{SimulatedDisk, Simulator};
 pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,
 };
+pub(crate) use task::pend_once;
 pub use task::{Task, beside, spawn, yield_now};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,

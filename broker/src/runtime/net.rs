@@ -13,12 +13,12 @@ use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::BufMut;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use super::backend::{self, Backend};
-use super::real;
 use super::sim::{SimulatedListener, SimulatedSocket, SimulatedStream};
+use super::{engine, real};
 
 /// Connections that the kernel keeps for us until they are accepted.
 const BACKLOG: i32 = 1024;
@@ -78,7 +78,7 @@ impl ListeningSocket {
     pub fn into_listener(self) -> io::Result<Listener> {
         let local_addr = self.0.local_addr()?;
         Ok(Listener(Listening::Real {
-            acceptor: real::Acceptor::new(self.0),
+            acceptor: engine::Acceptor::new(self.0)?,
             local_addr,
         }))
     }
@@ -89,7 +89,7 @@ pub struct Listener(Listening);
 
 enum Listening {
     Real {
-        acceptor: real::Acceptor,
+        acceptor: engine::Acceptor,
         local_addr: SocketAddr,
     },
     Simulated(SimulatedListener),
@@ -98,7 +98,7 @@ enum Listening {
 impl Listener {
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         match backend::expect_current() {
-            Backend::Glommio => ListeningSocket::bind(address)?.into_listener(),
+            Backend::Real => ListeningSocket::bind(address)?.into_listener(),
             Backend::Simulated(core) => {
                 let listener = SimulatedListener::bind(&core, address)?;
                 Ok(Self(Listening::Simulated(listener)))
@@ -189,7 +189,7 @@ enum Stream {
 impl Connection {
     pub async fn connect(address: SocketAddr) -> io::Result<Self> {
         let stream = match backend::expect_current() {
-            Backend::Glommio => {
+            Backend::Real => {
                 let stream = real::TcpStream::connect(address).await?;
                 stream.with_socket(|socket| socket.set_tcp_nodelay(true))?;
                 Stream::Real(stream, address)
@@ -213,7 +213,7 @@ impl Connection {
     }
 
     /// As [`Connection::read`], into the spare capacity, which the caller has reserved.
-    pub async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+    pub async fn read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
         self.stream.read_buf(buffer).await
     }
 
@@ -306,7 +306,7 @@ impl ReadHalf {
     }
 
     /// See [`Connection::read_buf`].
-    pub async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+    pub async fn read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
         self.0.read_buf(buffer).await
     }
 
@@ -376,18 +376,18 @@ impl Stream {
 
     async fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::Real(stream, _) => stream.read(buffer).await,
+            Self::Real(stream, _) => stream.read_buf(&mut &mut *buffer).await,
             Self::Simulated(stream) => poll_fn(|context| stream.poll_read(context, buffer)).await,
         }
     }
 
-    async fn read_buf(&self, buffer: &mut BytesMut) -> io::Result<usize> {
+    async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         match self {
             Self::Real(stream, _) => stream.read_buf(buffer).await,
             Self::Simulated(stream) => {
-                let mut received = vec![0; buffer.capacity() - buffer.len()];
+                let mut received = vec![0; buffer.chunk_mut().len()];
                 let read = poll_fn(|context| stream.poll_read(context, &mut received)).await?;
-                buffer.extend_from_slice(&received[..read]);
+                buffer.put_slice(&received[..read]);
                 Ok(read)
             }
         }

@@ -1,7 +1,7 @@
 //! What this machine lacks for the broker, and how to mend it.
 //!
-//! Run at the start, before the first executor, because glommio answers a missing capability by ending
-//! the process; and by `corelog doctor`. Each finding is one sentence about the fact and one about the
+//! Run at the start, before the first executor, whose own error would name no remedy;
+//! and by `corelog doctor`. Each finding is one sentence about the fact and one about the
 //! remedy.
 
 #![expect(
@@ -77,7 +77,10 @@ pub fn probe_machine(data_dir: &Path) -> MachineReport {
         );
     }
     probe_rings(&mut report);
-    probe_limits(&mut report);
+    if cfg!(feature = "glommio") {
+        probe_locked_memory(&mut report);
+    }
+    probe_open_files(&mut report);
     probe_directory(&mut report, data_dir);
     report
 }
@@ -92,12 +95,19 @@ fn probe_rings(report: &mut MachineReport) {
             return;
         }
     };
-    // glommio sets up a polled ring on every executor, whether or not the device can be polled.
-    let polled: io::Result<IoUring> = IoUring::builder().setup_iopoll().build(8);
-    if let Err(error) = polled {
+    let mut needed = <IoUring>::builder();
+    let flag = if cfg!(feature = "glommio") {
+        // It sets up a polled ring on every executor, whether or not the device can be polled.
+        needed.setup_iopoll();
+        "IORING_SETUP_IOPOLL"
+    } else {
+        needed.setup_single_issuer().setup_defer_taskrun();
+        "IORING_SETUP_DEFER_TASKRUN"
+    };
+    if let Err(error) = needed.build(8) {
         report.add(
             Severity::Blocker,
-            format!("The kernel refuses a polled ring (IORING_SETUP_IOPOLL): {error}."),
+            format!("The kernel refuses a ring with {flag}: {error}."),
             "Use a kernel of 6.1 or later without a filter on io_uring.",
         );
     }
@@ -167,7 +177,7 @@ fn explain_refusal(error: &io::Error, setting: &str) -> (String, String) {
     }
 }
 
-fn probe_limits(report: &mut MachineReport) {
+fn probe_locked_memory(report: &mut MachineReport) {
     match limit(libc::RLIMIT_MEMLOCK) {
         Ok((soft, _)) if soft < LEAST_MEMLOCK => report.add(
             Severity::Blocker,
@@ -186,6 +196,9 @@ fn probe_limits(report: &mut MachineReport) {
             "",
         ),
     }
+}
+
+fn probe_open_files(report: &mut MachineReport) {
     match limit(libc::RLIMIT_NOFILE) {
         Ok((_, hard)) if hard < LEAST_OPEN_FILES => report.add(
             Severity::Warning,
@@ -332,8 +345,9 @@ pub fn open_descriptors() -> io::Result<u64> {
     Ok((fs::read_dir("/proc/self/fd")?.count() as u64).saturating_sub(1))
 }
 
-/// What glommio requires at its start.
-const NEEDED_OPERATIONS: [(u8, &str); 23] = [
+/// What either engine requires.
+const NEEDED_OPERATIONS: [(u8, &str); 24] = [
+    (opcode::AsyncCancel::CODE, "ASYNC_CANCEL"),
     (opcode::Nop::CODE, "NOP"),
     (opcode::Readv::CODE, "READV"),
     (opcode::Writev::CODE, "WRITEV"),

@@ -4,32 +4,35 @@ use std::ops::{Deref, Range};
 use std::rc::Rc;
 
 use super::buffer::Charge;
+use super::engine::ReadBytes;
 
 /// Bytes that were read: immutable, cheap to clone and to cut. A part keeps all that was read in
 /// memory, and with it the charge for it.
 #[derive(Clone)]
 pub struct ReadBuffer {
     bytes: Bytes,
+    part: Range<usize>,
     charge: Option<Rc<Charge>>,
 }
 
 #[derive(Clone)]
 enum Bytes {
-    Direct(glommio::io::ReadResult),
-    Shared(Rc<[u8]>, Range<usize>),
+    Direct(ReadBytes),
+    Shared(Rc<Vec<u8>>),
 }
 
 impl ReadBuffer {
-    pub(crate) fn from_bytes(bytes: Rc<[u8]>) -> Self {
-        let whole = 0..bytes.len();
+    pub(crate) fn from_bytes(bytes: Rc<Vec<u8>>) -> Self {
         Self {
-            bytes: Bytes::Shared(bytes, whole),
+            part: 0..bytes.len(),
+            bytes: Bytes::Shared(bytes),
             charge: None,
         }
     }
 
-    pub(super) fn from_direct(bytes: glommio::io::ReadResult) -> Self {
+    pub(super) fn from_direct(bytes: ReadBytes) -> Self {
         Self {
+            part: 0..bytes.len(),
             bytes: Bytes::Direct(bytes),
             charge: None,
         }
@@ -51,23 +54,9 @@ impl ReadBuffer {
     pub fn slice(&self, range: Range<usize>) -> Self {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");
-        let bytes = match &self.bytes {
-            Bytes::Direct(bytes) if range.is_empty() => {
-                let _ = bytes;
-                Bytes::Shared(Rc::from([]), 0..0)
-            }
-            Bytes::Direct(bytes) => Bytes::Direct(
-                glommio::io::ReadResult::slice(bytes, range.start, range.len())
-                    .expect("the range was checked"),
-            ),
-            Bytes::Shared(bytes, whole) => {
-                let start = whole.start + range.start;
-                Bytes::Shared(Rc::clone(bytes), start..start + range.len())
-            }
-        };
         Self {
-            bytes,
-            charge: self.charge.clone(),
+            part: self.part.start + range.start..self.part.start + range.end,
+            ..self.clone()
         }
     }
 }
@@ -77,8 +66,8 @@ impl Deref for ReadBuffer {
 
     fn deref(&self) -> &[u8] {
         match &self.bytes {
-            Bytes::Direct(bytes) => bytes,
-            Bytes::Shared(bytes, range) => &bytes[range.clone()],
+            Bytes::Direct(bytes) => &bytes[self.part.clone()],
+            Bytes::Shared(bytes) => &bytes[self.part.clone()],
         }
     }
 }

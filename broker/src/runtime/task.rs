@@ -7,27 +7,23 @@ use std::{io, thread};
 
 use super::backend::{self, Backend};
 use super::mesh::remote;
-use super::sim;
 use super::sync::Closed;
+use super::{engine, sim};
 
 /// A spawned future. Await it for its output; drop it to cancel it; or [`Task::detach`] it.
 #[must_use = "dropping a task cancels it: detach it to let it run"]
 pub struct Task<T>(Inner<T>);
 
 enum Inner<T> {
-    Glommio(glommio::Task<T>),
+    Real(engine::Task<T>),
     Simulated(sim::Task<T>),
 }
 
 /// Starts a task on this thread's executor. It runs after the caller has yielded, never inside this
-/// call: glommio's own `spawn_local` polls the new task at once, which turns a `RefCell` borrowed by the
-/// caller into a panic.
+/// call.
 pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     match backend::expect_current() {
-        Backend::Glommio => Task(Inner::Glommio(glommio::spawn_local(async move {
-            pend_once().await;
-            future.await
-        }))),
+        Backend::Real => Task(Inner::Real(engine::spawn(future))),
         Backend::Simulated(core) => Task(Inner::Simulated(core.spawn(future))),
     }
 }
@@ -36,7 +32,9 @@ impl<T: 'static> Task<T> {
     /// Lets the task run to its end on its own.
     pub fn detach(self) {
         match self.0 {
-            Inner::Glommio(task) => drop(task.detach()),
+            Inner::Real(task) => {
+                task.detach();
+            }
             Inner::Simulated(task) => task.detach(),
         }
     }
@@ -44,7 +42,7 @@ impl<T: 'static> Task<T> {
     /// Stops the task and waits until it has been dropped. Returns its output if it had finished.
     pub async fn cancel(self) -> Option<T> {
         match self.0 {
-            Inner::Glommio(task) => task.cancel().await,
+            Inner::Real(task) => task.cancel().await,
             Inner::Simulated(task) => task.cancel(),
         }
     }
@@ -55,7 +53,7 @@ impl<T: 'static> Future for Task<T> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         match &mut self.get_mut().0 {
-            Inner::Glommio(task) => Pin::new(task).poll(context),
+            Inner::Real(task) => Pin::new(task).poll(context),
             Inner::Simulated(task) => Pin::new(task).poll(context),
         }
     }
@@ -66,7 +64,7 @@ impl<T> Unpin for Task<T> {}
 /// Lets the other tasks and the completions of I/O run before this task goes on.
 pub async fn yield_now() {
     match backend::expect_current() {
-        Backend::Glommio => glommio::executor().yield_task_queue_now().await,
+        Backend::Real => engine::yield_now().await,
         Backend::Simulated(_) => pend_once().await,
     }
 }
@@ -87,8 +85,8 @@ pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
         .map_err(|Closed| io::Error::other("the work has panicked"))
 }
 
-/// Pending once, and ready to be polled again.
-async fn pend_once() {
+/// Lets the tasks that are ready run first. Unlike [`yield_now`], it does not wait for the kernel.
+pub(crate) async fn pend_once() {
     let mut pended = false;
     poll_fn(|context| {
         if pended {

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::backend::{self, Backend};
+use super::engine;
 
 /// A point on the monotonic clock of this process, or of the simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,7 +75,7 @@ pub fn now() -> Instant {
     static START: OnceLock<std::time::Instant> = OnceLock::new();
     match backend::current() {
         Some(Backend::Simulated(core)) => core.now(),
-        Some(Backend::Glommio) | None => {
+        Some(Backend::Real) | None => {
             let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
             Instant::from_nanos(0) + elapsed
         }
@@ -85,7 +86,7 @@ pub fn now() -> Instant {
 pub fn unix_millis() -> i64 {
     match backend::current() {
         Some(Backend::Simulated(core)) => core.unix_millis(),
-        Some(Backend::Glommio) | None => match SystemTime::now().duration_since(UNIX_EPOCH) {
+        Some(Backend::Real) | None => match SystemTime::now().duration_since(UNIX_EPOCH) {
             Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
             Err(before) => -i64::try_from(before.duration().as_millis()).unwrap_or(i64::MAX),
         },
@@ -96,7 +97,7 @@ pub fn unix_millis() -> i64 {
 pub fn thread_cpu_time() -> Duration {
     match backend::current() {
         Some(Backend::Simulated(_)) => Duration::ZERO,
-        Some(Backend::Glommio) | None => {
+        Some(Backend::Real) | None => {
             let used = clock_gettime(ClockId::ThreadCPUTime);
             Duration::try_from(used).unwrap_or_default()
         }
@@ -105,9 +106,7 @@ pub fn thread_cpu_time() -> Duration {
 
 pub async fn sleep(duration: Duration) {
     match backend::expect_current() {
-        Backend::Glommio => {
-            glommio::timer::Timer::new(duration).await;
-        }
+        Backend::Real => engine::sleep(duration).await,
         Backend::Simulated(core) => {
             let deadline = core.now() + duration;
             core.sleep_until(deadline).await;
@@ -170,6 +169,6 @@ impl Alarm {
 pub fn random_u64() -> u64 {
     match backend::current() {
         Some(Backend::Simulated(core)) => core.random_u64(),
-        Some(Backend::Glommio) | None => rand::random(),
+        Some(Backend::Real) | None => rand::random(),
     }
 }

@@ -12,11 +12,11 @@ use super::partitions::Slot;
 use super::pending_produce::{PendingProduce, hinted};
 use super::state::ShardState;
 use crate::controller::{self, ControllerError};
-use crate::log::{Lending, Loan, Room, TopicPartition};
+use crate::log::{Berth, Lending, Loan, Room, TopicPartition};
 use crate::metadata::{MetadataImage, shard_of};
 use crate::metrics::ShardMetrics;
 use crate::partition::{
-    CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
+    Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
     ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal,
 };
@@ -66,12 +66,21 @@ impl Router {
         self.shard.log.lending()
     }
 
+    /// Memory in which to receive `length` bytes for a partition, if it is this shard's and has some.
+    pub(crate) fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
+        match self.shard.partitions.get(topic_partition)? {
+            Slot::Open(partition) => partition.berth(length),
+            Slot::Unusable(_) => None,
+        }
+    }
+
     /// Puts a produce in its partition's line.
     ///
     /// The order of calls is the order of offsets: the place in line is settled when this
     /// returns, and the future only waits for the answer. See [`PendingProduce::crowded`] for
     /// what the caller owes in return.
-    pub(crate) fn produce(&self, command: ProduceCommand) -> PendingProduce {
+    pub(crate) fn produce(&self, command: ProduceCommand<impl Into<Batches>>) -> PendingProduce {
+        let command = command.map(Into::into);
         if self
             .shard
             .groups
@@ -83,8 +92,9 @@ impl Router {
             ));
         }
         match self.find(command.topic_partition) {
-            Place::Here(partition) => PendingProduce::here(partition.produce(command)),
+            Place::Here(partition) => PendingProduce::here(partition.produce_batches(command)),
             Place::Elsewhere(owner) => {
+                let command = command.map(Batches::into_bytes);
                 let answer = self.forward(self.shard.request_forwarder(owner), |reply| {
                     ShardMessage::Produce { command, reply }
                 });

@@ -42,6 +42,16 @@ impl ShardState {
                 "Bytes that went straight to segments instead of through the journal.",
                 log.bypass_bytes,
             ),
+            (
+                "berths_adopted",
+                "Large appends that were received in the memory that is written.",
+                log.berths_adopted,
+            ),
+            (
+                "berths_copied",
+                "Large appends that were received for another place in their log, and copied.",
+                log.berths_copied,
+            ),
             ("checkpoints", "Checkpoints written.", log.checkpoints),
             (
                 "appends_refused_disk_full",

@@ -9,6 +9,7 @@ use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use crate::listener::close::Close;
 use crate::listener::frame_buffer::Framing;
 use crate::listener::wrong_port::{KafkaOpening, is_native};
+use crate::partition::Batches;
 
 /// A whole frame, its parts shared with the buffer that received it.
 #[derive(Debug)]
@@ -17,12 +18,14 @@ pub(super) struct Frame {
     /// Covered by the CRC; not yet verified as a table.
     pub(super) metadata: Bytes,
     pub(super) payload: Bytes,
+    /// In place of the payload, of a produce that was taken in parts: the share of each partition.
+    pub(super) shares: Vec<Batches>,
 }
 
 impl Frame {
     /// Bytes on the wire.
     pub(super) fn size(&self) -> usize {
-        FRAME_HEADER_BYTES + self.metadata.len() + self.payload.len()
+        FRAME_HEADER_BYTES + self.header.body_length()
     }
 
     /// The frame's bytes and `behind` them what came after it: for the core that goes on with them.
@@ -52,6 +55,17 @@ impl NativeFraming {
             metadata_verified: false,
         }
     }
+
+    /// The header of the frame under way, once its metadata is there and has the right CRC.
+    pub(super) fn verified(&self) -> Option<FrameHeader> {
+        self.header.filter(|_| self.metadata_verified)
+    }
+
+    /// The next bytes that it is shown begin another frame. Returns the header of this one.
+    pub(super) fn end_frame(&mut self) -> FrameHeader {
+        self.metadata_verified = false;
+        self.header.take().expect("the frame's length was known")
+    }
 }
 
 impl Framing for NativeFraming {
@@ -80,14 +94,14 @@ impl Framing for NativeFraming {
     }
 
     fn cut(&mut self, mut frame: Bytes) -> Frame {
-        let header = self.header.take().expect("the frame's length was known");
-        self.metadata_verified = false;
+        let header = self.end_frame();
         let payload = frame.split_off(FRAME_HEADER_BYTES + header.metadata_length as usize);
         let metadata = frame.split_off(FRAME_HEADER_BYTES);
         Frame {
             header,
             metadata,
             payload,
+            shares: Vec::new(),
         }
     }
 }

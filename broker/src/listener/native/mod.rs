@@ -20,6 +20,7 @@ mod framing;
 mod groups;
 mod hello;
 mod init_producer_id;
+mod large_produce;
 mod list_offsets;
 mod metadata;
 mod outbox;

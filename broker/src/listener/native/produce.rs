@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::native::messages::{
-    ProducePartitionResponse, ProduceRequest, ProduceResponse,
+    ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
 use corelog_protocol::{Acks, ErrorCode};
 use futures_util::future::Either;
@@ -22,7 +22,7 @@ use super::server::Server;
 use crate::listener::LONGEST_TIMEOUT;
 use crate::listener::close::Close;
 use crate::log::TopicPartition;
-use crate::partition::{ProduceCommand, ProduceOutcome, Refusal};
+use crate::partition::{Batches, ProduceCommand, ProduceOutcome, Refusal};
 use crate::runtime;
 use crate::shard::PendingProduce;
 
@@ -41,10 +41,9 @@ pub(super) fn start(
     let acks = produce.acks;
     let timeout = Duration::from_millis(produce.timeout_ms.into()).min(LONGEST_TIMEOUT);
     let deadline = runtime::now() + timeout;
-    let shares = produce.split_payload(&request.payload).map_err(refuse)?;
     let router = &connection.server.router;
-    let mut pending = Vec::with_capacity(shares.len());
-    for (share, batches) in shares {
+    let mut pending = Vec::with_capacity(produce.partition_count());
+    let mut put_in_line = |share: ProducePartition, batches: Batches| {
         let topic_partition = TopicPartition {
             topic_id: share.topic_id,
             partition: share.partition,
@@ -60,6 +59,13 @@ pub(super) fn start(
             connection.flow.hold_back_until(crowded);
         }
         pending.push((topic_partition, produce));
+    };
+    if request.shares.is_empty() {
+        let shares = produce.split_payload(&request.payload).map_err(refuse)?;
+        shares.for_each(|(share, batches)| put_in_line(share, batches.into()));
+    } else {
+        let shares = produce.partitions().zip(request.shares.drain(..));
+        shares.for_each(|(share, batches)| put_in_line(share, batches));
     }
     let server = Rc::clone(&connection.server);
     if acks == Acks::None {

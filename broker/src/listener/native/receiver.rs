@@ -5,18 +5,22 @@ use corelog_protocol::native::{FrameHeader, FrameKind};
 
 use super::connection::Connection;
 use super::framing::{Frame, NativeFraming};
+use super::large_produce;
 use crate::listener::close::Close;
 use crate::listener::flow::InFlight;
 use crate::listener::receive_budget::ReceiveCharge;
 use crate::listener::receiver::Receiver;
 use crate::listener::server::Served;
 use crate::metrics::RequestKind;
+use crate::partition::Batches;
 
 /// A frame that is a request, with what it is charged for.
 pub(super) struct Request {
     pub(super) header: FrameHeader,
     pub(super) metadata: Bytes,
     pub(super) payload: Bytes,
+    /// See [`Frame::shares`].
+    pub(super) shares: Vec<Batches>,
     /// Dropped when the payload has been consumed.
     pub(super) charge: Option<ReceiveCharge>,
     /// Dropped when the reply has been sent.
@@ -53,11 +57,13 @@ pub(super) async fn next_request(
         header,
         metadata,
         payload,
+        shares,
     } = frame;
     Some(Request {
         header,
         metadata,
         payload,
+        shares,
         charge: Some(charge),
         in_flight,
     })
@@ -67,7 +73,7 @@ async fn next_frame(
     connection: &Connection,
     receiver: &mut Receiver<NativeFraming>,
 ) -> Option<Frame> {
-    match receiver.next_frame().await {
+    match large_produce::receive(&connection.server.router, receiver).await {
         Ok(frame) => frame,
         Err(close) => {
             connection.close(close);

@@ -273,7 +273,7 @@ impl Checkpointer {
         together.map_err(|error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error))?;
         stream::iter(segments)
             .map(|segment| async move {
-                let synced = segment.sync(storage).await;
+                let synced = segment.sync(storage).await.map(drop);
                 synced.map_err(|error| LogFailure::new("sync", segment.path(), &error))
             })
             .buffer_unordered(CONCURRENCY)

@@ -130,7 +130,7 @@ fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
     let has_one_begun_block = chunk.start + BLOCK as u64 > at;
     let first_block_is_unwritten = chunk.written_out == 0 && !state.is_padding();
     chunk.is_whole()
-        && chunk.capacity() >= LARGE_APPEND
+        && chunk.len() >= LARGE_APPEND
         && (has_only_new || has_one_begun_block && first_block_is_unwritten)
 }
 

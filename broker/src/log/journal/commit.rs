@@ -8,7 +8,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,12 +19,12 @@ use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, Member};
 use super::group::{GroupBuilder, GroupStamp};
+use super::unflushed::Unflushed;
 use crate::log::LogFailure;
 use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::OpenLogs;
 use crate::log::resources::{Flush, Resources};
-use crate::log::segments::Segment;
-use crate::runtime::{AlignedBuffer, BLOCK, BufferSlice, File, Instant, now, sleep, timeout};
+use crate::runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
 
 /// Groups being written at a time, but for those that were copied early.
 const GROUPS_IN_FLIGHT: usize = 4;
@@ -47,10 +46,8 @@ struct Group {
     is_safe: bool,
     is_written: bool,
     is_waited_for: bool,
-    journal: (PathBuf, Rc<File>),
     members: Vec<Member>,
-    /// Those that got chunks without the journal.
-    segments: Vec<Rc<Segment>>,
+    files: Unflushed,
 }
 
 /// When the next group begins.
@@ -190,7 +187,7 @@ impl Commit {
         }
     }
 
-    /// Flushes once nothing was written for a moment.
+    /// Flushes once nothing was written or read for a moment.
     async fn flush_in_pause(&self) {
         let resources = &self.resources;
         // A disk that takes its time with a write is busy, and a flush would keep it from the next.
@@ -239,10 +236,8 @@ impl Commit {
         slot: JournalSlot,
         buffer: AlignedBuffer,
     ) -> GroupBuilder<BufferSlice> {
-        let mut segments = Vec::new();
-        for chunk in &group.bypassing {
-            add_segment(&mut segments, &chunk.segment);
-        }
+        let segments = group.bypassing.iter().map(|chunk| &chunk.segment);
+        let files = Unflushed::new(&slot.journal, segments);
         let is_copied = group.wants_write
             && group.bypassing.is_empty()
             // Where a file begins, an older group may stand whose length would hide the next ones.
@@ -256,9 +251,8 @@ impl Commit {
             is_safe: is_copied,
             is_written: false,
             is_waited_for: group.is_waited_for,
-            journal: (slot.path.clone(), Rc::clone(&slot.file)),
             members: group.members,
-            segments,
+            files,
         });
         self.writing.set(self.writing.get() + 1);
         self.last_began.set(Some(now()));
@@ -281,8 +275,8 @@ impl Commit {
     ) {
         // Each tells of its failure at once, and all are waited for: their memory is in use.
         let journal_write = async {
-            if let (Err(error), _) = slot.file.write_at(buffer, slot.position).await {
-                let failure = LogFailure::new("write", &slot.path, &error);
+            if let (Err(error), _) = slot.journal.file.write_at(buffer, slot.position).await {
+                let failure = LogFailure::new("write", &slot.journal.path, &error);
                 self.resources.fail(failure);
             }
         };
@@ -313,6 +307,11 @@ impl Commit {
         let written = file.write_slice_at(chunk.bytes.clone(), chunk.position);
         written.await.map_err(failed)?;
         chunk.segment.mark_written();
+        if is_planted(Canary::FlushedTooEarly) {
+            drop(file);
+            let synced = chunk.segment.sync(&self.resources.storage).await;
+            synced.map_err(failed)?;
+        }
         Ok(())
     }
 
@@ -384,6 +383,10 @@ impl Commit {
                 member.log.group_flushed(&member.mark);
             }
             commits.is_flushed(written);
+            // Now a checkpoint has little to flush. Later it might end a burst.
+            resources
+                .checkpoints
+                .note_bypassed(0, self.most_unflushed() / 2);
         }
     }
 
@@ -417,31 +420,13 @@ impl Commit {
 
     /// Makes durable what the groups up to this one wrote.
     async fn sync_through(&self, written: u64) -> Result<(), LogFailure> {
-        let mut journals: Vec<(PathBuf, Rc<File>)> = Vec::new();
-        let mut segments: Vec<Rc<Segment>> = Vec::new();
+        let mut files = Unflushed::default();
         for group in self.groups.borrow().iter() {
-            if group.sequence > written {
-                break;
-            }
-            let mut files = journals.iter();
-            if !files.any(|(_, file)| Rc::ptr_eq(file, &group.journal.1)) {
-                journals.push(group.journal.clone());
-            }
-            for segment in &group.segments {
-                add_segment(&mut segments, segment);
+            if group.sequence <= written {
+                files.add(&group.files);
             }
         }
-        let journal_syncs = join_all(journals.iter().map(|(path, file)| async move {
-            let synced = file.sync_data().await;
-            synced.map_err(|error| LogFailure::new("sync", path, &error))
-        }));
-        let storage = &self.resources.storage;
-        let segment_syncs = join_all(segments.iter().map(|segment| async move {
-            let synced = segment.sync(storage).await;
-            synced.map_err(|error| LogFailure::new("sync", segment.path(), &error))
-        }));
-        let (journals_synced, segments_synced) = futures_util::join!(journal_syncs, segment_syncs);
-        journals_synced.into_iter().chain(segments_synced).collect()
+        files.sync(&self.resources.storage).await
     }
 }
 
@@ -454,10 +439,4 @@ fn index_of(groups: &VecDeque<Group>, sequence: u64) -> Option<usize> {
 fn behind(groups: &VecDeque<Group>, sequence: u64) -> impl Iterator<Item = &Group> {
     let next = index_of(groups, sequence + 1).unwrap_or(0);
     groups.range(next.min(groups.len())..)
-}
-
-fn add_segment(segments: &mut Vec<Rc<Segment>>, segment: &Rc<Segment>) {
-    if !segments.iter().any(|known| Rc::ptr_eq(known, segment)) {
-        segments.push(Rc::clone(segment));
-    }
 }

@@ -16,7 +16,7 @@ use corelog_protocol::ShardId;
 
 use super::pace::Pace;
 use crate::log::{JournalOptions, LogError, LogFailure, ShardFile};
-use crate::runtime::{BLOCK, BufferPool, File, Notify, OpenMode, Storage, sleep};
+use crate::runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage, sleep};
 
 /// One write while filling a new file with zeros.
 const FILL_BYTES: usize = 1 << 20;
@@ -28,16 +28,22 @@ const BETWEEN_TRIES: Duration = Duration::from_millis(100);
 
 /// Where a group goes.
 pub(crate) struct JournalSlot {
-    pub(crate) file: Rc<File>,
-    pub(crate) path: PathBuf,
+    pub(crate) journal: Rc<OpenJournal>,
     pub(crate) position: u64,
     /// The group opened another file than the one before it: the last one is full.
     pub(crate) file_changed: bool,
 }
 
+/// A file that takes groups.
+pub(crate) struct OpenJournal {
+    pub(crate) file: File,
+    pub(crate) path: PathBuf,
+    /// A flush of this device is as good as a sync of the file.
+    pub(crate) is_saved_by: Option<Device>,
+}
+
 struct JournalFile {
-    file: Rc<File>,
-    path: PathBuf,
+    open: Rc<OpenJournal>,
     /// The last group in it; `None` while it is free.
     last_sequence: Option<u64>,
 }
@@ -165,12 +171,18 @@ impl JournalFiles {
         if !is_filled {
             let filled = fill_with_zeros(&file, pool, self.file_bytes).await;
             filled.map_err(|error| LogFailure::new("write", &path, &error))?;
+        }
+        // The last run may have ended between an old file's zeros and their sync.
+        if !is_filled || file.flushes().is_some() {
             let synced = file.sync_data().await;
             synced.map_err(|error| LogFailure::new("sync", &path, &error))?;
         }
         self.files.borrow_mut().push(JournalFile {
-            file: Rc::new(file),
-            path,
+            open: Rc::new(OpenJournal {
+                is_saved_by: file.is_saved_by(),
+                file,
+                path,
+            }),
             last_sequence: None,
         });
         self.room.notify_waiters();
@@ -223,8 +235,7 @@ impl JournalFiles {
         self.active.set(index);
         self.position.set(position + length);
         Some(JournalSlot {
-            file: chosen.file.clone(),
-            path: chosen.path.clone(),
+            journal: Rc::clone(&chosen.open),
             position,
             file_changed,
         })

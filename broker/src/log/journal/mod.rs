@@ -12,6 +12,7 @@ mod forming;
 mod group;
 mod pace;
 mod scan;
+mod unflushed;
 
 pub(crate) use commit::Commit;
 pub(crate) use files::JournalFiles;

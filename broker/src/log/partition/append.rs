@@ -6,7 +6,8 @@ use std::rc::Rc;
 use corelog_protocol::record::{BatchView, patch_log_append_time};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 
-use super::PartitionLog;
+use super::state::Appended;
+use super::{Berth, PartitionLog};
 use crate::log::segments::Segment;
 use crate::log::{AppendError, LogFailure};
 use crate::runtime::{AppendBuffer, BLOCK, now, unix_millis};
@@ -40,13 +41,7 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         append_time: Option<Timestamp>,
     ) -> Result<AppendInfo, AppendError> {
-        self.resources.check()?;
-        let disk_room = &self.resources.disk_room;
-        if let Some(path) = disk_room.missing_for_checkpoint() {
-            disk_room.append_refused(&path);
-            let bytes = batches.len() as u64;
-            return Err(AppendError::DiskFull { path, bytes });
-        }
+        self.check_room(batches.len())?;
         let end = self.log_end_offset();
         if base_offset != end {
             return Err(AppendError::Malformed(format!(
@@ -74,6 +69,60 @@ impl PartitionLog {
             max_timestamp,
             bytes: batches.len(),
         })
+    }
+
+    /// As [`PartitionLog::append`] at the log end, without a copy if the berth fits there.
+    pub(crate) async fn append_berth(
+        &self,
+        berth: Berth,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), AppendError> {
+        self.check_room(berth.len())?;
+        self.check_sizes(&berth)?;
+        self.state_mut().set_appending(true);
+        let appended = self.adopt_or_copy(berth, leader_epoch).await;
+        self.state_mut().set_appending(false);
+        appended
+    }
+
+    async fn adopt_or_copy(
+        &self,
+        berth: Berth,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), AppendError> {
+        let bytes = berth.len();
+        let (run, roll) = self.state().run_for_one_segment(&berth, unix_millis())?;
+        if run == bytes && !roll {
+            let segment = self.active_segment();
+            self.remove_unbegun(&segment).await?;
+            self.reserve(&segment, bytes).await?;
+            let small = self.resources.memory.append_buffer(BLOCK).await?;
+            if self.state().is_deleted() {
+                return Err(AppendError::Deleted);
+            }
+            if self.state().tail().fits(&berth) {
+                let appended = self
+                    .state_mut()
+                    .adopt(berth, small, leader_epoch, unix_millis);
+                self.resources.count(|stats| stats.berths_adopted += 1);
+                self.hand_to_journal(&appended, bytes);
+                return Ok(());
+            }
+        }
+        self.resources.count(|stats| stats.berths_copied += 1);
+        self.append_runs(&berth, leader_epoch).await.map(drop)
+    }
+
+    /// Refuses an append after a failure, and while a checkpoint waits for room on the disk.
+    fn check_room(&self, bytes: usize) -> Result<(), AppendError> {
+        self.resources.check()?;
+        let disk_room = &self.resources.disk_room;
+        if let Some(path) = disk_room.missing_for_checkpoint() {
+            disk_room.append_refused(&path);
+            let bytes = bytes as u64;
+            return Err(AppendError::DiskFull { path, bytes });
+        }
+        Ok(())
     }
 
     /// Refuses batches of which one fits no segment before any of them is appended.
@@ -120,8 +169,9 @@ impl PartitionLog {
             reserved?;
             self.take_memory(run).await?;
             let (bytes, after) = rest.split_at(run);
-            let largest = self.copy(bytes, leader_epoch)?;
-            max_timestamp = max_timestamp.max(Some(largest));
+            let appended = self.state_mut().append(bytes, leader_epoch, unix_millis)?;
+            self.hand_to_journal(&appended, run);
+            max_timestamp = max_timestamp.max(Some(appended.max_timestamp));
             rest = after;
         }
         max_timestamp.ok_or_else(|| AppendError::Malformed("no batch".to_owned()))
@@ -192,10 +242,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Copies a run of batches into the tail and puts the log in line for the journal.
-    fn copy(&self, run: &[u8], leader_epoch: LeaderEpoch) -> Result<Timestamp, AppendError> {
+    /// Puts the log in line for the journal with a run of batches that is in its tail.
+    fn hand_to_journal(&self, appended: &Appended, bytes: usize) {
         let mut state = self.state_mut();
-        let appended = state.append(run, leader_epoch, unix_millis)?;
         let commits = &self.resources.commits;
         let durability = state.config().durability;
         if durability != Durability::Sync
@@ -203,7 +252,7 @@ impl PartitionLog {
         {
             commits.flush_by(now() + interval);
         }
-        self.enter_line(&mut state, run.len());
+        self.enter_line(&mut state, bytes);
         drop(state);
         if appended.flush_due {
             commits.ask_for_flush();
@@ -214,7 +263,6 @@ impl PartitionLog {
         if appended.new_producers > 0 {
             self.note_new_producers(appended.new_producers);
         }
-        Ok(appended.max_timestamp)
     }
 }
 

@@ -4,6 +4,7 @@
 //! do. One task appends (the partition's); any number read.
 
 mod append;
+mod berth;
 mod compaction_state;
 pub(crate) mod first_dirty;
 pub(crate) mod folder;
@@ -19,6 +20,7 @@ mod tail;
 mod write_out;
 
 pub use append::AppendInfo;
+pub(crate) use berth::Berth;
 pub use log::PartitionLog;
 pub(crate) use open_logs::OpenLogs;
 pub(crate) use producer_bound::active_since;

@@ -8,7 +8,7 @@
 //! for what is left. When the next large append comes, the bytes in that block move to the front of
 //! its first chunk, so that a stream of large appends is one whole chunk each, with nothing left
 //! over to be written by itself. Before a small chunk that has more than a block, a large append
-//! closes it at its block's end.
+//! closes it at its block's end. A [berth](super::berth) becomes the same two chunks without the copy.
 //!
 //! `cursor`s count the bytes ever appended since the log was opened; unlike file positions they run
 //! on across segments.
@@ -18,6 +18,8 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 
+use super::berth::Berth;
+use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::Segment;
 use crate::runtime::{AppendBuffer, BLOCK, BufferSlice};
 
@@ -35,7 +37,9 @@ pub(crate) struct Chunk {
     pub(crate) position: u64,
     /// The cursor of the chunk's first byte.
     pub(crate) start: u64,
-    /// Bytes the chunk will take: its capacity, or less when it was closed early or cut.
+    /// Bytes it was made for: all of its memory, or the whole blocks of a berth.
+    size: usize,
+    /// Bytes the chunk will take: its size, or less when it was closed early or cut.
     limit: usize,
     /// Bytes from the start that the segment file holds.
     pub(crate) written_out: usize,
@@ -66,6 +70,7 @@ impl Chunk {
             segment,
             position,
             start,
+            size: limit,
             limit,
             written_out: 0,
             on_its_way: false,
@@ -88,9 +93,9 @@ impl Chunk {
         self.room() == 0
     }
 
-    /// Full to its capacity: its memory can be written as it is.
+    /// Full to its size: its memory can be written as it is.
     pub(crate) fn is_whole(&self) -> bool {
-        self.len() == self.buffer.capacity()
+        self.len() == self.size
     }
 
     pub(crate) fn capacity(&self) -> usize {
@@ -244,6 +249,49 @@ impl Tail {
         }
     }
 
+    /// The log ends where the berth expects it to, and its begun block has a chunk of its own.
+    pub(crate) fn fits(&self, berth: &Berth) -> bool {
+        let open = self.chunks.back().filter(|last| !last.is_full());
+        let begun = open.map_or(0, Chunk::len);
+        begun == berth.lead() || (is_planted(Canary::GuessNotChecked) && begun < berth.lead())
+    }
+
+    /// Takes a berth that fits as the next chunk, at `position` of `segment`. `small` takes the block that it
+    /// leaves begun.
+    pub(crate) fn adopt(
+        &mut self,
+        mut berth: Berth,
+        small: AppendBuffer,
+        segment: &Rc<Segment>,
+        position: u64,
+    ) {
+        assert!(self.fits(&berth), "a berth goes on where the log ends");
+        let is_open = self.chunks.back().is_some_and(|last| !last.is_full());
+        let (mut begun, mut written_out) = (0, 0);
+        if is_open && let Some(replaced) = self.chunks.pop_back() {
+            (begun, written_out) = (replaced.len(), replaced.written_out);
+            if !is_planted(Canary::BegunBlockLeftBehind) {
+                berth.parts_mut().0[..begun].copy_from_slice(&replaced.slice(0, begun));
+            }
+        }
+        let (position, start) = (position - begun as u64, self.end - begun as u64);
+        let length = begun + berth.len();
+        let size = length - length % BLOCK;
+        let whole = Chunk {
+            size,
+            limit: size,
+            written_out,
+            ..Chunk::new(berth.into_buffer(), segment.clone(), position, start)
+        };
+        let mut rest = Chunk::new(small, segment.clone(), position + size as u64, whole.end());
+        rest.append(&whole.slice(size, length));
+        self.end = rest.end();
+        self.chunks.push_back(whole);
+        if rest.len() > 0 {
+            self.chunks.push_back(rest);
+        }
+    }
+
     /// The last segment takes no more bytes.
     pub(crate) fn close_segment(&mut self) {
         if let Some(last) = self.chunks.back_mut() {
@@ -301,9 +349,18 @@ impl Tail {
         }
     }
 
-    /// The bytes that are written next are those of this batch.
+    /// Where the next batch begins: behind those whose bytes are still to come.
+    pub(crate) fn next_batch_start(&self) -> u64 {
+        self.batches.back().map_or(0, BatchPlace::end).max(self.end)
+    }
+
+    /// The next batch. Its bytes follow.
     pub(crate) fn begin_batch(&mut self, batch: BatchPlace) {
-        assert_eq!(batch.start, self.end, "batches lie behind each other");
+        assert_eq!(
+            batch.start,
+            self.next_batch_start(),
+            "batches lie behind each other"
+        );
         self.batches.push_back(batch);
     }
 

@@ -18,7 +18,7 @@ use corelog_protocol::Offset;
 use super::ReadError;
 use super::partition::{LogState, PartitionLog};
 use super::resources::Loan;
-use crate::runtime::{BLOCK, BufferSlice, ReadBuffer};
+use crate::runtime::{BLOCK, BufferSlice, ReadBuffer, now};
 use from_segments::Found;
 
 /// A piece of the log: memory of the tail, or bytes read from a segment.
@@ -244,6 +244,7 @@ impl PartitionLog {
             let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
             self.resources
                 .count(|stats| stats.read_bytes += bytes as u64);
+            self.resources.options.pace.read(now());
             bounds = Bounds {
                 from: next_offset,
                 max_bytes: bounds.max_bytes.saturating_sub(bytes),

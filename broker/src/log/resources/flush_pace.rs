@@ -1,7 +1,7 @@
 //! When a disk's cache is flushed although nobody waits for it.
 //!
 //! While a disk flushes its cache, it may do nothing else. So a burst goes on without a flush until one
-//! would take [`LONGEST_FLUSH`], and the cache is emptied when the writes pause. Where they never pause, or
+//! would take [`LONGEST_FLUSH`], and the cache is emptied when writes and reads pause. Where they never pause, or
 //! somebody waits for a flush now and then, it is flushed in small pieces instead.
 //!
 //! All shards have the same disk, and so they share this. It only decides: it is told of writes, flushes
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// How long small flushes follow one that somebody waited for.
 const AFTER_A_WAIT: Duration = Duration::from_secs(10);
 /// Bytes of a burst before any flush has told how fast they are.
-const FIRST_BURST: u64 = 1 << 30;
+const FIRST_BURST: u64 = 2 << 30;
 /// No flush that nobody waits for has fewer bytes: it would say nothing of how fast more are.
 const LEAST: u64 = 8 << 20;
 const ALONE_AFTER: Duration = Duration::from_millis(20);
@@ -38,6 +38,10 @@ struct State {
     flushing: Vec<Instant>,
     /// Bytes that a flush gets through in a second.
     rate: Option<f64>,
+    /// What a limit on the time of a start leaves for a flush, in time and in bytes: a flush that finds its work
+    /// done by another program's makes the disk look faster than it is.
+    longest: Option<(Duration, u64)>,
+    last_read: Option<Instant>,
     /// When the last write began or ended, or a flush ended that held writes back.
     last_write: Option<Instant>,
     /// A burst has ended in a flush, and the load went on.
@@ -56,6 +60,15 @@ pub(crate) struct Flush<'a> {
 }
 
 impl FlushPace {
+    /// For a disk that flushes `rate` bytes a second, where no flush is to take more than `longest`.
+    pub(crate) fn within(longest: Duration, rate: f64) -> Self {
+        Self(Mutex::new(State {
+            rate: Some(rate),
+            longest: Some((longest, (rate * longest.as_secs_f64()) as u64)),
+            ..State::default()
+        }))
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -76,6 +89,11 @@ impl FlushPace {
     /// A pause begins now at the earliest.
     pub(crate) fn write_ended(&self, now: Instant) {
         self.state().last_write = Some(now);
+    }
+
+    /// A consumer reads from the disk, and would stand still during a flush.
+    pub(crate) fn read(&self, now: Instant) {
+        self.state().last_read = Some(now);
     }
 
     /// The cache holds as much as it may, of which `most` is a bound.
@@ -108,9 +126,10 @@ impl FlushPace {
         flushing.any(|began| now - *began >= ALONE_AFTER)
     }
 
-    /// Nothing was written for so long.
+    /// Nothing was written or read for so long.
     pub(crate) fn pauses(&self, time: Duration, now: Instant) -> bool {
-        let last = self.state().last_write;
+        let state = self.state();
+        let last = state.last_write.max(state.last_read);
         last.is_none_or(|last| now - last >= time)
     }
 }
@@ -144,7 +163,11 @@ impl State {
         let somebody_waits = self
             .last_wait
             .is_some_and(|last| since(last) < AFTER_A_WAIT);
-        let in_time = |time: Duration| self.rate.map(|rate| (rate * time.as_secs_f64()) as u64);
+        let in_time = |time: Duration| {
+            let (longest, largest) = self.longest.unwrap_or((time, u64::MAX));
+            let bytes = self.rate? * time.min(longest).as_secs_f64();
+            Some(largest.min(bytes as u64))
+        };
         let limit = match self.is_lasting || somebody_waits {
             true => in_time(SMALL_FLUSH).unwrap_or(0),
             false => in_time(LONGEST_FLUSH).unwrap_or(FIRST_BURST),
@@ -210,6 +233,24 @@ mod tests {
         let after_a_pause = rig.write_until_due();
         let seconds = after_a_pause.as_secs_f64();
         assert!((3.9..4.2).contains(&seconds), "{seconds}");
+    }
+
+    #[test]
+    fn a_limit_holds_for_the_first_burst_too() {
+        let mut rig = Rig::new();
+        rig.pace = FlushPace::within(Duration::from_secs(1), (100 * MIB) as f64);
+        let seconds = rig.write_until_due().as_secs_f64();
+        assert!((0.9..1.1).contains(&seconds), "{seconds}");
+    }
+
+    #[test]
+    fn there_is_no_pause_while_the_disk_is_read() {
+        let Rig { pace, now } = Rig::new();
+        pace.wrote(100 * MIB, now);
+        assert!(pace.pauses(PAUSE, now + PAUSE));
+        pace.read(now + PAUSE);
+        assert!(!pace.pauses(PAUSE, now + PAUSE));
+        assert!(pace.pauses(PAUSE, now + 2 * PAUSE));
     }
 
     #[test]

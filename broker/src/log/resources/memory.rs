@@ -7,10 +7,12 @@ use futures_util::future::{Either, select};
 
 use super::{End, WriteOuts};
 use crate::log::LogFailure;
-use crate::runtime::{AppendBuffer, BufferPool, Charge};
+use crate::runtime::{AppendBuffer, BufferPool, Charge, Permit, Semaphore};
 
 /// Memory for groups being built and written.
 const JOURNAL_BYTES: usize = 8 << 20;
+/// Berths hold one part in so many of the budget at most: their senders may stop half-way.
+const BERTHS_SHARE: usize = 8;
 
 pub(crate) struct Memory {
     /// Tails, and behind them the cache of what the segments hold already.
@@ -21,6 +23,8 @@ pub(crate) struct Memory {
     /// Groups of the journal have a pool of their own: writing one must never wait for a tail, which
     /// waits for that write.
     pub(crate) journal: BufferPool,
+    /// One permit for each byte that berths may still take of the tails' memory.
+    berths: Semaphore,
     end: Rc<End>,
     write_outs: Rc<WriteOuts>,
 }
@@ -32,6 +36,7 @@ impl Memory {
             reads: budget.share(),
             compaction: budget.share(),
             journal: BufferPool::new(JOURNAL_BYTES),
+            berths: Semaphore::new(budget.budget() / BERTHS_SHARE),
             end: Rc::clone(end),
             write_outs: Rc::clone(write_outs),
         }
@@ -48,6 +53,15 @@ impl Memory {
             let _wanted = self.write_outs.want_memory();
             select(room, pin!(self.end.comes())).await;
         }
+    }
+
+    /// Memory for a berth, if it is free and nobody waits for any.
+    pub(crate) fn for_berth(&self, bytes: usize) -> Option<(AppendBuffer, Permit)> {
+        if self.write_outs.memory_is_wanted() {
+            return None;
+        }
+        let counted = self.berths.try_acquire(bytes)?;
+        Some((self.tails.append_buffer(bytes).ok()?, counted))
     }
 
     /// Room for what a read holds. `None` once the logs have ended: what the tails hold then may never be

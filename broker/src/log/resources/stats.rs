@@ -17,6 +17,9 @@ pub struct LogStats {
     pub segment_bytes: u64,
     /// Bytes that bypassed the journal.
     pub bypass_bytes: u64,
+    /// Appends that were received in the memory that is written, and those that were copied after all.
+    pub berths_adopted: u64,
+    pub berths_copied: u64,
     /// Checkpoints written.
     pub checkpoints: u64,
     /// Segments that left their log, and the bytes they held.

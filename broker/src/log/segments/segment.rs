@@ -18,7 +18,9 @@ use super::batch_scan::{Source, WalkFrom, walk};
 use super::checksums::{self, Checksums};
 use super::index::SegmentIndex;
 use super::open_files::{FileInUse, OpenFiles, SegmentFile};
-use crate::runtime::{BLOCK, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64};
+use crate::runtime::{
+    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64,
+};
 
 const SMALLEST_STEP: u64 = 64 << 10;
 const LARGEST_STEP: u64 = 16 << 20;
@@ -333,21 +335,24 @@ impl Segment {
         self.synced_changes.set(known.max(changes));
     }
 
-    /// Makes everything written so far durable, the folder entry included.
-    pub(crate) async fn sync(&self, storage: &Storage) -> io::Result<()> {
+    /// Makes everything written so far durable, the folder entry included. Names the device if that took a
+    /// flush of its whole cache, which then began after this call.
+    pub(crate) async fn sync(&self, storage: &Storage) -> io::Result<Option<Device>> {
         // One at a time: who waits for the same bytes finds them synced.
         let _permit = self.syncing.acquire(1).await;
         let changes = self.changes.get();
+        let mut flushed = None;
         if self.synced_changes.get() < changes {
             let file = self.file(storage).await?;
             file.sync_data().await?;
             self.note_synced(changes);
+            flushed = file.flushes();
         }
         if self.has_unsynced_name() {
             storage.sync_dir(self.folder()).await?;
             self.folder_unsynced.set(false);
         }
-        Ok(())
+        Ok(flushed)
     }
 
     /// A segment that took the place of an idle one has no file before its first append.

@@ -36,7 +36,7 @@ fn appended_records_are_read_back_before_and_after_a_clean_stop() {
                 .await
                 .unwrap();
             assert_eq!(info.last_offset.get(), info.base_offset.get() + 2);
-            model.sent.extend(values);
+            model.send(values);
         }
         while log.end_offset_at(Durability::Sync) < log.log_end_offset() {
             log.changed().await;

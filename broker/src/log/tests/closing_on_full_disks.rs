@@ -67,7 +67,7 @@ fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
                 let value = vec![7; length];
                 let bytes = batch(std::slice::from_ref(&value), 1);
                 let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None).await;
-                appended.map(|_| model.sent.push(value))
+                appended.map(|_| model.send([value]))
             };
             append(60_001).await.unwrap();
             platter.set_fault_hook(|operation, _| {

@@ -50,7 +50,7 @@ async fn append_all(log: &PartitionLog, random: &mut StdRng, large_percent: u32)
         let large = random.random_range(0..100) < large_percent;
         let values = values(random, large);
         let bytes = batch(&values, 1);
-        model.sent.extend(values);
+        model.send(values);
         log.append(&bytes, log.log_end_offset(), EPOCH, None)
             .await
             .unwrap();
@@ -138,7 +138,7 @@ fn a_deletion_beside_a_checkpoint_harms_neither_the_shard_nor_the_successor() {
                     let large = random.random_range(0..2) == 0;
                     let values = values(&mut random, large);
                     let bytes = batch(&values, 1);
-                    model.sent.extend(values);
+                    model.send(values);
                     log.append(&bytes, log.log_end_offset(), EPOCH, None)
                         .await
                         .unwrap();
@@ -177,7 +177,7 @@ fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
                     let value = vec![random.random(); 100]; // no checkpoint comes by itself
                     let values = vec![value];
                     let bytes = batch(&values, 1);
-                    model.sent.extend(values);
+                    model.send(values);
                     log.append(&bytes, log.log_end_offset(), EPOCH, None)
                         .await
                         .unwrap();
@@ -225,14 +225,14 @@ fn a_disk_that_fills_at_the_end_of_a_segment_leaves_the_log_as_it_was() {
                 let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None).await;
                 platter.clear_faults();
                 match appended {
-                    Ok(_) => model.sent.extend(values),
+                    Ok(_) => model.send(values),
                     Err(AppendError::DiskFull { .. }) => {
                         refused += 1;
                         assert_eq!(log.log_end_offset().get() as usize, model.sent.len());
                         append_all(other, &mut random, 50).await;
                         let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None);
                         appended.await.unwrap();
-                        model.sent.extend(values);
+                        model.send(values);
                     }
                     Err(error) => panic!("seed {seed}: {error}"),
                 }

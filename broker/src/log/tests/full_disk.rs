@@ -102,7 +102,7 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
                 let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None).await;
                 assert_eq!(appended.is_ok(), has_room, "{appended:?}");
                 if has_room {
-                    model.sent.extend(values);
+                    model.send(values);
                 }
                 platter.clear_faults();
             }
@@ -196,7 +196,7 @@ async fn append(log: &PartitionLog, model: &mut Model, random: &mut StdRng) -> b
         Err(AppendError::DiskFull { .. }) => false,
         appended => {
             appended.unwrap();
-            model.sent.extend(values);
+            model.send(values);
             true
         }
     }

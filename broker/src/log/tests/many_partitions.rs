@@ -43,7 +43,7 @@ async fn create_and_fill(disk: &Storage, random: &mut StdRng) -> Vec<Model> {
         for _ in 0..random.random_range(0..4) {
             let values = vec![vec![random.random(); random.random_range(0..5000)]];
             let bytes = batch(&values, 1);
-            model.sent.extend(values);
+            model.send(values);
             log.append(&bytes, log.log_end_offset(), EPOCH, None)
                 .await
                 .unwrap();

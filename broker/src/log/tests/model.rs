@@ -1,6 +1,7 @@
 //! What the tests believe a partition holds.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{Durability, Offset};
@@ -31,7 +32,7 @@ pub(super) enum Fault {
 /// happens.
 #[derive(Clone, Default)]
 pub(super) struct Model {
-    pub(super) sent: Vec<Vec<u8>>,
+    pub(super) sent: Vec<Rc<Vec<u8>>>,
     /// The key of each record, where the partition is compacted: a record may be gone when a later one
     /// has its key.
     pub(super) keys: Option<Vec<u8>>,
@@ -46,6 +47,10 @@ pub(super) struct Model {
 }
 
 impl Model {
+    pub(super) fn send(&mut self, values: impl IntoIterator<Item = Vec<u8>>) {
+        self.sent.extend(values.into_iter().map(Rc::new));
+    }
+
     /// The log must hold every acknowledged record, in order, with its bytes, and nothing that was
     /// not sent. Whatever else it holds is taken as sent from now on.
     pub(super) async fn check(&mut self, log: &PartitionLog, context: &str) -> Result<(), Fault> {

@@ -6,6 +6,7 @@
 //! its journal before the segments are synced, pass every test that does not cut the power at the
 //! right moment. These seeds do. So does one that forgets a log start it acknowledged.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,16 +14,18 @@ use corelog_protocol::{Durability, Offset};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::model::Fault;
-use super::rig::{EPOCH, batch, small_options, start, start_any, storage};
+use super::model::{Fault, Model};
+use super::rig::{EPOCH, batch, small_options, start, start_any, storage, synced};
 use super::workload::{
-    CHECKSUMS_CHECKED, Stop, check_all, new_models, plan, round_of_appends, seeds,
+    CHECKSUMS_CHECKED, Plan, Stop, check_all, new_models, plan, round_of_appends, seeds,
 };
 use crate::log::canary::{Canary, plant};
 use crate::log::{LogConfig, PartitionLog};
 use crate::runtime::{Simulator, sleep};
 
 const SEEDS: u64 = 500;
+/// Few starts take more.
+const STEPS_OF_A_START: u64 = 400;
 
 #[test]
 fn no_power_cut_takes_an_acknowledged_record() {
@@ -101,6 +104,120 @@ fn a_start_that_reads_no_extents_is_caught() {
     assert_is_caught(Canary::ExtentsNotRead, |_| true);
 }
 
+/// One flush of a segment may stand for the journal's too. But the flush for one group may cover the next one's
+/// write to the segment and miss its write to the journal. That shows only until something else is flushed, so
+/// here the power goes right behind the acknowledgement.
+#[test]
+fn one_flush_saves_a_large_append_and_what_the_journal_says_of_it() {
+    const APPENDS: i64 = 4;
+    let batch = batch(&[vec![1; 300_000]], 1);
+    let is_lost = |seed| {
+        let mut simulator = Simulator::new(seed);
+        simulator.disk().set_flushes_as_one(true);
+        let (disk, configs) = (storage(&simulator), [LogConfig::default()]);
+        simulator.run(async {
+            let rig = start(disk.clone(), small_options(), &configs).await;
+            for offset in (0..APPENDS).map(Offset::new) {
+                if offset.get() == APPENDS - 2 {
+                    // The segment has room for the last two by now, so they follow each other closely.
+                    synced(&rig.logs[&0]).await;
+                }
+                rig.logs[&0]
+                    .append(&batch, offset, EPOCH, None)
+                    .await
+                    .unwrap();
+                sleep(Duration::from_micros(5)).await;
+            }
+            synced(&rig.logs[&0]).await;
+        });
+        simulator.crash();
+        simulator.run(async {
+            let rig = start(disk, small_options(), &configs).await;
+            rig.logs[&0].log_end_offset() < Offset::new(APPENDS)
+        })
+    };
+    assert_eq!(seeds(SEEDS / 10).find(|seed| is_lost(*seed)), None);
+    for canary in [Canary::JournalRidesAlong, Canary::FlushedTooEarly] {
+        plant(Some(canary));
+        let caught = (0..SEEDS).find(|seed| is_lost(*seed));
+        plant(None);
+        let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
+        assert!(!is_lost(seed), "without the bug");
+    }
+}
+
+#[test]
+fn a_large_append_takes_one_flush_where_the_disk_flushes_as_one() {
+    for (flushes_as_one, expected) in [(true, 1), (false, 2)] {
+        let mut simulator = Simulator::new(0);
+        let (disk, storage) = (simulator.disk(), storage(&simulator));
+        disk.set_flushes_as_one(flushes_as_one);
+        simulator.run(async {
+            let rig = start(storage, small_options(), &[LogConfig::default()]).await;
+            // Until all journal files are filled.
+            sleep(Duration::from_secs(1)).await;
+            let (log, before) = (&rig.logs[&0], disk.counters().syncs);
+            let batch = batch(&[vec![1; 300_000]], 1);
+            log.append(&batch, Offset::ZERO, EPOCH, None).await.unwrap();
+            synced(log).await;
+            assert_eq!(disk.counters().syncs - before, expected);
+        });
+    }
+}
+
+#[test]
+fn a_berth_without_the_begun_block_is_caught() {
+    assert_is_caught(Canary::BegunBlockLeftBehind, |_| true);
+}
+
+#[test]
+fn a_berth_that_is_taken_wherever_the_log_ends_is_caught() {
+    assert_is_caught(Canary::GuessNotChecked, |_| true);
+}
+
+/// After the death of the process a start trusts what was written and not flushed. If the power goes before it
+/// has flushed that, the next one must not. Every seed above cuts starts at some of their steps; these at all.
+#[test]
+fn a_start_may_lose_its_power_between_any_two_steps() {
+    for seed in seeds(1).step_by(250) {
+        for stop in [Stop::Kill, Stop::PowerCut] {
+            let mut machine = Machine::new(seed, Stop::PowerCut);
+            machine.plan.large_percent = 25;
+            machine.plan.configs.truncate(2);
+            machine.plan.configs[0] = LogConfig {
+                durability: Durability::Written,
+                ..LogConfig::default()
+            };
+            machine.models = new_models(&machine.plan);
+            let mut millis = 1;
+            while machine.models[0].borrow().sent.len() < 30 {
+                machine.work(millis, "before").unwrap();
+                machine.stop(stop);
+                millis += 1;
+            }
+            let restore = machine.simulator.disk().snapshot();
+            let models: Vec<_> = machine
+                .models
+                .iter()
+                .map(|it| it.borrow().clone())
+                .collect();
+            for steps in 1.. {
+                restore();
+                machine.models = models.iter().map(|it| Rc::new(it.clone().into())).collect();
+                let has_started = machine.start_for(steps);
+                machine.stop(Stop::PowerCut);
+                let checked = machine.check(&format!("{stop:?}, then cut after {steps} steps"));
+                checked.unwrap_or_else(|fault| panic!("{fault}"));
+                machine.stop(Stop::Kill);
+                if has_started {
+                    assert!(steps > 50, "a start of {steps} steps");
+                    break;
+                }
+            }
+        }
+    }
+}
+
 /// Whatever the durability of their topics, no power cut takes records for longer than `flush_age`.
 #[test]
 fn what_was_written_for_long_is_durable() {
@@ -161,29 +278,84 @@ fn assert_is_caught_after(stop: Stop, canary: Canary, is_caught: impl Fn(&Fault)
     assert_eq!(run_seed(seed, stop), Ok(()), "without the bug");
 }
 
-fn run_seed(seed: u64, stop: Stop) -> Result<(), Fault> {
-    let mut random = StdRng::seed_from_u64(seed);
-    let plan = plan(&mut random, stop);
-    let mut simulator = Simulator::new(seed);
-    let disk = storage(&simulator);
-    let models = new_models(&plan);
-    for round in 0..plan.rounds {
-        let context = format!("seed {seed}, {stop:?}, round {round}");
-        let millis = random.random_range(1..200);
-        let workload_seed = random.random();
-        let round = round_of_appends(&disk, &plan, &models, workload_seed, &context);
-        if let Some(Err(fault)) = simulator.run_until(Duration::from_millis(millis), round) {
-            return Err(fault);
-        }
-        match stop {
-            Stop::PowerCut => simulator.crash(),
-            Stop::Kill => simulator.kill(),
+fn run_seed(seed: u64, worst: Stop) -> Result<(), Fault> {
+    let mut machine = Machine::new(seed, worst);
+    for round in 0..machine.plan.rounds {
+        let millis = machine.random.random_range(1..200);
+        machine.work(millis, &format!("{worst:?}, round {round}"))?;
+        let only_dies = machine.random.random_ratio(1, 4);
+        machine.stop(if only_dies { Stop::Kill } else { worst });
+        if only_dies || machine.random.random_ratio(1, 4) {
+            let steps = machine.random.random_range(1..STEPS_OF_A_START);
+            machine.start_for(steps);
+            machine.stop(worst);
         }
     }
-    simulator.run(async {
-        let rig = start_any(disk.clone(), plan.options.clone(), &plan.configs).await;
-        check_all(&rig, &models, &format!("seed {seed}, {stop:?}, at the end")).await?;
-        rig.shard.close().await.unwrap();
-        Ok(())
-    })
+    machine.check(&format!("{worst:?}, at the end"))
+}
+
+/// A simulated machine with a load, and what its logs must hold.
+struct Machine {
+    simulator: Simulator,
+    random: StdRng,
+    plan: Plan,
+    models: Vec<Rc<RefCell<Model>>>,
+}
+
+impl Machine {
+    /// One whose records are to survive `worst`.
+    fn new(seed: u64, worst: Stop) -> Machine {
+        let mut random = StdRng::seed_from_u64(seed);
+        let plan = plan(&mut random, worst);
+        let simulator = Simulator::new(seed);
+        simulator.disk().set_flushes_as_one(seed.is_multiple_of(2));
+        Machine {
+            models: new_models(&plan),
+            simulator,
+            random,
+            plan,
+        }
+    }
+
+    /// Starts, checks the logs and appends, for so long.
+    fn work(&mut self, millis: u64, when: &str) -> Result<(), Fault> {
+        let (disk, context) = (storage(&self.simulator), self.context(when));
+        let seed = self.random.random();
+        let round = round_of_appends(&disk, &self.plan, &self.models, seed, &context);
+        let ended = self
+            .simulator
+            .run_until(Duration::from_millis(millis), round);
+        ended.unwrap_or(Ok(()))
+    }
+
+    /// Whether so many steps were enough for a start.
+    fn start_for(&mut self, steps: u64) -> bool {
+        let Plan {
+            options, configs, ..
+        } = &self.plan;
+        let start = start_any(storage(&self.simulator), options.clone(), configs);
+        self.simulator.run_steps(steps, start).is_some()
+    }
+
+    fn stop(&mut self, how: Stop) {
+        match how {
+            Stop::PowerCut => self.simulator.crash(),
+            Stop::Kill => self.simulator.kill(),
+        }
+    }
+
+    /// Starts, checks the logs and stops cleanly.
+    fn check(&mut self, when: &str) -> Result<(), Fault> {
+        let (disk, context) = (storage(&self.simulator), self.context(when));
+        self.simulator.run(async {
+            let rig = start_any(disk, self.plan.options.clone(), &self.plan.configs).await;
+            check_all(&rig, &self.models, &context).await?;
+            rig.shard.close().await.unwrap();
+            Ok(())
+        })
+    }
+
+    fn context(&self, when: &str) -> String {
+        format!("seed {}, {when}", self.simulator.seed())
+    }
 }

@@ -190,7 +190,7 @@ async fn append(log: &PartitionLog, world: &RefCell<World>, random: &mut StdRng)
     };
     let value = vec![random.random(); length];
     let bytes = batch(std::slice::from_ref(&value), 1);
-    world.borrow_mut().model.sent.push(value);
+    world.borrow_mut().model.send([value]);
     let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None);
     appended.await.unwrap();
     if random.random_range(0..3) == 0 {

@@ -174,7 +174,8 @@ pub(super) fn batch(values: &[Vec<u8>], timestamp: i64) -> Bytes {
 
 /// As [`batch`], with a key of one byte for each record.
 pub(super) fn keyed_batch(values: &[Vec<u8>], keys: Option<&[u8]>, timestamp: i64) -> Bytes {
-    let mut builder = BatchBuilder::new(Compression::None, 1024);
+    let bytes: usize = values.iter().map(Vec::len).sum();
+    let mut builder = BatchBuilder::new(Compression::None, bytes + 1024);
     for (index, value) in values.iter().enumerate() {
         let key = keys.map(|keys| &keys[index..=index]);
         builder

@@ -6,8 +6,10 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::BufMut;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Durability, Offset};
+use futures_util::future::select_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -222,12 +224,12 @@ pub(super) async fn round_of_appends(
     context: &str,
 ) -> Result<(), Fault> {
     let rig = start_checked(disk, plan, models, context).await?;
-    let mut appenders = Vec::new();
+    let (mut readers, mut appenders) = (Vec::new(), Vec::new());
     for (&index, log) in &rig.logs {
         let mut random = StdRng::seed_from_u64(seed ^ index as u64);
         let level = plan.stop.survived_by();
         let reader = read_for_ever(log.clone(), models[index].clone(), random.random(), level);
-        appenders.push(spawn(reader));
+        readers.push(spawn(reader));
         let appender = append_for_ever(
             log.clone(),
             models[index].clone(),
@@ -245,10 +247,8 @@ pub(super) async fn round_of_appends(
     if let Some(disk) = &plan.filled {
         appenders.push(spawn(fill_for_ever(disk.clone(), seed)));
     }
-    for appender in appenders {
-        appender.await;
-    }
-    Ok(())
+    let (problem, ..) = select_all(readers).await;
+    Err(Fault::Wrong(format!("{context}: {problem}")))
 }
 
 /// Someone else fills the disk, to the last byte or file or nearly so, and makes room again.
@@ -305,13 +305,13 @@ fn compact_for_ever(rig: &Rig, level: Durability) -> impl Future<Output = ()> + 
     }
 }
 
-/// Reads from anywhere in the log: what comes is what was sent.
+/// Reads from anywhere in the log, until what comes is not what was sent.
 async fn read_for_ever(
     log: Rc<PartitionLog>,
     model: Rc<RefCell<Model>>,
     seed: u64,
     level: Durability,
-) {
+) -> String {
     let mut random = StdRng::seed_from_u64(seed);
     loop {
         sleep(Duration::from_micros(random.random_range(1..5000))).await;
@@ -326,14 +326,16 @@ async fn read_for_ever(
         if model.cuts != cuts || model.cutting_to.is_some() || log.log_start_offset() > from {
             continue; // it read what is no longer there
         }
-        let bytes = read.unwrap_or_else(|error| panic!("a read from {from}: {error}"));
-        assert!(
-            !bytes.is_empty(),
-            "a read from {from} to {end} gives nothing"
-        );
-        let at = usize::try_from(from.get()).unwrap();
-        let compared = model.compare(at, &bytes.to_bytes());
-        compared.unwrap_or_else(|(at, problem)| panic!("a read from {from}: {at}: {problem}"));
+        let bytes = match read {
+            Ok(bytes) if bytes.is_empty() => {
+                return format!("a read from {from} to {end} gives nothing");
+            }
+            Ok(bytes) => bytes.to_bytes(),
+            Err(error) => return format!("a read from {from}: {error}"),
+        };
+        if let Err((at, problem)) = model.compare(usize::try_from(from.get()).unwrap(), &bytes) {
+            return format!("a read from {from}: {at}: {problem}");
+        }
     }
 }
 
@@ -420,16 +422,27 @@ pub(super) async fn try_append_one(
     let sent_before = model.borrow().sent.len();
     {
         let mut model = model.borrow_mut();
-        model.sent.extend(values);
+        model.send(values);
         if let (Some(all), Some(new)) = (&mut model.keys, keys) {
             all.extend(new);
         }
     }
-    let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None).await;
+    // Large ones come in a berth, in one that was made for another end of the log, or in none.
+    let ahead = [Some(0), Some(0), Some(bytes.len()), None][bytes.len() % 4];
+    let appended = match ahead.and_then(|ahead| log.berth(ahead, bytes.len())) {
+        Some(mut berth) => {
+            berth.room().put_slice(&bytes);
+            log.append_berth(berth, EPOCH).await
+        }
+        None => log
+            .append(&bytes, log.log_end_offset(), EPOCH, None)
+            .await
+            .map(drop),
+    };
     if appended.is_err() {
         model.borrow_mut().truncate(sent_before);
     }
-    appended.map(|_| ())
+    appended
 }
 
 /// Appends to every log that is open, and waits until all of it is durable.

@@ -1,5 +1,6 @@
 //! Since when the machine has kept what was written.
 
+use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -23,14 +24,18 @@ pub(super) fn since(folder: &Path) -> Option<u32> {
 /// The number of the kernel's folder about the file system, which is made anew when a disk is mounted, and not
 /// when a container or a service gets a view of its own.
 fn file_system(folder: &Path) -> Option<u64> {
-    let device = fs::metadata(folder).ok()?.dev();
-    let device = format!("/sys/dev/block/{}:{}", major(device), minor(device));
-    let device = fs::read_link(device).ok()?;
+    let device = name_of(fs::metadata(folder).ok()?.dev())?;
     let mut folders = ["ext4", "xfs"].iter().map(|name| {
-        let about = Path::new("/sys/fs").join(name).join(device.file_name()?);
+        let about = Path::new("/sys/fs").join(name).join(&device);
         Some(fs::metadata(about).ok()?.ino())
     });
     folders.find_map(|found| found)
+}
+
+/// What the kernel calls a block device, such as `vda1`.
+pub(super) fn name_of(device: u64) -> Option<OsString> {
+    let link = format!("/sys/dev/block/{}:{}", major(device), minor(device));
+    Some(fs::read_link(link).ok()?.file_name()?.to_owned())
 }
 
 fn mount(folder: &Path) -> Option<u64> {

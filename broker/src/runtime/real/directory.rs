@@ -1,38 +1,32 @@
 //! A directory of the real file system.
 //!
 //! Operations on names and small files are ordinary system calls on the executor's blocking thread.
-//! None is on the path of a record, and glommio's own versions cover only half of them.
+//! None is on the path of a record.
 
 mod caches;
 
 use std::fs;
 use std::io::{self, Read, Write};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use glommio::io::{DmaFile, OpenOptions};
 use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
 use rustix::io::Errno;
 
 use super::super::buffer::BLOCK;
+use super::super::engine::{self, blocking};
 use super::super::fs::{
     Behind, DirEntry, FreeSpace, OpenMode, Part, PartRead, SmallFile, at, is_short_of_files,
     temporary, too_late, too_long,
 };
-use super::blocking::blocking;
 use super::boot::since;
 use super::descriptors::Descriptors;
-use super::file::{DirectFile, plain};
+use super::file::DirectFile;
 use super::folder_syncs::FolderSyncs;
-use super::gate::gated;
 use super::side_by_side::open_side_by_side;
 
-/// Holds one block of data; see [`Directory::settle_polling`].
+/// Holds one block of data, which a build with glommio reads before any other.
 const POLLING_PROBE: &str = ".polling-probe";
-/// What it holds, over and over. Zeros would not do: programs that copy files leave holes for them.
-const PROBE_TEXT: &[u8] =
-    b"corelog-broker reads this block at every start, before any other file.\n";
 /// ext4, XFS and btrfs, as statfs(2) names them. Others, such as FUSE, may ignore a sync of the whole
 /// file system and report success.
 const SYNCED_WHOLE: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
@@ -52,43 +46,21 @@ pub(in crate::runtime) struct Directory {
 
 impl Directory {
     pub(in crate::runtime) async fn open(root: PathBuf) -> io::Result<Self> {
-        let directory = Self {
+        let opened = async {
+            let folder = root.clone();
+            blocking(|| fs::create_dir_all(folder)).await?;
+            #[cfg(feature = "glommio")]
+            engine::settle_polling(root.join(POLLING_PROBE)).await?;
+            Ok(())
+        };
+        opened
+            .await
+            .map_err(|error| at("open storage", &root, &error))?;
+        Ok(Self {
             root,
             syncs: FolderSyncs::default(),
             descriptors: Descriptors::default(),
-        };
-        directory
-            .settle_polling()
-            .await
-            .map_err(|error| at("open storage", &directory.root, &error))?;
-        Ok(directory)
-    }
-
-    /// Opens a file that holds data before any other on this device. glommio reads from the first file
-    /// it opens to find out whether the device can be polled. On an empty file that read succeeds
-    /// without reaching the device, and every later read fails with EOPNOTSUPP.
-    async fn settle_polling(&self) -> io::Result<()> {
-        let path = self.root.join(POLLING_PROBE);
-        let root = self.root.clone();
-        let probe = path.clone();
-        blocking(move || {
-            fs::create_dir_all(root)?;
-            let block: Vec<u8> = PROBE_TEXT.iter().copied().cycle().take(BLOCK).collect();
-            // Its length alone proves nothing: a hole is answered by the file system.
-            if fs::read(&probe).is_ok_and(|found| found == block) {
-                return Ok(());
-            }
-            let mut file = fs::OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(probe)?;
-            file.write_all(&block)?;
-            file.sync_all()
         })
-        .await?;
-        let file = gated(DmaFile::open(&path)).await.map_err(plain)?;
-        gated(file.close()).await.map_err(plain)
     }
 
     fn path(&self, path: &Path) -> PathBuf {
@@ -101,7 +73,7 @@ impl Directory {
         mode: OpenMode,
     ) -> io::Result<DirectFile> {
         let full = self.path(path);
-        let file = open_direct(&full, mode).await;
+        let file = engine::File::open(&full, mode).await;
         let file = file.map_err(|error| at("open", &full, &error))?;
         Ok(DirectFile::new(file, full))
     }
@@ -467,27 +439,4 @@ fn unwritten_bytes() -> io::Result<u64> {
             .ok_or_else(|| io::Error::other(format!("/proc/meminfo has no {name}")))
     };
     Ok((kib_of("Dirty:")? + kib_of("Writeback:")?) << 10)
-}
-
-/// Opens a file that may lose its name meanwhile. glommio asks for the file system of what it has
-/// opened by its path and panics when that is gone, so it gets one that lasts: that of an open
-/// descriptor.
-async fn open_direct(path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(mode != OpenMode::Read);
-    let mut named = options.clone();
-    match mode {
-        OpenMode::Read | OpenMode::ReadWrite => {}
-        OpenMode::CreateNew => {
-            named.create_new(true);
-        }
-        OpenMode::CreateOrOpen => {
-            named.create(true);
-        }
-    }
-    let named = gated(named.buffered_open(path)).await.map_err(plain)?;
-    let lasting = format!("/proc/self/fd/{}", named.as_raw_fd());
-    let direct = gated(options.dma_open(&lasting)).await.map_err(plain);
-    gated(named.close()).await.map_err(plain)?;
-    direct
 }

@@ -1,108 +1,58 @@
 //! A file opened with `O_DIRECT`.
 
-#![expect(
-    unsafe_code,
-    reason = "asks a descriptor that glommio owns for its length"
-)]
-
+use std::cell::OnceCell;
 use std::io;
-use std::mem::ManuallyDrop;
-use std::os::fd::{AsRawFd, FromRawFd};
-use std::os::unix::fs::MetadataExt;
+use std::ops::Range;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use glommio::GlommioError;
-use glommio::io::{DmaBuffer, DmaFile, ReadResult};
+use rustix::fs::{AtFlags, Statx, StatxFlags, statx};
 
 use super::super::buffer::BLOCK;
-use super::super::fs::{MAX_IO, MAX_READ, at};
+use super::super::engine;
+use super::super::fs::{Device, MAX_IO, MAX_READ, at};
+use super::super::memory::Memory;
 use super::super::read_buffer::ReadBuffer;
-use super::blocking::counted;
-use super::gate::gated;
+use super::shared_flush;
 
 pub(in crate::runtime) struct DirectFile {
-    file: DmaFile,
+    file: engine::File,
     path: PathBuf,
-}
-
-/// The system's error inside glommio's, whose own text is for debugging.
-pub(super) fn plain(error: GlommioError<()>) -> io::Error {
-    match error.raw_os_error() {
-        Some(code) => io::Error::from_raw_os_error(code),
-        None => error.into(),
-    }
+    flushes: OnceCell<Option<Device>>,
 }
 
 impl DirectFile {
-    pub(super) fn new(file: DmaFile, path: PathBuf) -> Self {
-        Self { file, path }
+    pub(super) fn new(file: engine::File, path: PathBuf) -> Self {
+        let flushes = OnceCell::new();
+        Self {
+            file,
+            path,
+            flushes,
+        }
     }
 
     pub(in crate::runtime) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Writes bytes that are all of a block of memory. Up to [`MAX_IO`] of them go to the kernel as they
-    /// are; more, and the rest of a short write, go through copies, because glommio writes whole buffers
-    /// only. So does memory of a pool that was made outside this executor.
+    /// Writes a part of a block of memory.
     pub(in crate::runtime) async fn write_memory(
         &self,
-        memory: Option<Rc<DmaBuffer>>,
-        bytes: &[u8],
+        memory: &Memory,
+        part: Range<usize>,
         position: u64,
     ) -> io::Result<()> {
-        let buffer = match memory {
-            Some(buffer) if bytes.len() <= MAX_IO => buffer,
-            _ => return self.write_copied(bytes, position).await,
-        };
-        assert!(
-            buffer.as_ptr() == bytes.as_ptr(),
-            "the bytes are the memory's own"
-        );
-        assert!(
-            buffer.len() == bytes.len(),
-            "the bytes are all of the memory"
-        );
-        let written = gated(self.file.write_rc_at(buffer, position))
-            .await
-            .map_err(plain)?;
-        if written == bytes.len() {
-            return Ok(());
-        }
-        let written = whole_blocks(written)?;
-        self.write_copied(&bytes[written..], position + written as u64)
-            .await
-    }
-
-    pub(in crate::runtime) async fn write_copied(
-        &self,
-        bytes: &[u8],
-        position: u64,
-    ) -> io::Result<()> {
-        let mut done = 0;
-        while done < bytes.len() {
-            let part = &bytes[done..bytes.len().min(done + MAX_IO)];
-            let buffer = Rc::new(self.copy(part));
-            let written = gated(self.file.write_rc_at(buffer, position + done as u64))
-                .await
-                .map_err(plain)?;
-            done += if written == part.len() {
-                written
-            } else {
-                whole_blocks(written)?
-            };
+        let (buffer, mut left) = memory.for_engine(part);
+        let mut position = position;
+        while !left.is_empty() {
+            let next = left.start..left.end.min(left.start + MAX_IO);
+            let written = self.file.write(Rc::clone(&buffer), next, position).await?;
+            let written = whole_blocks(written)?;
+            left.start += written;
+            position += written as u64;
         }
         Ok(())
-    }
-
-    fn copy(&self, bytes: &[u8]) -> DmaBuffer {
-        let mut buffer = self.file.alloc_dma_buffer(bytes.len());
-        let target = buffer.as_mut_ptr();
-        // SAFETY: the buffer is new and has room for these bytes; writing through the pointer does not
-        // look at the memory, which nobody has initialised.
-        unsafe { target.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len()) };
-        buffer
     }
 
     pub(in crate::runtime) async fn read_at(
@@ -134,21 +84,15 @@ impl DirectFile {
     /// Reads the blocks that hold `len` bytes from a block's start. A read that comes back short at a
     /// whole block is tried again where it ended, since only the end of the file may cut it.
     async fn read_blocks(&self, position: u64, len: usize) -> io::Result<ReadBuffer> {
-        let size = len.next_multiple_of(BLOCK);
-        let read = gated(self.file.read_at_aligned(position, size))
-            .await
-            .map_err(plain)?;
+        let size = len.next_multiple_of(BLOCK).max(BLOCK);
+        let read = self.file.read(position, size).await?;
         if read.len() >= len || read.is_empty() || !read.len().is_multiple_of(BLOCK) {
             return Ok(ReadBuffer::from_direct(read));
         }
         let mut bytes = read.to_vec();
         while bytes.len() < len {
-            let more: ReadResult = gated(
-                self.file
-                    .read_at_aligned(position + bytes.len() as u64, size - bytes.len()),
-            )
-            .await
-            .map_err(plain)?;
+            let from = position + bytes.len() as u64;
+            let more = self.file.read(from, size - bytes.len()).await?;
             bytes.extend_from_slice(&more);
             if more.is_empty() || !more.len().is_multiple_of(BLOCK) {
                 break;
@@ -158,55 +102,60 @@ impl DirectFile {
     }
 
     pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
-        gated(self.file.fdatasync()).await.map_err(plain)
+        self.file.sync_data().await
     }
 
     pub(in crate::runtime) async fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
         let end = position
             .checked_add(len)
             .ok_or(io::ErrorKind::FileTooLarge)?;
-        gated(self.file.pre_allocate(end, false))
-            .await
-            .map_err(plain)
+        self.file.allocate(end, false).await
     }
 
     pub(in crate::runtime) async fn hold_space(&self, end: u64) -> io::Result<()> {
-        gated(self.file.pre_allocate(end, true))
-            .await
-            .map_err(plain)
+        self.file.allocate(end, true).await
     }
 
     pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
-        counted(gated(self.file.truncate(len))).await.map_err(plain)
+        self.file.truncate(len).await
     }
 
     pub(in crate::runtime) fn len(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
+        Ok(self.metadata()?.stx_size)
     }
 
     pub(in crate::runtime) fn links(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.nlink())
+        Ok(self.metadata()?.stx_nlink.into())
     }
 
     pub(in crate::runtime) fn has_holes(&self) -> io::Result<bool> {
         /// What `st_blocks` counts in, whatever the file system's own blocks (stat(2)).
         const COUNTED_BYTES: u64 = 512;
         let found = self.metadata()?;
-        Ok(found.blocks() * COUNTED_BYTES < found.len())
+        Ok(found.stx_blocks * COUNTED_BYTES < found.stx_size)
     }
 
-    /// Asks the descriptor: glommio's own way goes by the path, which a rename makes wrong.
-    fn metadata(&self) -> io::Result<std::fs::Metadata> {
-        // SAFETY: the descriptor is open as long as `self.file`, and `ManuallyDrop` leaves it open.
-        let file = ManuallyDrop::new(unsafe { std::fs::File::from_raw_fd(self.file.as_raw_fd()) });
-        file.metadata()
+    pub(in crate::runtime) fn flushes(&self) -> Option<Device> {
+        *self
+            .flushes
+            .get_or_init(|| shared_flush::device_flushed_by(self.file.as_fd()))
+    }
+
+    pub(in crate::runtime) fn is_saved_by(&self, device: Device) -> bool {
+        shared_flush::has_no_fast_commits(device)
+            && self
+                .len()
+                .is_ok_and(|len| shared_flush::is_written_in_place(self.file.as_fd(), len))
+    }
+
+    fn metadata(&self) -> io::Result<Statx> {
+        let wanted = StatxFlags::SIZE | StatxFlags::NLINK | StatxFlags::BLOCKS;
+        Ok(statx(&self.file, "", AtFlags::EMPTY_PATH, wanted)?)
     }
 
     pub(in crate::runtime) async fn close(self) -> io::Result<()> {
-        let path = self.path;
-        gated(self.file.close())
-            .await
-            .map_err(|error| at("close", &path, &plain(error)))
+        let closed = self.file.close().await;
+        closed.map_err(|error| at("close", &self.path, &error))
     }
 }
 

@@ -5,7 +5,8 @@
 //! A sync that was already under way does not cover it. The same holds for truncation and allocation. A
 //! created, renamed or removed name is certain once a `sync_dir` of its directory covers it in the same
 //! way; syncing a file does not save its name, and syncing a directory does not save the name of the
-//! directory itself. A `sync_together` covers its files and their names.
+//! directory itself. A `sync_together` covers its files and their names. On a disk that *flushes as one*, a
+//! `sync_data` also covers direct writes to other files, where they only replace bytes that are certain.
 //!
 //! When the **power goes**, each change that is not certain, in flight or complete, is independently
 //! kept, dropped, or, if it is a write, torn at sectors of 512 bytes; a write may leave its growth of
@@ -91,7 +92,7 @@ pub struct DiskCounters {
 
 type FaultHook = Box<dyn FnMut(Operation, &Path) -> Option<Fault>>;
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 struct Inode {
     /// What reads see.
     current: Image,
@@ -99,6 +100,8 @@ struct Inode {
     durable: Image,
     /// Completed changes that no sync has covered, oldest first, with their sequence.
     pending: Vec<(u64, Change)>,
+    /// It is written through the page cache.
+    is_cached: bool,
 }
 
 struct State {
@@ -118,6 +121,7 @@ struct State {
     capacity: Option<u64>,
     most_files: Option<u64>,
     syncs_together: bool,
+    flushes_as_one: bool,
     counters: DiskCounters,
     hook: Option<FaultHook>,
 }
@@ -141,6 +145,7 @@ impl SimulatedDisk {
             capacity: None,
             most_files: None,
             syncs_together: true,
+            flushes_as_one: false,
             counters: DiskCounters::default(),
             hook: None,
         })))
@@ -186,6 +191,11 @@ impl SimulatedDisk {
     /// Whether files can be synced together, as on most file systems.
     pub fn set_syncs_together(&self, syncs_together: bool) {
         self.0.borrow_mut().syncs_together = syncs_together;
+    }
+
+    /// Whether a sync flushes the cache of the whole device: see the fault model.
+    pub fn set_flushes_as_one(&self, flushes_as_one: bool) {
+        self.0.borrow_mut().flushes_as_one = flushes_as_one;
     }
 
     /// Damages one bit, on the platter too.
@@ -254,6 +264,17 @@ impl SimulatedDisk {
         file.durable.write(0, bytes);
         file.current = file.durable.clone();
         Ok(())
+    }
+
+    /// Returns a function that makes the disk what it is now, with all that is uncertain. Both are for a machine
+    /// that has stopped.
+    pub fn snapshot(&self) -> impl Fn() + use<> {
+        let (disk, state) = (self.clone(), self.0.borrow());
+        let then = (state.namespace.clone(), state.inodes.clone(), state.boot);
+        move || {
+            let state = &mut *disk.0.borrow_mut();
+            (state.namespace, state.inodes, state.boot) = then.clone();
+        }
     }
 
     pub fn counters(&self) -> DiskCounters {
@@ -457,6 +478,18 @@ impl State {
                 change.apply(&mut file.durable);
             } else {
                 file.pending.push((sequence, change));
+            }
+        }
+    }
+
+    /// Makes the writes durable that were complete before `covered` and need no more than the device's flush.
+    fn flush_device(&mut self, covered: u64) {
+        for file in self.inodes.values_mut().filter(|file| !file.is_cached) {
+            let pending = file.pending.iter();
+            let saved =
+                pending.take_while(|(at, it)| *at < covered && it.is_in_place(&file.durable));
+            for (_, change) in file.pending.drain(..saved.count()) {
+                change.apply(&mut file.durable);
             }
         }
     }

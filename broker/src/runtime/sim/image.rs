@@ -11,19 +11,29 @@ const PAGE: usize = 4096;
 /// What a device writes as one: a torn write keeps or loses whole sectors.
 const SECTOR: usize = 512;
 
-/// The content of a file. Pages are shared between clones until one of them changes, so that the image
+/// The content of a file. Pages are shared with the write that brought them and between clones, so that the image
 /// on the platter and the image that reads see cost little more than one.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Image {
-    pages: BTreeMap<u64, Rc<[u8; PAGE]>>,
+    pages: BTreeMap<u64, Page>,
     len: u64,
     /// Space held up to here, whatever the length.
     held: u64,
+    /// Every byte below was written, if only with a zero.
+    filled: u64,
 }
+
+/// A page within the bytes of a write.
+#[derive(Debug, Clone)]
+struct Page(Rc<[u8]>, usize);
 
 impl Image {
     pub(super) fn len(&self) -> u64 {
         self.len
+    }
+
+    pub(super) fn filled(&self) -> u64 {
+        self.filled
     }
 
     /// Bytes that it takes from the disk.
@@ -34,65 +44,70 @@ impl Image {
     /// The bytes from `position`, fewer than asked for at the end of the file. Holes read as zeroes.
     pub(super) fn read(&self, position: u64, len: usize) -> Vec<u8> {
         let end = self.len.min(position.saturating_add(len as u64));
-        let mut bytes = vec![0; end.saturating_sub(position) as usize];
-        let mut done = 0;
-        while done < bytes.len() {
-            let (page, within) = locate(position + done as u64);
-            let take = (PAGE - within).min(bytes.len() - done);
-            if let Some(page) = self.pages.get(&page) {
-                bytes[done..done + take].copy_from_slice(&page[within..within + take]);
-            }
-            done += take;
+        let len = end.saturating_sub(position) as usize;
+        let mut bytes = Vec::with_capacity(len);
+        while bytes.len() < len {
+            let (page, within) = locate(position + bytes.len() as u64);
+            let take = (PAGE - within).min(len - bytes.len());
+            bytes.extend_from_slice(&self.page(page)[within..within + take]);
         }
         bytes
     }
 
+    fn page(&self, page: u64) -> &[u8] {
+        match self.pages.get(&page) {
+            Some(Page(bytes, start)) => &bytes[*start..start + PAGE],
+            None => &[0; PAGE],
+        }
+    }
+
     /// Writes, and extends the file to the end of what was written.
     pub(super) fn write(&mut self, position: u64, bytes: &[u8]) {
+        self.write_shared(position, &bytes.into());
+    }
+
+    fn write_shared(&mut self, position: u64, bytes: &Rc<[u8]>) {
         let mut done = 0;
         while done < bytes.len() {
             let (page, within) = locate(position + done as u64);
             let take = (PAGE - within).min(bytes.len() - done);
             let new = &bytes[done..done + take];
-            if let Ok(whole) = <&[u8; PAGE]>::try_from(new) {
-                self.write_page(page, whole);
+            if take < PAGE {
+                self.change_page(page, |page| {
+                    page[within..within + take].copy_from_slice(new)
+                });
+            } else if new == &[0; PAGE][..] {
+                self.pages.remove(&page); // a hole reads as zeroes
             } else {
-                let page = self.pages.entry(page).or_insert_with(|| Rc::new([0; PAGE]));
-                Rc::make_mut(page)[within..within + take].copy_from_slice(new);
+                self.pages.insert(page, Page(Rc::clone(bytes), done));
             }
             done += take;
         }
-        self.len = self.len.max(position + bytes.len() as u64);
+        let end = position + bytes.len() as u64;
+        self.len = self.len.max(end);
+        if position <= self.filled {
+            self.filled = self.filled.max(end);
+        }
     }
 
-    fn write_page(&mut self, page: u64, bytes: &[u8; PAGE]) {
-        if *bytes == [0; PAGE] {
-            self.pages.remove(&page); // a hole reads as zeroes
-            return;
-        }
-        // What other images share stays as it is.
-        match self.pages.get_mut(&page).and_then(Rc::get_mut) {
-            Some(mine) => *mine = *bytes,
-            None => {
-                self.pages.insert(page, Rc::new(*bytes));
-            }
-        }
+    /// What other images share stays as it is.
+    fn change_page(&mut self, page: u64, change: impl FnOnce(&mut [u8])) {
+        let mut bytes: Rc<[u8]> = self.page(page).into();
+        change(Rc::get_mut(&mut bytes).expect("a new copy"));
+        self.pages.insert(page, Page(bytes, 0));
     }
 
     /// Cuts the file, or extends it with zeroes.
     pub(super) fn set_len(&mut self, len: u64) {
         if len < self.len {
             let (last, within) = locate(len);
-            let gone = self.pages.split_off(&last);
-            if within > 0
-                && let Some(page) = gone.get(&last)
-            {
-                let mut page = Rc::clone(page);
-                Rc::make_mut(&mut page)[within..].fill(0);
-                self.pages.insert(last, page);
+            self.pages.split_off(&len.div_ceil(PAGE as u64));
+            if self.pages.contains_key(&last) {
+                self.change_page(last, |page| page[within..].fill(0));
             }
         }
         self.len = len;
+        self.filled = self.filled.min(len);
     }
 
     pub(super) fn flip_bit(&mut self, position: u64, bit: u8) {
@@ -140,9 +155,14 @@ impl Change {
         round_up(self.len_after(image.len).max(held))
     }
 
+    /// It changes nothing but bytes that were written before.
+    pub(super) fn is_in_place(&self, image: &Image) -> bool {
+        matches!(self, Self::Write { .. }) && self.len_after(0) <= image.filled
+    }
+
     pub(super) fn apply(&self, image: &mut Image) {
         match self {
-            Self::Write { position, bytes } => image.write(*position, bytes),
+            Self::Write { position, bytes } => image.write_shared(*position, bytes),
             Self::ExtendTo(_) => image.set_len(self.len_after(image.len)),
             Self::SetLen(to) => {
                 image.set_len(*to);
@@ -164,21 +184,18 @@ impl Change {
         };
         let old_len = image.len();
         let fate = random.next_u32() % 3;
+        if fate == 0 {
+            return self.apply(image);
+        }
+        if fate == 1 {
+            return;
+        }
         for (index, sector) in bytes.chunks(SECTOR).enumerate() {
-            let kept = match fate {
-                0 => true,
-                1 => false,
-                _ => random.next_u32().is_multiple_of(2),
-            };
-            if kept {
+            if random.next_u32().is_multiple_of(2) {
                 image.write(position + (index * SECTOR) as u64, sector);
             }
         }
-        let grown = match fate {
-            0 => true,
-            1 => false,
-            _ => random.next_u32().is_multiple_of(2),
-        };
+        let grown = random.next_u32().is_multiple_of(2);
         image.set_len(if grown {
             self.len_after(old_len)
         } else {

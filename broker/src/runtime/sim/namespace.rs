@@ -46,7 +46,7 @@ impl NameChange {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Namespace {
     current: Directories,
     durable: Directories,

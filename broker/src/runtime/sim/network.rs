@@ -176,7 +176,7 @@ impl SimulatedSocket {
     fn take(&self) -> Option<SimulatedStream> {
         match backend::current() {
             Some(Backend::Simulated(core)) => core.network().accepted.borrow_mut().remove(&self.0),
-            Some(Backend::Glommio) | None => None,
+            Some(Backend::Real) | None => None,
         }
     }
 }

@@ -7,6 +7,7 @@ use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 
 use super::LogState;
 use crate::log::AppendError;
+use crate::log::partition::berth::Berth;
 use crate::log::partition::tail::{BatchPlace, Plan};
 use crate::log::segments::LARGEST_SEGMENT;
 use crate::runtime::AppendBuffer;
@@ -19,6 +20,15 @@ pub(crate) struct Appended {
     pub(crate) new_producers: usize,
     /// The topic's settings ask for a flush now.
     pub(crate) flush_due: bool,
+}
+
+/// A run of batches while it is appended.
+struct Run {
+    leader_epoch: LeaderEpoch,
+    max_timestamp: Timestamp,
+    new_producers: usize,
+    /// The time, once it was needed.
+    now_ms: Option<i64>,
 }
 
 impl LogState {
@@ -79,7 +89,40 @@ impl LogState {
         leader_epoch: LeaderEpoch,
         clock: impl Fn() -> i64,
     ) -> Result<Appended, AppendError> {
+        let mut run = self.begin_run(leader_epoch, &clock);
+        let mut rest = batches;
+        while !rest.is_empty() {
+            let (header, size) = self.note_batch(rest, &mut run, &clock)?;
+            self.tail.write(&header);
+            self.tail.write(&rest[BATCH_HEADER_BYTES..size]);
+            rest = &rest[size..];
+        }
+        Ok(self.end_run(&run))
+    }
+
+    /// As [`LogState::append`], for whole batches in a berth that fits the tail. `small` is a block of memory.
+    pub(crate) fn adopt(
+        &mut self,
+        mut berth: Berth,
+        small: AppendBuffer,
+        leader_epoch: LeaderEpoch,
+        clock: impl Fn() -> i64,
+    ) -> Appended {
         let segment = Rc::clone(self.active());
+        let position = segment.size();
+        let mut run = self.begin_run(leader_epoch, &clock);
+        let (_, mut rest) = berth.parts_mut();
+        while !rest.is_empty() {
+            let noted = self.note_batch(rest, &mut run, &clock);
+            let (header, size) = noted.expect("the batches were measured before");
+            rest[..BATCH_HEADER_BYTES].copy_from_slice(&header);
+            rest = &mut rest[size..];
+        }
+        self.tail.adopt(berth, small, &segment, position);
+        self.end_run(&run)
+    }
+
+    fn begin_run(&mut self, leader_epoch: LeaderEpoch, clock: impl Fn() -> i64) -> Run {
         // An adopted log may hold epochs above its topic's. They must not fall all the same: a
         // start that reads the batches back would take it for damage.
         let latest = self.epochs.last().map(|(epoch, _)| *epoch);
@@ -87,48 +130,58 @@ impl LogState {
         if latest.is_none_or(|latest| latest < leader_epoch) {
             self.epochs.push((leader_epoch, self.log_end()));
         }
-        let first_append = segment.first_append_ms.get();
-        segment
-            .first_append_ms
-            .set(first_append.or_else(|| Some(clock())));
-        let mut rest = batches;
-        let mut max_timestamp = Timestamp::new(-1);
-        let (mut new_producers, mut now_ms) = (0, None);
-        while !rest.is_empty() {
-            let (batch, after) = BatchView::parse(rest)
-                .map_err(|error| AppendError::Malformed(error.to_string()))?;
-            let base_offset = self.log_end();
-            let records = i64::from(batch.last_offset_delta()) + 1;
-            let next_offset = Offset::new(base_offset.get() + records);
-            let mut header = [0; BATCH_HEADER_BYTES];
-            header.copy_from_slice(&batch.bytes()[..BATCH_HEADER_BYTES]);
-            patch_base_offset(&mut header, base_offset, leader_epoch);
-            let size = batch.size_in_bytes();
-            self.tail.begin_batch(BatchPlace {
-                base_offset,
-                next_offset,
-                start: self.tail.end(),
-                length: u32::try_from(size).expect("a batch is smaller than a segment"),
-            });
-            self.tail.write(&header);
-            self.tail.write(&batch.bytes()[BATCH_HEADER_BYTES..]);
-            let last_offset = Offset::new(next_offset.get() - 1);
-            segment.note_batch(&header, size, last_offset, batch.max_timestamp().get());
-            if batch.producer_id().is_some() {
-                let now_ms = *now_ms.get_or_insert_with(&clock);
-                let is_new = self.producers.note(batch.header(), base_offset, now_ms);
-                new_producers += usize::from(is_new);
-            }
-            self.marks.append_to(next_offset);
-            max_timestamp = max_timestamp.max(batch.max_timestamp());
-            rest = after;
+        let first_append = &self.active().first_append_ms;
+        first_append.set(first_append.get().or_else(|| Some(clock())));
+        Run {
+            leader_epoch,
+            max_timestamp: Timestamp::new(-1),
+            new_producers: 0,
+            now_ms: None,
         }
-        self.unflushed_bytes += batches.len() as u64;
-        Ok(Appended {
-            max_timestamp,
-            new_producers,
+    }
+
+    /// Gives the first of these batches its place. Returns its header as it is stored, and its length.
+    fn note_batch(
+        &mut self,
+        batches: &[u8],
+        run: &mut Run,
+        clock: impl Fn() -> i64,
+    ) -> Result<([u8; BATCH_HEADER_BYTES], usize), AppendError> {
+        let (batch, _) =
+            BatchView::parse(batches).map_err(|error| AppendError::Malformed(error.to_string()))?;
+        let base_offset = self.log_end();
+        let records = i64::from(batch.last_offset_delta()) + 1;
+        let next_offset = Offset::new(base_offset.get() + records);
+        let mut header = [0; BATCH_HEADER_BYTES];
+        header.copy_from_slice(&batch.bytes()[..BATCH_HEADER_BYTES]);
+        patch_base_offset(&mut header, base_offset, run.leader_epoch);
+        let size = batch.size_in_bytes();
+        self.tail.begin_batch(BatchPlace {
+            base_offset,
+            next_offset,
+            start: self.tail.next_batch_start(),
+            length: u32::try_from(size).expect("a batch is smaller than a segment"),
+        });
+        let last_offset = Offset::new(next_offset.get() - 1);
+        self.active()
+            .note_batch(&header, size, last_offset, batch.max_timestamp().get());
+        if batch.producer_id().is_some() {
+            let now_ms = *run.now_ms.get_or_insert_with(clock);
+            let is_new = self.producers.note(batch.header(), base_offset, now_ms);
+            run.new_producers += usize::from(is_new);
+        }
+        self.marks.append_to(next_offset);
+        self.unflushed_bytes += size as u64;
+        run.max_timestamp = run.max_timestamp.max(batch.max_timestamp());
+        Ok((header, size))
+    }
+
+    fn end_run(&self, run: &Run) -> Appended {
+        Appended {
+            max_timestamp: run.max_timestamp,
+            new_producers: run.new_producers,
             flush_due: self.flush_is_due(),
-        })
+        }
     }
 
     /// A topic below `sync` has as much unflushed as its settings allow.

@@ -25,6 +25,7 @@ use crate::log::producers::Producers;
 use crate::log::segments::Segment;
 use crate::log::{LogConfig, LogOptions};
 use crate::runtime::AppendBuffer;
+pub(crate) use appends::Appended;
 pub(crate) use cuts::{Cut, CutPlace};
 pub(crate) use marks::Mark;
 use marks::Marks;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::Directory;
+use crate::runtime::engine::blocking;
 use crate::runtime::fs::{at, temporary};
-use crate::runtime::real::blocking::blocking;
 
 impl Directory {
     pub(in crate::runtime) async fn write_caches(

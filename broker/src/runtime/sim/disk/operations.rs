@@ -4,7 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::super::super::fs::{DirEntry, FreeSpace, OpenMode};
+use super::super::super::fs::{Device, DirEntry, FreeSpace, OpenMode};
 use super::super::image::Change;
 use super::super::namespace::Entry;
 use super::{DIRECTORY, Operation, SimulatedDisk};
@@ -194,6 +194,7 @@ impl SimulatedDisk {
         let file = self.open(path, OpenMode::CreateOrOpen).await?;
         file.allocate(0, len as u64).await?;
         file.sync_data().await?;
+        self.0.borrow_mut().inode(file.inode).is_cached = true;
         Ok(SimulatedCachedFile(file))
     }
 }
@@ -224,6 +225,16 @@ impl SimulatedFile {
     pub(in crate::runtime) fn len(&self) -> io::Result<u64> {
         self.check_life()?;
         Ok(self.disk.0.borrow_mut().inode(self.inode).current.len())
+    }
+
+    pub(in crate::runtime) fn flushes(&self) -> Option<Device> {
+        self.disk.0.borrow().flushes_as_one.then_some(Device(0))
+    }
+
+    pub(in crate::runtime) fn is_written_in_place(&self) -> bool {
+        let mut state = self.disk.0.borrow_mut();
+        let image = &state.inode(self.inode).current;
+        image.filled() == image.len()
     }
 
     pub(in crate::runtime) fn links(&self) -> io::Result<u64> {
@@ -301,6 +312,9 @@ impl SimulatedFile {
         self.disk
             .operate(Operation::SyncData, &self.path, move |state| {
                 state.commit(inode, covered);
+                if state.flushes_as_one {
+                    state.flush_device(covered);
+                }
                 state.counters.syncs += 1;
                 Ok(())
             })

@@ -1,7 +1,7 @@
 //! Wakes an executor that fell asleep before its first round of tasks.
 //!
 //! glommio 0.9 sleeps with ready tasks when the timer that ends a round expires before the round has
-//! begun (see `real::keep_awake`). Against the loss of the very first round no task of the executor can
+//! begun (see `keeper`). Against the loss of the very first round no task of the executor can
 //! help. A signal can: it ends the sleep in the kernel, and the next round runs the tasks.
 
 #![expect(unsafe_code, reason = "signals to a thread are system calls")]
@@ -9,15 +9,33 @@
 use std::os::unix::thread::JoinHandleExt;
 use std::ptr;
 use std::sync::Once;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// How long a new executor may take for its first round of tasks before it is nudged.
+const FIRST_ROUND: Duration = Duration::from_millis(20);
 
 /// Ignored by default, and used by nobody who does not read out-of-band data from a socket.
 const SIGNAL: libc::c_int = libc::SIGURG;
 
 extern "C" fn nothing(_signal: libc::c_int) {}
 
+/// Waits for the first word of an executor's thread; `None` if it ends without one.
+pub(in crate::runtime) fn nudge_until<W, T>(
+    word: &Receiver<W>,
+    thread: &JoinHandle<T>,
+) -> Option<W> {
+    loop {
+        match word.recv_timeout(FIRST_ROUND) {
+            Err(RecvTimeoutError::Timeout) => nudge(thread),
+            word => return word.ok(),
+        }
+    }
+}
+
 /// Interrupts the thread's wait for completions. Its other system calls are restarted by the kernel.
-pub(super) fn nudge<T>(thread: &JoinHandle<T>) {
+fn nudge<T>(thread: &JoinHandle<T>) {
     static HANDLER: Once = Once::new();
     HANDLER.call_once(install_handler);
     // SAFETY: the handle was not joined, so the thread's id is valid even if it has ended.
@@ -41,7 +59,7 @@ fn install_handler() {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
 
     use super::*;
 

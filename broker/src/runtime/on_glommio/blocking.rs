@@ -18,7 +18,7 @@ thread_local! {
 }
 
 /// Runs a call that blocks. Dropped, the call is made all the same.
-pub(super) async fn blocking<T: Send + 'static>(
+pub(in crate::runtime) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     counted(gated(glommio::executor().spawn_blocking(call))).await

@@ -1,0 +1,119 @@
+//! A large produce is received in parts: each partition's share in a [`Berth`] of its log, where it needs no
+//! further copy. Every other frame, and a produce that cannot be read, is received whole.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use corelog_protocol::native::messages::{ProducePartition, ProduceRequest};
+use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader};
+
+use super::framing::{Frame, NativeFraming};
+use crate::listener::close::Close;
+use crate::listener::frame_buffer::FrameBuffer;
+use crate::listener::receiver::Receiver;
+use crate::log::{Berth, TopicPartition};
+use crate::partition::Batches;
+use crate::shard::Router;
+
+enum Arrived {
+    Whole(Frame),
+    /// All but the payload, which has these shares.
+    Head(Vec<ProducePartition>),
+}
+
+/// As [`Receiver::next_frame`].
+pub(super) async fn receive(
+    router: &Router,
+    receiver: &mut Receiver<NativeFraming>,
+) -> Result<Option<Frame>, Close> {
+    let mut has_looked = false;
+    let arrived = receiver.read_until(|frames| {
+        if let Some(frame) = frames.next_frame()? {
+            return Ok(Some(Arrived::Whole(frame)));
+        }
+        let header = frames.framing().verified().filter(|_| !has_looked);
+        has_looked |= header.is_some();
+        let shares = header.and_then(|header| shares_worth_berths(header, frames));
+        Ok(shares.map(Arrived::Head))
+    });
+    let frame = match arrived.await? {
+        Some(Arrived::Whole(frame)) => Some(frame),
+        Some(Arrived::Head(shares)) => receive_in_parts(router, receiver, &shares).await?,
+        None => None,
+    };
+    let was_large = frame.as_ref().is_some_and(|it| is_large_produce(it.header));
+    receiver.frames().expect_parts(was_large);
+    Ok(frame)
+}
+
+fn payload_length(header: FrameHeader) -> usize {
+    header.body_length() - header.metadata_length as usize
+}
+
+fn is_large_produce(header: FrameHeader) -> bool {
+    payload_length(header) >= *Berth::LENGTHS.start() && header.api_key() == Some(ApiKey::Produce)
+}
+
+/// Each share takes a read of its own, so at least half of them must be large.
+fn shares_worth_berths(
+    header: FrameHeader,
+    frames: &FrameBuffer<NativeFraming>,
+) -> Option<Vec<ProducePartition>> {
+    let begun = frames.begun_frame().filter(|_| is_large_produce(header))?;
+    let metadata = &begun[FRAME_HEADER_BYTES..][..header.metadata_length as usize];
+    let produce = ProduceRequest::decode(metadata).ok()?;
+    let lengths = produce.partitions().map(|share| share.length as usize);
+    let large = lengths.filter(|length| Berth::LENGTHS.contains(length));
+    let adds_up = produce.payload_length() == payload_length(header) as u64;
+    (adds_up && 2 * large.count() >= produce.partition_count())
+        .then(|| produce.partitions().collect())
+}
+
+async fn receive_in_parts(
+    router: &Router,
+    receiver: &mut Receiver<NativeFraming>,
+    announced: &[ProducePartition],
+) -> Result<Option<Frame>, Close> {
+    let header = receiver.frames().framing().end_frame();
+    if receiver.begin_parts().await.is_none() {
+        return Ok(None);
+    }
+    let head_length = FRAME_HEADER_BYTES + header.metadata_length as usize;
+    let Some(head) = receive_bytes(receiver, head_length).await? else {
+        return Ok(None);
+    };
+    let mut shares = Vec::with_capacity(announced.len());
+    for share in announced {
+        let topic_partition = TopicPartition {
+            topic_id: share.topic_id,
+            partition: share.partition,
+        };
+        let length = share.length as usize;
+        let batches = match router.berth(topic_partition, length) {
+            Some(mut berth) => {
+                let filled = receiver.fill(berth.room()).await?;
+                filled.map(|()| Batches::Berthed(berth))
+            }
+            None => receive_bytes(receiver, length)
+                .await?
+                .map(Batches::Received),
+        };
+        let Some(batches) = batches else {
+            return Ok(None);
+        };
+        shares.push(batches);
+    }
+    Ok(Some(Frame {
+        header,
+        metadata: head.slice(FRAME_HEADER_BYTES..),
+        payload: Bytes::new(),
+        shares,
+    }))
+}
+
+async fn receive_bytes(
+    receiver: &mut Receiver<NativeFraming>,
+    length: usize,
+) -> Result<Option<Bytes>, Close> {
+    let mut bytes = BytesMut::with_capacity(length);
+    let filled = receiver.fill((&mut bytes).limit(length)).await?;
+    Ok(filled.map(|()| bytes.freeze()))
+}

@@ -1,0 +1,178 @@
+//! Single operations on a file that is opened with `O_DIRECT`.
+
+#![expect(unsafe_code, reason = "memory and descriptors that glommio owns")]
+
+use std::fs;
+use std::io::{self, Write};
+use std::ops::Range;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::path::{Path, PathBuf};
+use std::ptr::NonNull;
+use std::rc::Rc;
+
+use glommio::GlommioError;
+use glommio::io::{DmaBuffer, DmaFile, OpenOptions, ReadResult};
+
+use super::super::buffer::BLOCK;
+use super::super::fs::OpenMode;
+use super::blocking::{blocking, counted};
+use super::gate::gated;
+
+/// What the file of [`settle_polling`] holds, over and over. Zeros would not do: programs that copy
+/// files leave holes for them.
+const PROBE_TEXT: &[u8] =
+    b"corelog-broker reads this block at every start, before any other file.\n";
+
+pub(in crate::runtime) struct File(DmaFile);
+
+impl File {
+    pub(in crate::runtime) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
+        open_direct(path, mode).await.map(Self)
+    }
+
+    /// glommio writes whole buffers only: a part of one is copied.
+    pub(in crate::runtime) async fn write(
+        &self,
+        buffer: Rc<Buffer>,
+        part: Range<usize>,
+        position: u64,
+    ) -> io::Result<usize> {
+        assert!(
+            part.end <= buffer.memory.len(),
+            "a part lies within the whole"
+        );
+        let mut whole = Rc::clone(&buffer.memory);
+        if part.len() < whole.len() {
+            let copy = Buffer::new(part.len());
+            // SAFETY: the part lies within the buffer, and the copy is new and as long.
+            unsafe {
+                copy.start
+                    .copy_from_nonoverlapping(buffer.start.add(part.start), part.len())
+            };
+            whole = copy.memory;
+        }
+        gated(self.0.write_rc_at(whole, position))
+            .await
+            .map_err(plain)
+    }
+
+    pub(in crate::runtime) async fn read(
+        &self,
+        position: u64,
+        len: usize,
+    ) -> io::Result<ReadResult> {
+        gated(self.0.read_at_aligned(position, len))
+            .await
+            .map_err(plain)
+    }
+
+    pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
+        gated(self.0.fdatasync()).await.map_err(plain)
+    }
+
+    pub(in crate::runtime) async fn allocate(
+        &self,
+        end: u64,
+        keeps_length: bool,
+    ) -> io::Result<()> {
+        gated(self.0.pre_allocate(end, keeps_length))
+            .await
+            .map_err(plain)
+    }
+
+    pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
+        counted(gated(self.0.truncate(len))).await.map_err(plain)
+    }
+
+    pub(in crate::runtime) async fn close(self) -> io::Result<()> {
+        gated(self.0.close()).await.map_err(plain)
+    }
+}
+
+impl AsFd for File {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: the descriptor is open as long as the file.
+        unsafe { BorrowedFd::borrow_raw(self.0.as_raw_fd()) }
+    }
+}
+
+/// Aligned memory, which the kernel may have registered.
+#[derive(Debug)]
+pub(in crate::runtime) struct Buffer {
+    memory: Rc<DmaBuffer>,
+    start: NonNull<u8>,
+}
+
+impl Buffer {
+    pub(in crate::runtime) fn new(len: usize) -> Self {
+        let mut memory = glommio::allocate_dma_buffer(len);
+        Self {
+            start: NonNull::new(memory.as_mut_ptr()).expect("glommio's buffers exist"),
+            memory: Rc::new(memory),
+        }
+    }
+
+    pub(in crate::runtime) fn start(&self) -> NonNull<u8> {
+        self.start
+    }
+
+    /// No write uses it.
+    pub(in crate::runtime) fn is_unshared(&self) -> bool {
+        Rc::strong_count(&self.memory) == 1
+    }
+}
+
+/// Opens a file that holds data before any other on this device. glommio reads from the first file
+/// it opens to find out whether the device can be polled. On an empty file that read succeeds
+/// without reaching the device, and every later read fails with EOPNOTSUPP.
+pub(in crate::runtime) async fn settle_polling(path: PathBuf) -> io::Result<()> {
+    let probe = path.clone();
+    blocking(move || {
+        let block: Vec<u8> = PROBE_TEXT.iter().copied().cycle().take(BLOCK).collect();
+        // Its length alone proves nothing: a hole is answered by the file system.
+        if fs::read(&probe).is_ok_and(|found| found == block) {
+            return Ok(());
+        }
+        let mut file = fs::OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(probe)?;
+        file.write_all(&block)?;
+        file.sync_all()
+    })
+    .await?;
+    let file = gated(DmaFile::open(&path)).await.map_err(plain)?;
+    gated(file.close()).await.map_err(plain)
+}
+
+/// The system's error inside glommio's, whose own text is for debugging.
+fn plain(error: GlommioError<()>) -> io::Error {
+    match error.raw_os_error() {
+        Some(code) => io::Error::from_raw_os_error(code),
+        None => error.into(),
+    }
+}
+
+/// Opens a file that may lose its name meanwhile. glommio asks for the file system of what it has
+/// opened by its path and panics when that is gone, so it gets one that lasts: that of an open
+/// descriptor.
+async fn open_direct(path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(mode != OpenMode::Read);
+    let mut named = options.clone();
+    match mode {
+        OpenMode::Read | OpenMode::ReadWrite => {}
+        OpenMode::CreateNew => {
+            named.create_new(true);
+        }
+        OpenMode::CreateOrOpen => {
+            named.create(true);
+        }
+    }
+    let named = gated(named.buffered_open(path)).await.map_err(plain)?;
+    let lasting = format!("/proc/self/fd/{}", named.as_raw_fd());
+    let direct = gated(options.dma_open(&lasting)).await.map_err(plain);
+    gated(named.close()).await.map_err(plain)?;
+    direct
+}

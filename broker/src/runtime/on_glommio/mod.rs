@@ -1,0 +1,58 @@
+//! The engine of a build with the feature `glommio`: what `ring` offers, done by glommio's executor and its
+//! three rings. `docs/decisions/0015-one-ring-for-each-core.md` compares the two.
+
+mod blocking;
+mod file;
+mod gate;
+mod keeper;
+mod nudge;
+mod socket;
+
+use std::future::Future;
+use std::io;
+use std::time::Duration;
+
+pub(super) use blocking::blocking;
+pub(super) use file::{Buffer, File, settle_polling};
+pub(super) use glommio::Task;
+pub(super) use glommio::io::ReadResult as ReadBytes;
+use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
+pub(super) use nudge::nudge_until;
+pub(super) use socket::{Acceptor, Socket};
+
+use super::executor::ExecutorOptions;
+use super::task::pend_once;
+
+/// Runs a future, and the tasks that it spawns, on this thread until it ends.
+pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -> io::Result<T> {
+    let executor = LocalExecutorBuilder::new(Placement::Unbound)
+        .name(&options.name)
+        .io_memory(options.io_memory)
+        .ring_depth(options.ring_depth)
+        .preempt_timer(keeper::ROUND)
+        // Inherits the core of this thread: a shard's file system calls burden no other.
+        .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
+        .make()?;
+    Ok(executor.run(async move {
+        let _keeper = glommio::spawn_local(keeper::keep_awake());
+        let output = root.await;
+        blocking::settle().await;
+        output
+    }))
+}
+
+pub(super) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    glommio::spawn_local(async move {
+        // glommio polls a new task at once, which turns a `RefCell` borrowed by the caller into a panic.
+        pend_once().await;
+        future.await
+    })
+}
+
+pub(super) async fn yield_now() {
+    glommio::executor().yield_task_queue_now().await;
+}
+
+pub(super) async fn sleep(duration: Duration) {
+    glommio::timer::Timer::new(duration).await;
+}

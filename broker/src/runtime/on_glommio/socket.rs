@@ -1,0 +1,117 @@
+//! Sockets, by system calls that do not block; the ring tells readiness only.
+
+#![expect(
+    unsafe_code,
+    reason = "reads into spare capacity, descriptors of glommio"
+)]
+
+use std::cell::RefCell;
+use std::future::{Future, poll_fn};
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use futures_util::io::{AsyncRead, AsyncWrite};
+use socket2::SockRef;
+
+use super::super::real::send_now;
+use super::gate::gated;
+
+/// A connection of this executor. Borrowed during a poll only.
+pub(in crate::runtime) struct Socket(RefCell<glommio::net::TcpStream>);
+
+impl Socket {
+    pub(in crate::runtime) fn new(socket: std::net::TcpStream) -> Self {
+        // SAFETY: the descriptor is ours and is given away with its ownership.
+        let stream = unsafe { glommio::net::TcpStream::from_raw_fd(socket.into_raw_fd()) };
+        Self(RefCell::new(stream))
+    }
+
+    pub(in crate::runtime) async fn connect(address: SocketAddr) -> io::Result<Self> {
+        let stream = gated(glommio::net::TcpStream::connect(address)).await?;
+        Ok(Self(RefCell::new(stream)))
+    }
+
+    pub(in crate::runtime) async fn receive(
+        &self,
+        room: &mut [MaybeUninit<u8>],
+    ) -> io::Result<usize> {
+        // SAFETY: the same memory, borrowed as long. It may be uninitialised: glommio's unbuffered
+        // stream only passes it to recv(2), which writes.
+        let room = unsafe { &mut *(std::ptr::from_mut(room) as *mut [u8]) };
+        // A peer that sends without pause always has bytes here: let others have their turn.
+        glommio::yield_if_needed().await;
+        poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_read(context, room)).await
+    }
+
+    pub(in crate::runtime) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        use io::ErrorKind::{Interrupted, WouldBlock};
+        match send_now(&SockRef::from(self), parts) {
+            Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
+            sent => return sent,
+        }
+        let first = parts.iter().find(|part| !part.is_empty());
+        let first = first.expect("there are bytes to be written");
+        // Sends the first part itself once the socket has room.
+        poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_write(context, first)).await
+    }
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: the descriptor is open as long as the stream.
+        unsafe { BorrowedFd::borrow_raw(self.0.borrow().as_raw_fd()) }
+    }
+}
+
+type Accepting = Pin<Box<dyn Future<Output = io::Result<std::net::TcpStream>>>>;
+
+/// Accepts connections on this executor.
+pub(in crate::runtime) struct Acceptor {
+    socket: Rc<glommio::net::TcpListener>,
+    /// Survives an accept that is dropped: cancelling it in the kernel could lose a connection that
+    /// was accepted at that moment.
+    accepting: RefCell<Option<Accepting>>,
+}
+
+impl Acceptor {
+    pub(in crate::runtime) fn new(socket: TcpListener) -> io::Result<Self> {
+        // SAFETY: the descriptor is ours and is given away with its ownership.
+        let socket = unsafe { glommio::net::TcpListener::from_raw_fd(socket.into_raw_fd()) };
+        Ok(Self {
+            socket: Rc::new(socket),
+            accepting: RefCell::new(None),
+        })
+    }
+
+    pub(in crate::runtime) fn poll_accept(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<std::net::TcpStream>> {
+        // Taken out, so that no borrow is held while foreign code runs.
+        let taken = self.accepting.borrow_mut().take();
+        let mut accepting = taken.unwrap_or_else(|| {
+            let socket = Rc::clone(&self.socket);
+            Box::pin(accept_one(socket))
+        });
+        let polled = accepting.as_mut().poll(context);
+        if polled.is_pending() {
+            *self.accepting.borrow_mut() = Some(accepting);
+        }
+        polled
+    }
+}
+
+async fn accept_one(socket: Rc<glommio::net::TcpListener>) -> io::Result<std::net::TcpStream> {
+    let accepted = gated(socket.shared_accept()).await?;
+    // The only way to the descriptor is through a stream of this executor.
+    let stream = accepted.bind_to_executor();
+    Ok(Socket(RefCell::new(stream))
+        .as_fd()
+        .try_clone_to_owned()?
+        .into())
+}

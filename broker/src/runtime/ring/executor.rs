@@ -1,0 +1,241 @@
+//! Tasks, and the turns between them and the kernel.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::future::{Future, poll_fn};
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use async_task::{Runnable, Task};
+use crossbeam_queue::SegQueue;
+use futures_util::FutureExt;
+use rustix::event::{EventfdFlags, eventfd};
+use slab::Slab;
+
+use super::super::executor::ExecutorOptions;
+use super::blocking::BlockingThread;
+use super::operations::{Operations, Wait};
+use super::timers::Timers;
+
+/// After so long no further task begins before the kernel had its turn: the disk must not wait for a core
+/// that is never out of work.
+const TURN: Duration = Duration::from_micros(200);
+/// Calls on sockets that a task makes before the others run: a peer that never pauses always has more.
+const CALLS_IN_A_ROW: u32 = 32;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Rc<Executor>>> = const { RefCell::new(None) };
+}
+
+pub(super) struct Executor {
+    pub(super) operations: Operations,
+    pub(super) timers: Timers,
+    pub(super) blocking: BlockingThread,
+    ready: RefCell<VecDeque<Runnable>>,
+    /// Tasks that go on after the kernel's next turn.
+    yielded: RefCell<Vec<Waker>>,
+    /// Every task that has not ended, so that they can end with the executor.
+    alive: RefCell<Slab<Waker>>,
+    inbox: Arc<Inbox>,
+    calls_left: Cell<u32>,
+    spin: Duration,
+}
+
+/// Tasks that other threads have woken; each is here once at most.
+struct Inbox {
+    tasks: SegQueue<Runnable>,
+    is_asleep: AtomicBool,
+    /// An eventfd, which ends the executor's sleep.
+    bell: Arc<OwnedFd>,
+}
+
+/// Runs a future, and the tasks that it spawns, on this thread until it ends.
+pub(in crate::runtime) fn run<T: 'static>(
+    options: &ExecutorOptions,
+    root: impl Future<Output = T> + 'static,
+) -> io::Result<T> {
+    let bell = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
+    let executor = Rc::new(Executor {
+        operations: Operations::new(options.ring_depth, options.cpu, Arc::clone(&bell))?,
+        timers: Timers::default(),
+        blocking: BlockingThread::start()?,
+        ready: RefCell::default(),
+        yielded: RefCell::default(),
+        alive: RefCell::default(),
+        inbox: Arc::new(Inbox {
+            tasks: SegQueue::new(),
+            is_asleep: AtomicBool::new(false),
+            bell,
+        }),
+        calls_left: Cell::new(0),
+        spin: options.spin_before_park,
+    });
+    CURRENT.set(Some(Rc::clone(&executor)));
+    let _running = Running(&executor);
+    let root = spawn(root);
+    let mut last_news = Instant::now();
+    loop {
+        executor.run_tasks();
+        if root.is_finished() {
+            return Ok(root.now_or_never().expect("it has finished"));
+        }
+        // Timers are no news: an idle shard has them too, and must not spin.
+        if executor.kernels_turn(last_news + executor.spin) {
+            last_news = Instant::now();
+        }
+    }
+}
+
+/// The executor of this thread.
+pub(super) fn current() -> Rc<Executor> {
+    let current = CURRENT.with_borrow(Clone::clone);
+    current.expect("called outside an executor: use launch_shard")
+}
+
+pub(in crate::runtime) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    let executor = current();
+    let alive = Alive {
+        key: executor.alive.borrow().vacant_key(),
+        executor: Rc::clone(&executor),
+    };
+    let future = future.inspect(move |_| drop(alive));
+    let inbox = Arc::clone(&executor.inbox);
+    let (runnable, task) = async_task::spawn_local(future, move |task| inbox.schedule(task));
+    executor.alive.borrow_mut().insert(runnable.waker());
+    executor.ready.borrow_mut().push_back(runnable);
+    task
+}
+
+pub(in crate::runtime) async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|context| match mem::replace(&mut has_yielded, true) {
+        true => Poll::Ready(()),
+        false => current().give_way(context),
+    })
+    .await;
+}
+
+impl Executor {
+    /// Ready if the running task may make one more call on a socket.
+    pub(super) fn poll_call(&self, context: &Context<'_>) -> Poll<()> {
+        let Some(left) = self.calls_left.get().checked_sub(1) else {
+            return self.give_way(context);
+        };
+        self.calls_left.set(left);
+        Poll::Ready(())
+    }
+
+    fn give_way(&self, context: &Context<'_>) -> Poll<()> {
+        self.yielded.borrow_mut().push(context.waker().clone());
+        Poll::Pending
+    }
+
+    fn next_ready(&self) -> Option<Runnable> {
+        self.ready.borrow_mut().pop_front()
+    }
+
+    fn run_tasks(&self) {
+        let end = Instant::now() + TURN;
+        while let Some(task) = self.next_ready() {
+            self.calls_left.set(CALLS_IN_A_ROW);
+            task.run();
+            if Instant::now() >= end {
+                return;
+            }
+        }
+    }
+
+    /// Hands over what the tasks asked for and wakes those that have news; without work it waits for some.
+    /// Whether an operation has ended or another thread has woken a task.
+    fn kernels_turn(&self, spin_until: Instant) -> bool {
+        let is_idle = self.ready.borrow().is_empty() && self.yielded.borrow().is_empty();
+        if !is_idle {
+            self.operations.enter(Wait::No);
+        } else if Instant::now() < spin_until {
+            // The kernel's workers that end writes and flushes may need this very core.
+            thread::yield_now();
+            self.operations.enter(Wait::No);
+        } else {
+            self.sleep();
+        }
+        let mut has_news = self.operations.wake_ended();
+        while let Some(task) = self.inbox.tasks.pop() {
+            self.ready.borrow_mut().push_back(task);
+            has_news = true;
+        }
+        self.timers.wake_due();
+        self.yielded.borrow_mut().drain(..).for_each(Waker::wake);
+        has_news
+    }
+
+    fn sleep(&self) {
+        let inbox = &self.inbox;
+        inbox.is_asleep.store(true, Ordering::Relaxed);
+        // With the one in `schedule`: either this sees the task, or its waker sees the sleep.
+        fence(Ordering::SeqCst);
+        self.operations.enter(match inbox.tasks.is_empty() {
+            true => self.timers.next().map_or(Wait::ForNews, Wait::Until),
+            false => Wait::No,
+        });
+        inbox.is_asleep.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Inbox {
+    /// Puts a task that was woken in line, from whatever thread.
+    fn schedule(self: &Arc<Self>, task: Runnable) {
+        // A thread that ends may wake tasks of others after its own variables are gone.
+        let here = CURRENT.try_with(|current| current.borrow().clone());
+        if let Ok(Some(executor)) = here
+            && Arc::ptr_eq(&executor.inbox, self)
+        {
+            executor.ready.borrow_mut().push_back(task);
+            return;
+        }
+        self.tasks.push(task);
+        fence(Ordering::SeqCst);
+        if self.is_asleep.swap(false, Ordering::Relaxed) {
+            let rung = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
+            rung.expect("an eventfd counts further than anybody rings");
+        }
+    }
+}
+
+/// A task's entry among those that are alive.
+struct Alive {
+    executor: Rc<Executor>,
+    key: usize,
+}
+
+impl Drop for Alive {
+    fn drop(&mut self) {
+        let _waker = self.executor.alive.borrow_mut().remove(self.key);
+    }
+}
+
+/// Ends all that an executor has begun, also after a panic.
+struct Running<'a>(&'a Executor);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        let executor = self.0;
+        // A task is dropped by waking it and not running it. Another thread may be waking it just now.
+        while !executor.alive.borrow().is_empty() {
+            for (_, task) in executor.alive.borrow().iter() {
+                task.wake_by_ref();
+            }
+            while let Some(task) = executor.next_ready().or_else(|| executor.inbox.tasks.pop()) {
+                drop(task);
+            }
+            thread::yield_now();
+        }
+        executor.operations.finish();
+        executor.blocking.finish();
+        CURRENT.set(None);
+    }
+}

@@ -1,0 +1,271 @@
+//! The ring, and the operations that are under way in it.
+
+#![expect(unsafe_code, reason = "the kernel is given addresses and descriptors")]
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::future::Future;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Instant;
+use std::{io, mem};
+
+use io_uring::squeue::Entry;
+use io_uring::types::{Fd, SubmitArgs, Timespec};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode};
+use slab::Slab;
+
+use super::executor::{Executor, current};
+
+/// What completions are called that belong to no [`Operation`].
+const BELL: u64 = u64::MAX;
+const CANCEL: u64 = u64::MAX - 1;
+
+/// One call ends about twenty operations at most, so after this many there may be more. The flag
+/// `IORING_SQ_TASKRUN` cannot tell: it may stay set when there are none.
+const MANY_AT_ONCE: usize = 16;
+
+/// How long a call into the kernel waits.
+#[derive(Clone, Copy)]
+pub(super) enum Wait {
+    No,
+    Until(Instant),
+    ForNews,
+}
+
+/// What an operation names, and what becomes of it when nobody waits for it any more.
+#[expect(dead_code, reason = "held for the kernel")]
+pub(super) enum Holds {
+    Nothing,
+    /// It may never end, and is cancelled.
+    Socket(Rc<OwnedFd>),
+    File(Arc<OwnedFd>),
+    FileAndMemory(Arc<OwnedFd>, Rc<dyn Any>),
+    /// It ends with a new descriptor, which is closed.
+    PathToOpen(Rc<dyn Any>),
+}
+
+pub(super) struct Operations {
+    ring: RefCell<IoUring>,
+    slots: RefCell<Slab<Slot>>,
+    /// What the kernel has not been given yet, in order.
+    asked: RefCell<VecDeque<Entry>>,
+    bell: Arc<OwnedFd>,
+    hears_bell: Cell<bool>,
+}
+
+struct Slot {
+    state: State,
+    holds: Holds,
+}
+
+enum State {
+    UnderWay(Waker),
+    Abandoned,
+    Ended(i32),
+}
+
+impl Operations {
+    /// A ring for this thread alone. A write to the eventfd `bell` ends its waits.
+    pub(super) fn new(entries: usize, cpu: Option<usize>, bell: Arc<OwnedFd>) -> io::Result<Self> {
+        let ring = IoUring::builder()
+            .setup_single_issuer()
+            .setup_defer_taskrun()
+            .setup_submit_all()
+            .build(u32::try_from(entries).map_err(io::Error::other)?)?;
+        if let Some(cpu) = cpu {
+            keep_workers_on(&ring, cpu);
+        }
+        Ok(Self {
+            ring: RefCell::new(ring),
+            slots: RefCell::default(),
+            asked: RefCell::default(),
+            bell,
+            hears_bell: Cell::new(false),
+        })
+    }
+
+    /// Hands over what was asked for, and lets the kernel end what it can.
+    pub(super) fn enter(&self, wait: Wait) {
+        let mut ring = self.ring.borrow_mut();
+        let mut asked = self.asked.borrow_mut();
+        if !self.hears_bell.replace(true) {
+            // It tells of every write, so the count is never read.
+            let poll = opcode::PollAdd::new(Fd(self.bell.as_raw_fd()), libc::POLLIN as u32);
+            asked.push_back(poll.multi(true).build().user_data(BELL));
+        }
+        let mut queue = ring.submission();
+        while let Some(entry) = asked.front() {
+            // SAFETY: what it names is held by its slot until its completion: see `Operation::start`.
+            if unsafe { queue.push(entry) }.is_err() {
+                break;
+            }
+            asked.pop_front();
+        }
+        let count = queue.len() as u32;
+        drop(queue);
+        let left;
+        let (least, arguments) = match if asked.is_empty() { wait } else { Wait::No } {
+            Wait::No => (0, SubmitArgs::new()),
+            Wait::ForNews => (1, SubmitArgs::new()),
+            Wait::Until(deadline) => {
+                left = Timespec::from(deadline.saturating_duration_since(Instant::now()));
+                (1, SubmitArgs::new().timespec(&left))
+            }
+        };
+        let flags = (EnterFlags::GETEVENTS | EnterFlags::EXT_ARG).bits();
+        // SAFETY: the arguments are what `EXT_ARG` announces, and live through the call.
+        let entered = unsafe {
+            ring.submitter()
+                .enter(count, least, flags, Some(&arguments))
+        };
+        if let Err(error) = entered {
+            // What was not taken stays in the queue for the next turn.
+            let passing = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN];
+            let passes = error.raw_os_error().is_some_and(|it| passing.contains(&it));
+            assert!(passes, "io_uring_enter: {error}");
+        }
+    }
+
+    /// Wakes those whose operations have ended. Whether there were any.
+    pub(super) fn wake_ended(&self) -> bool {
+        let mut count = self.take_completions();
+        let any = count > 0;
+        // No task runs meanwhile, so no new operations come.
+        while count >= MANY_AT_ONCE {
+            self.enter(Wait::No);
+            count = self.take_completions();
+        }
+        any
+    }
+
+    fn take_completions(&self) -> usize {
+        let mut count = 0;
+        for ended in self.ring.borrow_mut().completion() {
+            match ended.user_data() {
+                BELL => self.hears_bell.set(cqueue::more(ended.flags())),
+                CANCEL => {}
+                key => {
+                    self.end(key as usize, ended.result());
+                    count += 1;
+                }
+            }
+        }
+        count
+    }
+
+    fn end(&self, key: usize, result: i32) {
+        let before = mem::replace(
+            &mut self.slots.borrow_mut()[key].state,
+            State::Ended(result),
+        );
+        match before {
+            State::UnderWay(waker) => waker.wake(),
+            State::Abandoned => self.abandon(key),
+            State::Ended(_) => unreachable!("an operation ends once"),
+        }
+    }
+
+    fn abandon(&self, key: usize) {
+        let mut slots = self.slots.borrow_mut();
+        let slot = &mut slots[key];
+        if let State::Ended(result) = slot.state {
+            if matches!(slots.remove(key).holds, Holds::PathToOpen(_)) && result >= 0 {
+                // SAFETY: the kernel has opened it for us, and nobody else has seen it.
+                drop(unsafe { OwnedFd::from_raw_fd(result) });
+            }
+            return;
+        }
+        slot.state = State::Abandoned;
+        if let Holds::Socket(_) = slot.holds {
+            // The next operation with this key is asked for after this, and so it is not met.
+            let cancel = opcode::AsyncCancel::new(key as u64).build();
+            self.asked.borrow_mut().push_back(cancel.user_data(CANCEL));
+        }
+    }
+
+    /// Waits for the operations that nobody waits for any more.
+    pub(super) fn finish(&self) {
+        let is_abandoned = |(_, slot): (usize, &Slot)| matches!(slot.state, State::Abandoned);
+        while self.slots.borrow().iter().any(is_abandoned) {
+            self.enter(Wait::ForNews);
+            self.wake_ended();
+        }
+    }
+}
+
+impl Drop for Operations {
+    /// For operations that have outlived their executor's end.
+    fn drop(&mut self) {
+        self.finish();
+    }
+}
+
+/// The kernel's threads that flush for this ring run on its own core, and wait for no other that is busy.
+fn keep_workers_on(ring: &IoUring, cpu: usize) {
+    // SAFETY: a set of zeros is an empty one.
+    let mut cpus: libc::cpu_set_t = unsafe { mem::zeroed() };
+    // SAFETY: the thread was pinned with such a set, so it has room for this core.
+    unsafe { libc::CPU_SET(cpu, &mut cpus) };
+    // Elsewhere they do the same work.
+    let _ = ring.submitter().register_iowq_aff(&cpus);
+}
+
+/// Resolves to what the kernel answers.
+pub(super) struct Operation {
+    executor: Rc<Executor>,
+    /// `None` once it has resolved.
+    key: Option<usize>,
+}
+
+impl Operation {
+    /// Asks for an operation, which begins with the kernel's next turn.
+    ///
+    /// # Safety
+    /// `holds` keeps every address and descriptor of `entry` valid, and nobody touches memory that the kernel
+    /// writes before the operation has resolved.
+    pub(super) unsafe fn start(entry: Entry, holds: Holds) -> Self {
+        let executor = current();
+        let Operations { slots, asked, .. } = &executor.operations;
+        let state = State::UnderWay(Waker::noop().clone());
+        let key = slots.borrow_mut().insert(Slot { state, holds });
+        asked.borrow_mut().push_back(entry.user_data(key as u64));
+        let key = Some(key);
+        Self { executor, key }
+    }
+}
+
+impl Future for Operation {
+    type Output = io::Result<usize>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.get_mut();
+        let key = this.key.expect("it has not resolved yet");
+        let mut slots = this.executor.operations.slots.borrow_mut();
+        match slots[key].state {
+            State::UnderWay(ref mut waker) => {
+                waker.clone_from(context.waker());
+                Poll::Pending
+            }
+            State::Ended(result) => {
+                slots.remove(key);
+                this.key = None;
+                let count = usize::try_from(result);
+                Poll::Ready(count.map_err(|_| io::Error::from_raw_os_error(-result)))
+            }
+            State::Abandoned => unreachable!("only one that was dropped is abandoned"),
+        }
+    }
+}
+
+impl Drop for Operation {
+    fn drop(&mut self) {
+        if let Some(key) = self.key {
+            self.executor.operations.abandon(key);
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Sockets, by system calls that do not block. The ring tells only when to try again, so a silent connection
+//! holds no buffer, and a future that is dropped loses nothing.
+
+#![expect(unsafe_code, reason = "the kernel is given descriptors")]
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use io_uring::opcode;
+use io_uring::types::Fd;
+use socket2::{Domain, SockRef, Type};
+
+use super::super::real::send_now;
+use super::executor::current;
+use super::operations::{Holds, Operation};
+use super::sleep;
+
+/// How often a full socket is tried whose peer sends no more. The ring tells of that end whatever it was asked,
+/// so every wait in it would be over at once.
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
+
+/// A connection of this executor. One task at a time receives, and one sends.
+pub(in crate::runtime) struct Socket {
+    incoming: Direction,
+    outgoing: Direction,
+}
+
+impl Socket {
+    pub(in crate::runtime) fn new(socket: TcpStream) -> Self {
+        let socket = Rc::new(OwnedFd::from(socket));
+        Self {
+            incoming: Direction::new(Rc::clone(&socket), libc::POLLIN),
+            outgoing: Direction::new(socket, libc::POLLOUT),
+        }
+    }
+
+    pub(in crate::runtime) async fn connect(address: SocketAddr) -> io::Result<Self> {
+        let socket = socket2::Socket::new(
+            Domain::for_address(address),
+            Type::STREAM.nonblocking(),
+            None,
+        )?;
+        match socket.connect(&address.into()) {
+            Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => return Err(error),
+            _ => {}
+        }
+        let socket = Self::new(socket.into());
+        socket.outgoing.would_block.set(true);
+        let failure =
+            poll_fn(|context| socket.outgoing.poll(context, |it| it.take_error())).await?;
+        failure.map_or(Ok(socket), Err)
+    }
+
+    pub(in crate::runtime) async fn receive(
+        &self,
+        room: &mut [MaybeUninit<u8>],
+    ) -> io::Result<usize> {
+        let mut receive = |socket: SockRef<'_>| socket.recv_with_flags(room, libc::MSG_DONTWAIT);
+        let count = poll_fn(|context| self.incoming.poll(context, &mut receive)).await?;
+        // It had no more, and asking again would only delay the work on these.
+        self.incoming.would_block.set(count < room.len());
+        Ok(count)
+    }
+
+    pub(in crate::runtime) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        loop {
+            let send = |socket: SockRef<'_>| match send_now(&socket, parts) {
+                Err(error)
+                    if error.kind() == io::ErrorKind::WouldBlock
+                        && self.outgoing.peer_has_ended.get() =>
+                {
+                    Ok(None)
+                }
+                sent => sent.map(Some),
+            };
+            match poll_fn(|context| self.outgoing.poll(context, send)).await? {
+                Some(sent) => return Ok(sent),
+                None => sleep(LOOK_AGAIN).await,
+            }
+        }
+    }
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.incoming.socket.as_fd()
+    }
+}
+
+/// Accepts connections on this executor.
+pub(in crate::runtime) struct Acceptor(Direction);
+
+impl Acceptor {
+    pub(in crate::runtime) fn new(socket: TcpListener) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self(Direction::new(Rc::new(socket.into()), libc::POLLIN)))
+    }
+
+    pub(in crate::runtime) fn poll_accept(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<TcpStream>> {
+        self.0.poll(context, |socket| Ok(socket.accept()?.0.into()))
+    }
+}
+
+/// Receiving, or sending.
+struct Direction {
+    socket: Rc<OwnedFd>,
+    events: libc::c_short,
+    would_block: Cell<bool>,
+    /// The peer sends no more.
+    peer_has_ended: Cell<bool>,
+    /// Outlives the future that began it.
+    wait: RefCell<Option<Operation>>,
+}
+
+impl Direction {
+    fn new(socket: Rc<OwnedFd>, events: libc::c_short) -> Self {
+        Self {
+            socket,
+            events,
+            would_block: Cell::new(false),
+            peer_has_ended: Cell::new(false),
+            wait: RefCell::new(None),
+        }
+    }
+
+    /// Makes a call once it would not block.
+    fn poll<T>(
+        &self,
+        context: &mut Context<'_>,
+        mut call: impl FnMut(SockRef<'_>) -> io::Result<T>,
+    ) -> Poll<io::Result<T>> {
+        loop {
+            if self.would_block.get() {
+                ready!(self.poll_ready(context))?;
+            }
+            ready!(current().poll_call(context));
+            match call(SockRef::from(&self.socket)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.would_block.set(true)
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                result => return Poll::Ready(result),
+            }
+        }
+    }
+
+    fn poll_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut wait = self.wait.borrow_mut();
+        let operation = wait.get_or_insert_with(|| {
+            let poll = opcode::PollAdd::new(Fd(self.socket.as_raw_fd()), self.events as u32);
+            // SAFETY: it names only the socket.
+            unsafe { Operation::start(poll.build(), Holds::Socket(Rc::clone(&self.socket))) }
+        });
+        let events = ready!(operation.poll_unpin(context));
+        *wait = None;
+        self.would_block.set(false);
+        self.peer_has_ended
+            .set(events? & libc::POLLRDHUP as usize != 0);
+        Poll::Ready(Ok(()))
+    }
+}

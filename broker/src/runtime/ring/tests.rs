@@ -1,0 +1,142 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::cell::Cell;
+use std::future::{pending, poll_fn};
+use std::io::Read;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+
+use crate::runtime::{
+    BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, launch_small,
+    now, pend_once, remote, sleep, spawn, timeout, yield_now,
+};
+
+/// A connection of this executor, and its peer.
+async fn pair() -> (Connection, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let connection = Connection::connect(listener.local_addr().unwrap()).await;
+    (connection.unwrap(), listener.accept().unwrap().0)
+}
+
+#[test]
+fn no_wake_up_from_another_thread_is_lost_while_the_executor_falls_asleep() {
+    for spin_before_park in [Duration::ZERO, Duration::from_micros(20)] {
+        let options = ExecutorOptions {
+            spin_before_park,
+            ..ExecutorOptions::default()
+        };
+        let (questions, asked) = std::sync::mpsc::channel();
+        let shard = launch_shard(options, || async move {
+            for round in 0..2_000 {
+                let (reply, answer) = remote::channel();
+                questions.send(reply).unwrap();
+                assert_eq!(answer.await, Ok(round));
+            }
+        });
+        for (round, reply) in asked.into_iter().enumerate() {
+            reply.send(round).unwrap();
+        }
+        shard.unwrap().join().unwrap();
+    }
+}
+
+#[test]
+fn a_task_that_is_always_ready_holds_up_neither_timers_nor_sockets() {
+    let shard = launch_small(|| async {
+        let _busy = spawn(async {
+            loop {
+                pend_once().await;
+            }
+        });
+        let (mut connection, peer) = pair().await;
+        let waited = timeout(Duration::from_millis(1), connection.read(&mut [0])).await;
+        assert!(waited.is_err());
+        drop(peer);
+        connection.read(&mut [0]).await.unwrap()
+    });
+    assert_eq!(shard.join().unwrap(), 0);
+}
+
+#[test]
+fn tasks_and_their_sockets_end_with_the_executor() {
+    let shard = launch_small(|| async {
+        let (mut connection, peer) = pair().await;
+        spawn(async move { connection.read(&mut [0]).await }).detach();
+        yield_now().await;
+        spawn(pending::<()>()).detach();
+        peer
+    });
+    assert_eq!(shard.join().unwrap().read(&mut [0]).unwrap(), 0);
+}
+
+/// There are more of them than the ring has entries, and their memory and their file are given up at once.
+#[test]
+fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
+    const WRITES: u64 = 1_000;
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path().to_owned();
+    let shard = launch_small(|| async {
+        let storage = Storage::real(root).await.unwrap();
+        let file = storage
+            .open(Path::new("file"), OpenMode::CreateNew)
+            .await
+            .unwrap();
+        let pool = BufferPool::new(BLOCK);
+        for block in 0..WRITES {
+            let mut buffer = pool.aligned(BLOCK).unwrap();
+            buffer.fill(block as u8);
+            assert!(
+                file.write_at(buffer, block * BLOCK as u64)
+                    .now_or_never()
+                    .is_none()
+            );
+        }
+        file.close().await.unwrap();
+    });
+    shard.join().unwrap();
+    let file = std::fs::File::open(folder.path().join("file")).unwrap();
+    for block in 0..WRITES {
+        let mut bytes = [0; BLOCK];
+        file.read_exact_at(&mut bytes, block * BLOCK as u64)
+            .unwrap();
+        assert_eq!(bytes, [block as u8; BLOCK]);
+    }
+}
+
+#[test]
+fn a_peer_that_has_stopped_sending_and_does_not_read_keeps_no_core_busy() {
+    let shard = launch_small(|| async {
+        let (mut connection, peer) = pair().await;
+        peer.shutdown(Shutdown::Write).unwrap();
+        let (bytes, polls, began) = (vec![0; 64 << 20], Rc::new(Cell::new(0)), now());
+        let mut write = pin!(connection.write_all(&bytes));
+        let counted = poll_fn(|context| {
+            polls.set(polls.get() + 1);
+            write.poll_unpin(context)
+        });
+        assert!(timeout(Duration::from_millis(100), counted).await.is_err());
+        assert!(polls.get() < 20 + began.elapsed().as_millis(), "{polls:?}");
+    });
+    shard.join().unwrap();
+}
+
+#[test]
+fn timers_are_never_early_and_one_may_be_endless() {
+    let shard = launch_small(|| async {
+        let began = now();
+        let times = [3, 0, 1, 3, 2].map(Duration::from_millis);
+        join_all(times.map(|time| async move {
+            assert!(timeout(time, sleep(Duration::MAX)).await.is_err());
+            assert!(began.elapsed() >= time);
+        }))
+        .await;
+    });
+    shard.join().unwrap();
+}

@@ -1,0 +1,65 @@
+//! Timers. The kernel knows only the next one, as the time-out of the executor's sleep.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+
+use super::executor::{Executor, current};
+
+/// When a timer is due, and a number that tells it from others of the same moment.
+type Key = (Instant, u64);
+
+#[derive(Default)]
+pub(super) struct Timers {
+    set: RefCell<BTreeMap<Key, Waker>>,
+    count: Cell<u64>,
+}
+
+impl Timers {
+    pub(super) fn next(&self) -> Option<Instant> {
+        self.set.borrow().keys().next().map(|(due, _)| *due)
+    }
+
+    pub(super) fn wake_due(&self) {
+        let now = Instant::now();
+        let mut set = self.set.borrow_mut();
+        while let Some(timer) = set.first_entry().filter(|it| it.key().0 <= now) {
+            timer.remove().wake();
+        }
+    }
+}
+
+pub(in crate::runtime) async fn sleep(duration: Duration) {
+    let Some(due) = Instant::now().checked_add(duration) else {
+        return pending().await;
+    };
+    let executor = current();
+    let Timers { set, count } = &executor.timers;
+    let key = (due, count.replace(count.get() + 1));
+    set.borrow_mut().insert(key, Waker::noop().clone());
+    let timer = Timer { executor, key };
+    poll_fn(
+        |context| match timer.executor.timers.set.borrow_mut().get_mut(&timer.key) {
+            Some(waker) if !duration.is_zero() => {
+                waker.clone_from(context.waker());
+                Poll::Pending
+            }
+            _ => Poll::Ready(()),
+        },
+    )
+    .await;
+}
+
+struct Timer {
+    executor: Rc<Executor>,
+    key: Key,
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        let _waker = self.executor.timers.set.borrow_mut().remove(&self.key);
+    }
+}
