@@ -112,8 +112,10 @@ def table(folder):
     share = percent([figure["ceiling"]["share"] for figure in found])
     rows.append(("1,000 partitions, `sync`", f"{rate} records/s", f"{share} of one partition"))
 
-    still = [figure["timeline_mb_per_s"].count(0) / len(figure["timeline_mb_per_s"]) for figure in full]
-    rows.append(("tenths of a second at zero, 1 MiB, `written`", percent(still), ""))
+    for size in ("1 MiB", "64 KiB"):
+        timelines = [it["timeline_mb_per_s"] for it in figures(whole, "throughput", f"produce, written, {size}")]
+        still = [timeline.count(0) / len(timeline) for timeline in timelines]
+        rows.append((f"tenths of a second at zero, {size}, `written`", percent(still), ""))
     after = [figure["acknowledged_after"] for figure in full]
     ratio = spread([it["p99_us"] / it["p50_us"] for it in after], "{:.1f}")
     p99 = spread([it["p99_us"] / 1000 for it in after], "{:.1f}")
@@ -123,6 +125,9 @@ def table(folder):
         broker = spread([figure["cpu_per_gb"]["broker"][f"{part}_s"] for figure in full], "{:.2f}")
         bare = spread([figure["cpu_per_gb"]["ceiling"][f"{part}_s"] for figure in full], "{:.2f}")
         rows.append((f"broker's {part} time, 1 MiB, `written`", f"{broker} s/GB", f"bare loop {bare} s/GB"))
+
+    each = spread([1e6 * figure["busy"]["clients"] / figure["records_per_s"] for figure in full], "{:.2f}")
+    rows.append(("producer's core for a record, 1 MiB, `written`", f"{each} µs", ""))
 
     lines = ["| work | measured | beside it |", "|---|---|---|"]
     lines += [f"| {title} | {measured} | {beside} |" for title, measured, beside in rows]

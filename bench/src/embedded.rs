@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use corelog_broker::broker::Broker;
-use corelog_broker::config::{BrokerConfig, Cores, ListenAddress};
+use corelog_broker::config::{BrokerConfig, ByteSize, Cores, ListenAddress};
 
 use crate::broker_metrics::Samples;
 use crate::report::BrokerFigures;
@@ -69,6 +69,8 @@ impl Embedded {
                 .then(|| ListenAddress::new("127.0.0.1", 0)),
             http_listen: ListenAddress::new("127.0.0.1", 0),
             cores: Cores::List(options.cores),
+            // A slice's topic is gone before the next slice begins, and takes none of the disk from it.
+            log_segment_delete_step_bytes: ByteSize::gib(2),
             ..BrokerConfig::default()
         };
         if options.short_sessions {
