@@ -283,10 +283,10 @@ async fn begin_broker(
     let took = now() - began;
     if took > config.journal_recovery.unwrap_or(LONG_RECOVERY) {
         tracing::warn!(
-            "This disk took {:.1} s for what the last run had not finished. A lower \
+            "This disk took {} ms for what the last run had not finished. A lower \
              journal.checkpoint.bytes, now {}, makes such starts shorter, and pauses under load more \
              frequent.",
-            took.as_secs_f64(),
+            took.as_millis(),
             config.journal_checkpoint_bytes
         );
     }

@@ -148,7 +148,7 @@ config_table! {
 
         /// How long a shard looks for work after its last request or I/O before it sleeps. A record that
         /// comes in that time need not wake the core, which is fully busy meanwhile. A shard without traffic
-        /// does not spin.
+        /// does not spin, nor does one of a build with the feature `glommio`.
         "shard.spin.us" =>
             shard_spin: Duration = Duration::ZERO,
             Allowed::Micros { min: 0, max: 1_000_000 };

@@ -176,10 +176,11 @@ fn a_berth_that_is_taken_wherever_the_log_ends_is_caught() {
 }
 
 /// After the death of the process a start trusts what was written and not flushed. If the power goes before it
-/// has flushed that, the next one must not. Every seed above cuts starts at some of their steps; these at all.
+/// has flushed that, the next one must not. The seeds above cut some starts at one step; these cut one at every step.
 #[test]
 fn a_start_may_lose_its_power_between_any_two_steps() {
-    for seed in seeds(1).step_by(250) {
+    // An odd stride meets both kinds of disk.
+    for seed in seeds(SEEDS).step_by(251) {
         for stop in [Stop::Kill, Stop::PowerCut] {
             let mut machine = Machine::new(seed, Stop::PowerCut);
             machine.plan.large_percent = 25;
