@@ -15,6 +15,8 @@ canaries! {
     BegunBlockLeftBehind,
     /// A berth joins the tail wherever the log ends.
     GuessNotChecked,
+    /// A start takes the claim of a new partition's folder for durable because it is there.
+    ClaimNotSynced,
     /// What was written for long is not flushed.
     AgeForgotten,
     /// A start does not look at the copy of the newest group in the page cache.

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 
+use super::canary::{Canary, is_planted};
 use super::compaction::finish_interrupted;
 use super::partition::folder::{self, LARGEST_SMALL_FILE, PARTITION_METADATA, partition_metadata};
 use super::partition::{
@@ -80,7 +81,8 @@ impl ShardLog {
             .collect();
         parts.extend(begun.iter().flatten().cloned());
         let mut read = storage.read_parts(parts).await.into_iter();
-        let owners: Vec<PartRead> = read.by_ref().take(folders.len()).collect();
+        let mut owners: Vec<PartRead> = read.by_ref().take(folders.len()).collect();
+        sync_new_claims(storage, &folders, &mut owners).await;
         let paths = folders.into_iter().map(|(folder, _)| folder).collect();
         let listed = storage.list_folders(paths).await;
         let views = owners.into_iter().zip(listed).zip(begun);
@@ -213,6 +215,29 @@ impl ShardLog {
             opened,
             first_dirty,
         )
+    }
+}
+
+/// The last run may have died between the claim of a new partition's folder and its sync. If a power cut took the
+/// claim later, what it leaves of the first appends would pass for a damaged log of another broker.
+async fn sync_new_claims(
+    storage: &Storage,
+    folders: &[(PathBuf, Option<&PartitionStart>)],
+    owners: &mut [PartRead],
+) {
+    let (claims, owners): (Vec<_>, Vec<_>) = folders
+        .iter()
+        .zip(owners)
+        .filter(|((_, start), owner)| start.is_none() && owner.is_ok())
+        .map(|((folder, _), owner)| (folder.join(PARTITION_METADATA), owner))
+        .unzip();
+    if claims.is_empty() || is_planted(Canary::ClaimNotSynced) {
+        return;
+    }
+    if let Err(error) = storage.sync_files(&claims).await {
+        for owner in owners {
+            *owner = Err(io::Error::other(error.to_string()));
+        }
     }
 }
 

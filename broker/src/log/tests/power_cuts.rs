@@ -7,10 +7,13 @@
 //! right moment. These seeds do. So does one that forgets a log start it acknowledged.
 
 use std::cell::RefCell;
+use std::path::Path;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset};
+use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -217,6 +220,39 @@ fn a_start_may_lose_its_power_between_any_two_steps() {
             }
         }
     }
+}
+
+/// The process died while it created a partition, and the next one served it. Then a power cut took the file that
+/// says whose the folder is, and a torn first append made the partition suspect.
+#[test]
+fn a_folder_is_claimed_for_good_before_its_partition_is_served() {
+    let loses_claim = |seed| {
+        let mut simulator = Simulator::new(seed);
+        let (disk, configs) = (storage(&simulator), [LogConfig::default()]);
+        let claim = Path::new("data/topic-0/partition.metadata");
+        let platter = simulator.disk();
+        simulator.run(async {
+            let is_claimed = pin!(async {
+                while platter.contents(claim).is_none() {
+                    sleep(Duration::from_micros(20)).await;
+                }
+            });
+            select(
+                is_claimed,
+                pin!(start(disk.clone(), small_options(), &configs)),
+            )
+            .await;
+        });
+        simulator.kill();
+        simulator.run(async { drop(start(disk, small_options(), &configs).await) });
+        simulator.crash();
+        platter.contents(claim).is_none()
+    };
+    assert!(!(0..20).any(loses_claim));
+    plant(Some(Canary::ClaimNotSynced));
+    let is_caught = (0..20).any(loses_claim);
+    plant(None);
+    assert!(is_caught);
 }
 
 /// Whatever the durability of their topics, no power cut takes records for longer than `flush_age`.
