@@ -16,6 +16,7 @@ pub mod metrics;
 pub mod partition;
 pub mod runtime;
 mod shard;
+mod transaction;
 
 /// The simulations do little but allocate.
 #[cfg(test)]

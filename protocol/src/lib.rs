@@ -45,7 +45,10 @@ mod topic_id;
 
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, ShardId};
-pub use modes::{Acks, Compression, Durability, IsolationLevel, TimestampType, UnknownName};
+pub use modes::{
+    Acks, Compression, Durability, IsolationLevel, TimestampType, TransactionOutcome,
+    TransactionState, UnknownName,
+};
 pub use nearest::nearest_name;
 pub use number::NegativeNumber;
 pub use partition::{DeleteUntil, FetchPartition, OffsetQuery, RouteHint};

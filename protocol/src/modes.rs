@@ -1,5 +1,5 @@
 //! The choices that requests and topics make: acknowledgement, durability, isolation,
-//! compression and the kind of timestamp.
+//! compression and the kind of timestamp; and where a transaction stands.
 
 use std::fmt;
 use std::str::FromStr;
@@ -152,6 +152,38 @@ named_enum! {
         CreateTime = 0, "CreateTime";
         /// The leader, once for the batch, when it appended it.
         LogAppendTime = 1, "LogAppendTime";
+    }
+}
+
+named_enum! {
+    /// How a transaction ends: the type of its markers' control record.
+    TransactionOutcome(i16, "outcome of a transaction", "abort or commit") {
+        /// Its records are hidden from those who read committed.
+        Abort = 0, "abort";
+        /// Its records count.
+        Commit = 1, "commit";
+    }
+}
+
+named_enum! {
+    /// Where the latest transaction of a transactional id stands. Numbers and names are Kafka's.
+    TransactionState(
+        i8,
+        "state of a transaction",
+        "Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or CompleteAbort"
+    ) {
+        /// The producer has begun none.
+        Empty = 0, "Empty";
+        /// It is open.
+        Ongoing = 1, "Ongoing";
+        /// It is committed, and its markers are being written.
+        PrepareCommit = 2, "PrepareCommit";
+        /// It is aborted, and its markers are being written.
+        PrepareAbort = 3, "PrepareAbort";
+        /// It is committed, and all its partitions know.
+        CompleteCommit = 4, "CompleteCommit";
+        /// It is aborted, and all its partitions know.
+        CompleteAbort = 5, "CompleteAbort";
     }
 }
 

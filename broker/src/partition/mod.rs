@@ -30,6 +30,7 @@ mod submitted;
 mod task;
 #[cfg(test)]
 mod tests;
+mod transaction_request;
 mod waiting_fetch;
 
 pub(crate) use batch_end::{batch_end, next_offset};
@@ -43,6 +44,7 @@ pub use request::{
 };
 pub(crate) use submitted::CrowdedPartition;
 pub use submitted::SubmittedProduce;
+pub(crate) use transaction_request::{Identity, Marker, Protocol, Sender, TransactionalId};
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -81,7 +81,7 @@ pub(crate) struct GroupOutcome {
 pub(crate) struct CoordinatorPlace {
     pub broker: BrokerId,
     pub shard: ShardId,
-    partition: TopicPartition,
+    pub partition: TopicPartition,
 }
 
 impl Groups {

@@ -38,6 +38,7 @@ mod sent;
 mod serve;
 mod snapshot;
 mod state;
+mod transactions;
 
 pub(crate) use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use groups::OffsetsTopicOptions;
