@@ -1,17 +1,24 @@
 //! Which response answers which request.
 
 use corelog_protocol::native::{
-    AlterTopicConfigsRequest, AlterTopicConfigsResponse, ApiVersionsRequest, ApiVersionsResponse,
+    AbortTransactionRequest, AbortTransactionResponse, AlterTopicConfigsRequest,
+    AlterTopicConfigsResponse, ApiVersionsRequest, ApiVersionsResponse,
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, CreatePartitionsRequest,
     CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteGroupsRequest,
     DeleteGroupsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest,
     DeleteTopicsResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, DescribeTopicsRequest, DescribeTopicsResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, HelloRequest, HelloResponse, InitProducerIdRequest,
-    InitProducerIdResponse, ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest,
-    ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
+    DescribeGroupsResponse, DescribeProducersRequest, DescribeProducersResponse,
+    DescribeTopicsRequest, DescribeTopicsResponse, DescribeTransactionsRequest,
+    DescribeTransactionsResponse, EndTransactionRequest, EndTransactionResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, FindTransactionCoordinatorRequest,
+    FindTransactionCoordinatorResponse, HelloRequest, HelloResponse, InitProducerIdRequest,
+    InitProducerIdResponse, InitTransactionsRequest, InitTransactionsResponse, ListGroupsRequest,
+    ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListTransactionsRequest,
+    ListTransactionsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest,
-    OffsetFetchResponse, UnsubscribeRequest, UnsubscribeResponse,
+    OffsetFetchResponse, StableOffsetFetchRequest, StableOffsetFetchResponse,
+    TransactionOffsetCommitRequest, TransactionOffsetCommitResponse, UnsubscribeRequest,
+    UnsubscribeResponse,
 };
 
 use crate::connection::Request;
@@ -46,4 +53,13 @@ answered_by! {
     ListGroupsRequest => ListGroupsResponse,
     DescribeGroupsRequest => DescribeGroupsResponse,
     DeleteGroupsRequest => DeleteGroupsResponse,
+    FindTransactionCoordinatorRequest => FindTransactionCoordinatorResponse,
+    InitTransactionsRequest => InitTransactionsResponse,
+    EndTransactionRequest => EndTransactionResponse,
+    TransactionOffsetCommitRequest => TransactionOffsetCommitResponse,
+    StableOffsetFetchRequest => StableOffsetFetchResponse,
+    ListTransactionsRequest => ListTransactionsResponse,
+    DescribeTransactionsRequest => DescribeTransactionsResponse,
+    DescribeProducersRequest => DescribeProducersResponse,
+    AbortTransactionRequest => AbortTransactionResponse,
 }

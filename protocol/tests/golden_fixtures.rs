@@ -266,6 +266,101 @@ fn native_frames_keep_their_bytes() {
 }
 
 #[test]
+fn frames_of_transactions_keep_their_bytes() {
+    use FrameKind::{Request, Response};
+    golden(
+        "find_transaction_coordinator_request.bin",
+        Request,
+        samples::find_transaction_coordinator_request(),
+    );
+    golden(
+        "find_transaction_coordinator_response.bin",
+        Response,
+        samples::find_transaction_coordinator_response(),
+    );
+    golden(
+        "init_transactions_request.bin",
+        Request,
+        samples::init_transactions_request(),
+    );
+    golden(
+        "init_transactions_response.bin",
+        Response,
+        samples::init_transactions_response(),
+    );
+    golden(
+        "end_transaction_request.bin",
+        Request,
+        samples::end_transaction_request(),
+    );
+    golden(
+        "end_transaction_response.bin",
+        Response,
+        samples::end_transaction_response(),
+    );
+    golden(
+        "transaction_offset_commit_request.bin",
+        Request,
+        samples::transaction_offset_commit_request(),
+    );
+    golden(
+        "transaction_offset_commit_response.bin",
+        Response,
+        samples::transaction_offset_commit_response(),
+    );
+    golden(
+        "stable_offset_fetch_request.bin",
+        Request,
+        samples::stable_offset_fetch_request(),
+    );
+    golden(
+        "stable_offset_fetch_response.bin",
+        Response,
+        samples::stable_offset_fetch_response(),
+    );
+    golden(
+        "list_transactions_request.bin",
+        Request,
+        samples::list_transactions_request(),
+    );
+    golden(
+        "list_transactions_response.bin",
+        Response,
+        samples::list_transactions_response(),
+    );
+    golden(
+        "describe_transactions_request.bin",
+        Request,
+        samples::describe_transactions_request(),
+    );
+    golden(
+        "describe_transactions_response.bin",
+        Response,
+        samples::describe_transactions_response(),
+    );
+    golden(
+        "describe_producers_request.bin",
+        Request,
+        samples::describe_producers_request(),
+    );
+    golden(
+        "describe_producers_response.bin",
+        Response,
+        samples::describe_producers_response(),
+    );
+    golden(
+        "abort_transaction_request.bin",
+        Request,
+        samples::abort_transaction_request(),
+    );
+    golden(
+        "abort_transaction_response.bin",
+        Response,
+        samples::abort_transaction_response(),
+    );
+}
+
+#[test]
 fn a_produce_request_keeps_its_bytes() {
     let partitions = samples::produce_partitions();
     let encoded = frame_of(FrameKind::Request, &samples::produce_request(&partitions));

@@ -75,6 +75,24 @@ fn every_message_round_trips() {
     round_trips(samples::describe_groups_response());
     round_trips(samples::delete_groups_request());
     round_trips(samples::delete_groups_response());
+    round_trips(samples::find_transaction_coordinator_request());
+    round_trips(samples::find_transaction_coordinator_response());
+    round_trips(samples::init_transactions_request());
+    round_trips(samples::init_transactions_response());
+    round_trips(samples::end_transaction_request());
+    round_trips(samples::end_transaction_response());
+    round_trips(samples::transaction_offset_commit_request());
+    round_trips(samples::transaction_offset_commit_response());
+    round_trips(samples::stable_offset_fetch_request());
+    round_trips(samples::stable_offset_fetch_response());
+    round_trips(samples::list_transactions_request());
+    round_trips(samples::list_transactions_response());
+    round_trips(samples::describe_transactions_request());
+    round_trips(samples::describe_transactions_response());
+    round_trips(samples::describe_producers_request());
+    round_trips(samples::describe_producers_response());
+    round_trips(samples::abort_transaction_request());
+    round_trips(samples::abort_transaction_response());
 }
 
 #[test]

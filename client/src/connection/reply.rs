@@ -101,5 +101,14 @@ pub(crate) fn name_of(api: ApiKey) -> &'static str {
         ApiKey::ListGroups => "ListGroups",
         ApiKey::DescribeGroups => "DescribeGroups",
         ApiKey::DeleteGroups => "DeleteGroups",
+        ApiKey::FindTransactionCoordinator => "FindTransactionCoordinator",
+        ApiKey::InitTransactions => "InitTransactions",
+        ApiKey::EndTransaction => "EndTransaction",
+        ApiKey::TransactionOffsetCommit => "TransactionOffsetCommit",
+        ApiKey::StableOffsetFetch => "StableOffsetFetch",
+        ApiKey::ListTransactions => "ListTransactions",
+        ApiKey::DescribeTransactions => "DescribeTransactions",
+        ApiKey::DescribeProducers => "DescribeProducers",
+        ApiKey::AbortTransaction => "AbortTransaction",
     }
 }

@@ -71,6 +71,24 @@ api_keys! {
     DescribeGroups = 38,
     /// Deletes groups without members.
     DeleteGroups = 39,
+    /// Which shard of which broker looks after a transactional id.
+    FindTransactionCoordinator = 48,
+    /// Makes a producer the owner of a transactional id.
+    InitTransactions = 49,
+    /// Commits or aborts a transaction.
+    EndTransaction = 50,
+    /// Stores how far a group has come, as a part of a transaction.
+    TransactionOffsetCommit = 51,
+    /// Where a group goes on, unless an open transaction may change that.
+    StableOffsetFetch = 52,
+    /// The transactional ids of a broker.
+    ListTransactions = 53,
+    /// State and partitions of transactions.
+    DescribeTransactions = 54,
+    /// The producers that partitions remember, and their open transactions.
+    DescribeProducers = 55,
+    /// Aborts a transaction that is open in a partition.
+    AbortTransaction = 56,
 }
 
 impl ApiKey {

@@ -2,6 +2,7 @@
 #![allow(dead_code, unused_imports, reason = "each test takes what it needs")]
 
 mod groups;
+mod transactions;
 
 use corelog_protocol::native::*;
 use corelog_protocol::{
@@ -10,6 +11,7 @@ use corelog_protocol::{
 };
 
 pub(crate) use groups::*;
+pub(crate) use transactions::*;
 
 pub(crate) fn topic_id() -> TopicId {
     TopicId::from_bytes(*b"\x01\x02\x03\x04\x05\x06\x47\x08\x89\x0a\x0b\x0c\x0d\x0e\x0f\x10")

@@ -245,6 +245,20 @@ fn begin(
                 described,
             ))));
         }
+        ApiKey::FindTransactionCoordinator
+        | ApiKey::InitTransactions
+        | ApiKey::EndTransaction
+        | ApiKey::TransactionOffsetCommit
+        | ApiKey::StableOffsetFetch
+        | ApiKey::ListTransactions
+        | ApiKey::DescribeTransactions
+        | ApiKey::DescribeProducers
+        | ApiKey::AbortTransaction => {
+            return Err(Refusal::new(
+                ErrorCode::UnsupportedVersion,
+                format!("{api} is not served"),
+            ));
+        }
         ApiKey::Hello => {
             return Err(Refusal::new(
                 ErrorCode::InvalidRequest,

@@ -30,10 +30,10 @@ fields! {
 }
 
 /// A producer's id and epoch, which are present or absent together.
-struct Current;
+pub(super) struct Current;
 
 impl Current {
-    fn write(
+    pub(super) fn write(
         current: &Option<(ProducerId, ProducerEpoch)>,
         _: &mut FlatBufferBuilder<'_>,
     ) -> (Option<i64>, Option<i16>) {
@@ -43,7 +43,7 @@ impl Current {
         }
     }
 
-    fn read(
+    pub(super) fn read(
         (id, epoch): (Option<i64>, Option<i16>),
         place: &'static Place,
     ) -> Result<Option<(ProducerId, ProducerEpoch)>, DecodeError> {

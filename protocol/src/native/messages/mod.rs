@@ -5,6 +5,7 @@
 //! type allows is a [`DecodeError`](super::DecodeError). Fields that only a success can fill (an
 //! offset, a leader epoch) are zero next to an error code.
 
+mod abort_transaction;
 mod alter_topic_configs;
 mod connection;
 mod consumer_group_heartbeat;
@@ -15,21 +16,30 @@ mod delete_records;
 mod delete_topics;
 mod describe_configs;
 mod describe_groups;
+mod describe_producers;
 mod describe_topics;
+mod describe_transactions;
+mod end_transaction;
 mod fetch;
 mod find_coordinator;
+mod find_transaction_coordinator;
 mod group_parts;
 mod init_producer_id;
+mod init_transactions;
 mod list_groups;
 mod list_offsets;
+mod list_transactions;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod parts;
 mod produce;
+mod stable_offset_fetch;
 mod subscribe;
+mod transaction_offset_commit;
 
+pub use abort_transaction::*;
 pub use alter_topic_configs::*;
 pub use connection::*;
 pub use consumer_group_heartbeat::*;
@@ -40,20 +50,28 @@ pub use delete_records::*;
 pub use delete_topics::*;
 pub use describe_configs::*;
 pub use describe_groups::*;
+pub use describe_producers::*;
 pub use describe_topics::*;
+pub use describe_transactions::*;
+pub use end_transaction::*;
 pub use fetch::*;
 pub use find_coordinator::*;
+pub use find_transaction_coordinator::*;
 pub use group_parts::{GroupKind, GroupState, MemberEpoch, OffsetPartitionError, TopicPartitions};
 pub use init_producer_id::*;
+pub use init_transactions::*;
 pub use list_groups::*;
 pub use list_offsets::*;
+pub use list_transactions::*;
 pub use metadata::*;
 pub use offset_commit::*;
 pub use offset_delete::*;
 pub use offset_fetch::*;
 pub use parts::{ConfigEntry, ConfigSource, TopicSelector};
 pub use produce::*;
+pub use stable_offset_fetch::*;
 pub use subscribe::*;
+pub use transaction_offset_commit::*;
 
 pub use crate::{DeleteUntil, FetchPartition, OffsetQuery, RouteHint};
 
@@ -88,4 +106,13 @@ messages! {
     ListGroups: ListGroupsRequest, ListGroupsResponse;
     DescribeGroups: DescribeGroupsRequest, DescribeGroupsResponse;
     DeleteGroups: DeleteGroupsRequest, DeleteGroupsResponse;
+    FindTransactionCoordinator: FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse;
+    InitTransactions: InitTransactionsRequest, InitTransactionsResponse;
+    EndTransaction: EndTransactionRequest, EndTransactionResponse;
+    TransactionOffsetCommit: TransactionOffsetCommitRequest, TransactionOffsetCommitResponse;
+    StableOffsetFetch: StableOffsetFetchRequest, StableOffsetFetchResponse;
+    ListTransactions: ListTransactionsRequest, ListTransactionsResponse;
+    DescribeTransactions: DescribeTransactionsRequest, DescribeTransactionsResponse;
+    DescribeProducers: DescribeProducersRequest, DescribeProducersResponse;
+    AbortTransaction: AbortTransactionRequest, AbortTransactionResponse;
 }

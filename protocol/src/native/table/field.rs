@@ -7,7 +7,8 @@ use crate::native::message::{DecodeError, non_negative};
 use crate::native::tables;
 use crate::{
     BrokerId, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
-    ProducerEpoch, ProducerId, ShardId, Timestamp, TopicId,
+    ProducerEpoch, ProducerId, Sequence, ShardId, Timestamp, TopicId, TransactionOutcome,
+    TransactionState,
 };
 
 /// A type of fields.
@@ -143,6 +144,7 @@ numbers! {
     PartitionIndex: i32;
     ProducerEpoch: i16;
     ProducerId: i64;
+    Sequence: i32;
 }
 
 impl Field for TopicId {
@@ -341,4 +343,49 @@ macro_rules! numbers_in_vectors {
 numbers_in_vectors! {
     BrokerId: i32;
     PartitionIndex: i32;
+    ProducerId: i64;
+}
+
+/// Enums that are declared elsewhere, value by value as the schema names them.
+macro_rules! named_values {
+    ($($type:ident { $($variant:ident = $value:ident,)* })*) => {
+        values! {$(
+            $type: tables::$type, |value| match value { $(Self::$variant => tables::$type::$value,)* },
+                |found, place| match found {
+                    $(tables::$type::$value => Ok(Self::$variant),)*
+                    unknown => Err(place.unknown(unknown.0)),
+                };
+        )*}
+    };
+}
+
+named_values! {
+    TransactionOutcome {
+        Abort = abort,
+        Commit = commit,
+    }
+    TransactionState {
+        Empty = empty,
+        Ongoing = ongoing,
+        PrepareCommit = prepare_commit,
+        PrepareAbort = prepare_abort,
+        CompleteCommit = complete_commit,
+        CompleteAbort = complete_abort,
+    }
+}
+
+impl Element for TransactionState {
+    type Stored<'a> = tables::TransactionState;
+
+    fn write_all<'a>(
+        elements: &[Self],
+        builder: &mut FlatBufferBuilder<'a>,
+    ) -> WIPOffset<Vector<'a, tables::TransactionState>> {
+        let written: Vec<_> = elements.iter().map(|it| it.write(builder)).collect();
+        builder.create_vector(&written)
+    }
+
+    fn read(found: tables::TransactionState, place: &'static Place) -> Result<Self, DecodeError> {
+        <Self as Field>::read(found, place)
+    }
 }

@@ -112,6 +112,30 @@ macro_rules! fields {
     };
 }
 
+/// Declares messages that are the table of another API's message, under an API of their own.
+macro_rules! same_tables {
+    ($($(#[$attribute:meta])* pub struct $name:ident($inner:ident);)*) => {$(
+        $(#[$attribute])*
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct $name(pub $inner);
+
+        impl $crate::native::table::Table for $name {
+            type Stored<'a> = $crate::native::tables::$inner<'a>;
+
+            fn write<'a>(
+                &self,
+                builder: &mut flatbuffers::FlatBufferBuilder<'a>,
+            ) -> flatbuffers::WIPOffset<Self::Stored<'a>> {
+                $crate::native::table::Table::write(&self.0, builder)
+            }
+
+            fn read(table: Self::Stored<'_>) -> Result<Self, $crate::native::DecodeError> {
+                $crate::native::table::Table::read(table).map(Self)
+            }
+        }
+    )*};
+}
+
 /// Declares enums, each with the name of the schema's, value by value.
 macro_rules! choices {
     ($(
@@ -170,4 +194,4 @@ macro_rules! messages {
     )+)*};
 }
 
-pub(super) use {choices, fields, messages};
+pub(super) use {choices, fields, messages, same_tables};
