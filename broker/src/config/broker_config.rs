@@ -421,6 +421,12 @@ config_table! {
             group_coordinator_groups_max: u32 = 20_000,
             Allowed::integer(1, 10_000_000);
 
+        /// Offsets that open transactions have committed in one partition of `__consumer_offsets`. A
+        /// transaction that would commit more has to be aborted.
+        "group.coordinator.pending.offsets.max" =>
+            group_coordinator_pending_offsets_max: u32 = 100_000,
+            Allowed::integer(1, 10_000_000);
+
         /// The metadata log is replaced by a snapshot when it has grown by this much.
         "metadata.log.max.record.bytes.between.snapshots" =>
             metadata_snapshot_interval_bytes: ByteSize = ByteSize::mib(20),

@@ -68,7 +68,7 @@ pub(crate) enum Protocol {
 }
 
 /// Who sent batches or offsets that belong to a transaction.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Sender {
     pub transactional_id: TransactionalId,
     pub protocol: Protocol,

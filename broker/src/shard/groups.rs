@@ -5,21 +5,22 @@ use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::RouteHint;
-use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
+use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
 
 use super::coordinator::GroupCoordinator;
+use super::coordinator::awaited::Awaited;
+use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
 use super::message::ShardMessage;
 use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
 use crate::config::BrokerConfig;
-use crate::controller::{self, NewTopic};
+use crate::controller::NewTopic;
 use crate::group::GroupId;
 use crate::group::consumer::Topics;
 use crate::group::coordinator::{Answer, Command, CoordinatorConfig, ListedGroup};
 use crate::log::TopicPartition;
-use crate::metadata::{OFFSETS_TOPIC, TopicImage, shard_of};
+use crate::metadata::OFFSETS_TOPIC;
 use crate::partition::Refusal;
 
 /// How the topic of offsets is made, where nobody made it.
@@ -42,18 +43,7 @@ impl From<&BrokerConfig> for OffsetsTopicOptions {
 
 impl OffsetsTopicOptions {
     pub(crate) fn new_topic(&self) -> NewTopic {
-        let config = |name: &str, value: String| (name.to_owned(), value);
-        NewTopic {
-            name: OFFSETS_TOPIC.to_owned(),
-            partitions: i32::try_from(self.partitions).ok(),
-            replication_factor: None,
-            configs: vec![
-                config("cleanup.policy", "compact".to_owned()),
-                config("segment.bytes", self.segment_bytes.to_string()),
-                config("max.message.bytes", MAX_DECISION_BYTES.to_string()),
-            ],
-            id: None,
-        }
+        compacted_topic(OFFSETS_TOPIC, self.partitions, self.segment_bytes)
     }
 }
 
@@ -76,14 +66,6 @@ pub(crate) struct GroupOutcome {
     pub hint: Option<RouteHint>,
 }
 
-/// Where a group is coordinated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CoordinatorPlace {
-    pub broker: BrokerId,
-    pub shard: ShardId,
-    pub partition: TopicPartition,
-}
-
 impl Groups {
     pub(super) fn new(config: CoordinatorConfig, topic: OffsetsTopicOptions) -> Self {
         Self {
@@ -100,7 +82,7 @@ impl Groups {
         self.offsets_topic.get() == Some(topic)
     }
 
-    fn get(&self, id: TopicPartition) -> Option<Rc<GroupCoordinator>> {
+    pub(super) fn get(&self, id: TopicPartition) -> Option<Rc<GroupCoordinator>> {
         self.coordinators.borrow().get(&id).cloned()
     }
 
@@ -180,23 +162,17 @@ impl ShardState {
         command: Command,
         patience: Duration,
     ) -> Result<Answer, Refusal> {
-        match self.groups.get(partition) {
-            Some(coordinator) => coordinator.execute(group_id, command, patience).await,
-            None => Err(self.no_coordinator(partition)),
+        let Some(coordinator) = self.groups.get(partition) else {
+            return Err(self.no_coordinator(partition));
+        };
+        if let Command::CommitInTransaction {
+            producer, sender, ..
+        } = &command
+        {
+            let enlisted = self.enlist(partition, *producer, sender.clone()).await;
+            enlisted.map_err(not_enlisted)?;
         }
-    }
-
-    fn no_coordinator(&self, partition: TopicPartition) -> Refusal {
-        match self.partitions.get(partition) {
-            Some(Slot::Unusable(refusal)) => Refusal::new(
-                ErrorCode::CoordinatorNotAvailable,
-                format!("the group's offsets cannot be read: {}", refusal.message),
-            ),
-            _ => Refusal::new(
-                ErrorCode::NotCoordinator,
-                "the group's coordinator is starting or has moved: try again",
-            ),
-        }
+        coordinator.execute(group_id, command, patience).await
     }
 
     /// Every group that is coordinated on this shard.
@@ -257,67 +233,14 @@ impl Router {
         &self,
         group_id: &GroupId,
     ) -> Result<CoordinatorPlace, Refusal> {
-        if self.image().topic(OFFSETS_TOPIC).is_none() {
-            self.make_offsets_topic().await?;
-        }
-        let image = self.image();
-        let Some(topic) = image.topic(OFFSETS_TOPIC) else {
-            return Err(Refusal::new(
-                ErrorCode::CoordinatorNotAvailable,
-                format!("topic {OFFSETS_TOPIC} is not there yet: try again"),
-            ));
+        let topic = || self.shard.groups.topic.new_topic();
+        self.make_ledgers(OFFSETS_TOPIC, topic).await?;
+        let spread = match self.image().groups_lie_as_in_kafka {
+            true => Spread::AsInKafka,
+            false => Spread::Masked,
         };
-        let partitions = topic.partitions.len();
-        let partition = partition_of(group_id, partitions, image.groups_lie_as_in_kafka);
-        self.place(topic, partition)
-    }
-
-    fn place(
-        &self,
-        topic: &TopicImage,
-        partition: PartitionIndex,
-    ) -> Result<CoordinatorPlace, Refusal> {
-        let leader = topic.partition(partition).and_then(|found| found.leader);
-        let Some(broker) = leader else {
-            return Err(Refusal::new(
-                ErrorCode::CoordinatorNotAvailable,
-                format!("{OFFSETS_TOPIC}-{partition} has no leader: try again"),
-            ));
-        };
-        Ok(CoordinatorPlace {
-            broker,
-            shard: shard_of(topic.id, partition, self.shards()),
-            partition: TopicPartition {
-                topic_id: topic.id,
-                partition,
-            },
-        })
-    }
-
-    async fn make_offsets_topic(&self) -> Result<(), Refusal> {
-        let command = controller::Command::CreateTopics {
-            topics: vec![self.shard.groups.topic.new_topic()],
-            validate_only: false,
-        };
-        let refuse = |reason: String| {
-            Refusal::new(
-                ErrorCode::CoordinatorNotAvailable,
-                format!("topic {OFFSETS_TOPIC} cannot be made: {reason}"),
-            )
-        };
-        match self.control(command).await {
-            Ok(controller::Outcome::CreateTopics(created)) => {
-                let created = created.into_iter().next();
-                match created {
-                    // Another shard was faster.
-                    Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
-                    Some(Err(error)) => Err(refuse(error.message)),
-                    _ => Ok(()),
-                }
-            }
-            Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
-            Err(error) => Err(refuse(error.to_string())),
-        }
+        self.shard
+            .ledger_of(OFFSETS_TOPIC, group_id.as_str(), spread)
     }
 
     /// Every group of this broker, in order of its name.
@@ -340,43 +263,21 @@ impl Router {
     }
 }
 
-/// The largest batch of the topic of offsets: what a change of one large group may take.
-const MAX_DECISION_BYTES: usize = 16 << 20;
-
-/// The partition of a group's offsets, by Java's hash of the group's name.
-fn partition_of(group_id: &GroupId, partitions: usize, is_as_in_kafka: bool) -> PartitionIndex {
-    let units = group_id.as_str().encode_utf16();
-    let hash = units.fold(0_i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
-    });
-    let hash = match is_as_in_kafka {
-        true => hash.checked_abs().unwrap_or(0),
-        false => hash & i32::MAX,
-    };
-    let position = hash as usize % partitions.max(1);
-    PartitionIndex::new(i32::try_from(position).expect("a topic has fewer than 2^31 partitions"))
+/// Enlisting is refused in words for those who produce. Of what passes, who commits offsets knows only that a
+/// coordinator is not ready.
+fn not_enlisted(refusal: Refusal) -> Refusal {
+    match refusal.code {
+        ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotLeaderOrFollower
+        | ErrorCode::KafkaStorageError
+        | ErrorCode::ConcurrentTransactions => Refusal {
+            code: ErrorCode::CoordinatorLoadInProgress,
+            ..refusal
+        },
+        _ => refusal,
+    }
 }
 
 fn stopping() -> Refusal {
     Refusal::new(ErrorCode::CoordinatorNotAvailable, "the broker is stopping")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What Kafka 4.4 does, and what is in folders from before it was done here.
-    #[test]
-    fn a_group_lies_where_kafka_would_put_it() {
-        let partition = |name: &str| partition_of(&GroupId::new(name), 50, true).get();
-        // The hash is -344717035.
-        let negative = "of-protocol-consumer";
-        assert_eq!(partition(negative), 35);
-        assert_eq!(partition_of(&GroupId::new(negative), 50, false).get(), 13);
-        assert_eq!(partition(""), 0);
-        assert_eq!(partition("a"), 97 % 50);
-        assert_eq!(partition("ab"), (97 * 31 + 98) % 50);
-        // "polygenelubricants".hashCode() is i32::MIN, whose absolute value does not exist.
-        assert_eq!(partition("polygenelubricants"), 0);
-    }
 }

@@ -23,6 +23,7 @@ mod forwarder_tests;
 mod groups;
 mod hand_offs;
 mod housekeeping;
+mod ledger;
 mod message;
 #[cfg(test)]
 pub(crate) mod one_topic;

@@ -1,5 +1,6 @@
 //! What a coordinator can be asked about a group, and its answers. Both dialects translate into this.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
@@ -9,6 +10,7 @@ use super::CoordinatorError;
 use super::offsets::Committed;
 use crate::group::consumer::{Heartbeat, HeartbeatReply, Topics};
 use crate::group::{GroupId, MemberId, classic, consumer};
+use crate::partition::{Identity, Sender};
 use crate::runtime::Instant;
 
 /// What a decision is made of beside the command.
@@ -34,8 +36,18 @@ pub(crate) enum Command {
         by: Claim,
         commits: Vec<Commit>,
     },
+    /// Offsets that count if the producer's transaction is committed (KIP-447). Answered as `CommitOffsets` is.
+    CommitInTransaction {
+        by: Claim,
+        commits: Vec<Commit>,
+        producer: Identity,
+        /// For the shard, which sees to it that the transaction is open.
+        sender: Sender,
+    },
     FetchOffsets {
         by: Claim,
+        /// Offsets that an open transaction may yet replace are not told.
+        require_stable: bool,
         /// `None`: every offset of the group.
         topics: Option<Vec<(String, Vec<PartitionIndex>)>>,
     },
@@ -56,6 +68,12 @@ pub(crate) struct Claim {
     pub instance_id: Option<String>,
     /// A member's epoch, or the generation of a classic group.
     pub epoch: Option<i32>,
+}
+
+impl Claim {
+    pub(super) fn is_nobody(&self) -> bool {
+        self.member_id.is_none() && self.instance_id.is_none() && self.epoch.is_none()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +118,9 @@ pub(crate) enum Answer {
 pub(crate) struct CommittedTopic {
     pub topic: String,
     pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
+    /// Those of them whose offset is not told, because a stable one was required and a transaction is open:
+    /// UNSTABLE_OFFSET_COMMIT.
+    pub unstable: BTreeSet<PartitionIndex>,
 }
 
 /// A group as administrators see it.
@@ -136,9 +157,12 @@ pub(crate) enum GroupState {
 }
 
 impl Command {
-    /// True where the answer may wait for what other members do.
+    /// True where the answer may wait for what other members do, or for another coordinator.
     pub(crate) fn waits_for_others(&self) -> bool {
-        matches!(self, Self::Join(..) | Self::Sync(_))
+        matches!(
+            self,
+            Self::Join(..) | Self::Sync(_) | Self::CommitInTransaction { .. }
+        )
     }
 
     /// True where other members may hear of it.
@@ -151,7 +175,9 @@ impl Command {
         match self {
             Self::Heartbeat(heartbeat) => heartbeat.epoch == consumer::HeartbeatEpoch::Join,
             Self::Join(request, _) => request.member_id.is_none(),
-            Self::CommitOffsets { by, .. } => by.epoch.is_none(),
+            Self::CommitOffsets { by, .. } | Self::CommitInTransaction { by, .. } => {
+                by.epoch.is_none()
+            }
             _ => false,
         }
     }

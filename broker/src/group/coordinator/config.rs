@@ -17,6 +17,11 @@ pub(crate) struct CoordinatorConfig {
     /// `group.coordinator.groups.max`: groups of one partition of `__consumer_offsets`. A command that
     /// would begin one more is refused with POLICY_VIOLATION.
     pub groups_max: usize,
+    /// `group.coordinator.pending.offsets.max`: offsets of open transactions in one partition. A commit that
+    /// would bring more is refused with TRANSACTION_ABORTABLE.
+    pub pending_offsets_max: usize,
+    /// `connections.max.idle.ms`: for so long a request may still come over a connection that was given up.
+    pub connections_max_idle: Duration,
 }
 
 impl Default for CoordinatorConfig {
@@ -27,6 +32,8 @@ impl Default for CoordinatorConfig {
             offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),
             offsets_retention_check_interval: Duration::from_secs(600),
             groups_max: 20_000,
+            pending_offsets_max: 100_000,
+            connections_max_idle: Duration::from_secs(600),
         }
     }
 }
@@ -53,6 +60,8 @@ impl From<&BrokerConfig> for CoordinatorConfig {
             ),
             offsets_retention_check_interval: config.offsets_retention_check_interval,
             groups_max: config.group_coordinator_groups_max as usize,
+            pending_offsets_max: config.group_coordinator_pending_offsets_max as usize,
+            connections_max_idle: config.connections_max_idle,
         }
     }
 }

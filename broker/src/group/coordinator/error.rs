@@ -33,6 +33,11 @@ pub(crate) enum CoordinatorError {
         "this coordinator has its {max} groups: delete some, or raise group.coordinator.groups.max"
     )]
     TooManyGroups { max: usize },
+    #[error(
+        "open transactions may have {max} offsets with this coordinator: abort the transaction and try \
+         again, or raise group.coordinator.pending.offsets.max"
+    )]
+    TooManyPending { max: usize },
 }
 
 impl CoordinatorError {
@@ -46,6 +51,7 @@ impl CoordinatorError {
             // The next try finds the topic gone, or there.
             Self::TopicChanged { .. } => ErrorCode::CoordinatorLoadInProgress,
             Self::TooManyGroups { .. } => ErrorCode::PolicyViolation,
+            Self::TooManyPending { .. } => ErrorCode::TransactionAbortable,
         }
     }
 }

@@ -34,7 +34,7 @@ impl Group {
         let retention = i64::try_from(config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let now = moment.unix_millis;
         let is_older = |since: i64| now.saturating_sub(since) >= retention;
-        let is_complete = self.offsets.delete_where(
+        let is_complete = self.offsets.delete_expired(
             group_id,
             |topic, committed| {
                 let committed_at = committed.committed_at.get();

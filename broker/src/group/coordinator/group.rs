@@ -6,20 +6,17 @@ use corelog_protocol::PartitionIndex;
 use corelog_protocol::kafka::{ConsumerSubscription, GroupRecord};
 
 use super::changing_over::in_consumer_group;
-use super::command::{Answer, Claim, Command, Commit, Description, GroupKind, GroupState, Moment};
-use super::offsets::{Committed, Offsets};
+use super::command::{Answer, Claim, Command, Description, GroupKind, GroupState, Moment};
+use super::offsets::Offsets;
 use super::records::{self, Loaded};
 use super::{CoordinatorConfig, CoordinatorError, Released};
 use crate::group::classic::{
-    self, CONSUMER, ClassicError, ClassicGroup, CommitClaim, Leaving, Left, Reply, Token,
+    self, CONSUMER, ClassicError, ClassicGroup, Leaving, Left, Reply, Token,
 };
 use crate::group::consumer::{self, ConsumerGroup, GroupError, Heartbeat, HeartbeatEpoch, Topics};
 use crate::group::{GroupId, MemberId};
 use crate::metadata::TOPIC_NAME_BYTES_MAX;
 use crate::runtime::Instant;
-
-/// The epoch of those who are nobody's member.
-const NO_EPOCH: i32 = -1;
 
 /// What a decision is made with, and where its outcome goes.
 pub(super) struct Turn<'a> {
@@ -29,6 +26,8 @@ pub(super) struct Turn<'a> {
     /// Of the command.
     pub(super) token: Token,
     pub(super) records: &'a mut Vec<GroupRecord>,
+    /// Those that belong to the command's transaction.
+    pub(super) in_transaction: &'a mut Vec<GroupRecord>,
     pub(super) released: &'a mut Vec<Released>,
 }
 
@@ -191,18 +190,18 @@ impl Group {
             | Command::Sync(_)
             | Command::ClassicHeartbeat(_)
             | Command::Leave(_) => self.classic(command, turn),
-            Command::CommitOffsets { by, commits } => {
-                self.check_commit(group_id, &by, moment.now)?;
-                check_topics(&commits, moment.topics)?;
-                for commit in commits {
-                    let offsets = &mut self.offsets;
-                    offsets.commit(group_id, commit, moment.unix_millis, turn.records);
-                }
-                Ok(Answer::OffsetsCommitted)
+            Command::CommitOffsets { by, commits } => self.commit(&by, commits, turn),
+            Command::CommitInTransaction { by, commits, .. } => {
+                self.commit_in_transaction(&by, commits, turn)
             }
-            Command::FetchOffsets { by, topics } => {
+            Command::FetchOffsets {
+                by,
+                require_stable,
+                topics,
+            } => {
                 self.check_fetch(&by)?;
-                Ok(Answer::Offsets(self.offsets.fetch(topics, moment.topics)))
+                let found = self.offsets.fetch(topics, require_stable, moment.topics);
+                Ok(Answer::Offsets(found))
             }
             Command::DeleteOffsets { topics } => Ok(Answer::OffsetsDeleted(self.delete_offsets(
                 group_id,
@@ -288,9 +287,11 @@ impl Group {
     ) -> Result<Answer, CoordinatorError> {
         match command {
             // Whoever looks at what was committed finds nothing.
-            Command::FetchOffsets { by, topics: asked } if by.epoch.is_none() => {
-                Ok(Answer::Offsets(Offsets::default().fetch(asked, topics)))
-            }
+            Command::FetchOffsets {
+                by, topics: asked, ..
+            } if by.epoch.is_none() => Ok(Answer::Offsets(
+                Offsets::default().fetch(asked, false, topics),
+            )),
             Command::Heartbeat(Heartbeat { member_id, .. })
             | Command::CommitOffsets {
                 by:
@@ -359,63 +360,6 @@ impl Group {
         turn.take_consumer(&taken_over);
         turn.take_consumer(&outcome.records);
         Ok(Answer::Heartbeat(outcome.reply))
-    }
-
-    fn check_commit(
-        &mut self,
-        group_id: &GroupId,
-        by: &Claim,
-        now: Instant,
-    ) -> Result<(), CoordinatorError> {
-        let by_nobody = by.member_id.is_none() && by.instance_id.is_none() && by.epoch.is_none();
-        if by_nobody && self.has_members() {
-            return Err(CoordinatorError::Inhabited(group_id.clone()));
-        }
-        match &mut self.members {
-            Members::None => match (&by.epoch, &by.member_id) {
-                (None, _) => Ok(()),
-                (Some(_), Some(member_id)) => Err(unknown_member(group_id, member_id)),
-                (Some(_), None) => Err(GroupError::InvalidRequest {
-                    what: "a commit names an epoch and no member".to_owned(),
-                }
-                .into()),
-            },
-            Members::Consumer(group) => {
-                let nobody = MemberId::new("");
-                let member_id = by.member_id.as_ref().unwrap_or(&nobody);
-                Ok(group.check_commit(member_id, by.epoch.unwrap_or(NO_EPOCH))?)
-            }
-            Members::Classic(group) => {
-                let claim = CommitClaim {
-                    member_id: by.member_id.clone(),
-                    instance_id: by.instance_id.clone(),
-                    generation: by.epoch,
-                    is_transactional: false,
-                };
-                Ok(group.check_commit(now, &claim)?)
-            }
-        }
-    }
-
-    fn has_members(&self) -> bool {
-        match &self.members {
-            Members::None => false,
-            Members::Consumer(group) => !group.is_empty(),
-            Members::Classic(group) => !matches!(
-                group.state(),
-                classic::GroupState::Empty | classic::GroupState::Dead
-            ),
-        }
-    }
-
-    fn check_fetch(&self, by: &Claim) -> Result<(), CoordinatorError> {
-        match &self.members {
-            Members::Consumer(group) => {
-                let epoch = by.epoch.unwrap_or(NO_EPOCH);
-                Ok(group.check_fetch(by.member_id.as_ref(), epoch)?)
-            }
-            Members::None | Members::Classic(_) => Ok(()),
-        }
     }
 
     fn delete_offsets(
@@ -499,9 +443,8 @@ impl Group {
             }
         }
         self.members = Members::None;
-        let every = |_: &str, _: &Committed| true;
         self.offsets
-            .delete_where(group_id, every, deleted_at_once(group_id), records);
+            .delete_topics(group_id, |_| true, deleted_at_once(group_id), records);
         Ok(())
     }
 }
@@ -513,22 +456,7 @@ pub(super) fn deleted_at_once(group_id: &GroupId) -> usize {
     BYTES / (group_id.as_str().len() + TOPIC_NAME_BYTES_MAX + BESIDE_THE_NAMES)
 }
 
-/// Refuses offsets of topics that are not there, or not any more: whoever sent them had looked at other
-/// metadata.
-fn check_topics(commits: &[Commit], topics: &Topics) -> Result<(), CoordinatorError> {
-    let is_there = |commit: &Commit| {
-        let topic = topics.get(&commit.topic);
-        topic.is_some_and(|topic| topic.id == commit.topic_id)
-    };
-    match commits.iter().find(|commit| !is_there(commit)) {
-        Some(commit) => Err(CoordinatorError::TopicChanged {
-            topic: commit.topic.clone(),
-        }),
-        None => Ok(()),
-    }
-}
-
-fn unknown_member(group_id: &GroupId, member_id: &MemberId) -> CoordinatorError {
+pub(super) fn unknown_member(group_id: &GroupId, member_id: &MemberId) -> CoordinatorError {
     CoordinatorError::Consumer(GroupError::UnknownMember {
         group_id: group_id.clone(),
         member_id: member_id.clone(),

@@ -7,25 +7,31 @@
 //! that is not durable yet.
 //!
 //! After a failed append the coordinator is thrown away and built again from the partition, by
-//! [`Coordinator::apply`] for each record and [`Coordinator::loaded`] at the end.
+//! [`Coordinator::apply`] for each record, [`Coordinator::apply_in_transaction`] and
+//! [`Coordinator::apply_marker`] for what transactions wrote, and [`Coordinator::loaded`] at the end.
 //!
 //! | file | holds |
 //! |---|---|
 //! | `command` | what can be asked, and the answers |
 //! | `all_committed` | the offsets of all groups, for metrics |
 //! | `group` | one group: who speaks for its members |
+//! | `commits` | who may commit and fetch its offsets |
 //! | `offsets` | the offsets that one group has committed |
 //! | `expiry` | which of them expire |
+//! | `pending` | offsets of transactions that have not ended |
 //! | `records` | between the machines' records and Kafka's |
 
 mod all_committed;
+pub(crate) mod canary;
 mod changing_over;
 mod command;
+mod commits;
 mod config;
 mod error;
 mod expiry;
 mod group;
 mod offsets;
+mod pending;
 mod records;
 #[cfg(test)]
 mod tests;
@@ -49,11 +55,14 @@ use crate::group::classic::Token;
 use crate::group::{GroupId, MemberId};
 use crate::runtime::Instant;
 use group::{Group, Turn};
+use pending::OpenTransactions;
 
 /// What is to be appended, and the answer once it is durable. The records are in effect already.
 #[derive(Debug)]
 pub(crate) struct Decision {
     pub records: Vec<GroupRecord>,
+    /// Those that are appended behind them, in the transaction of the command's producer.
+    pub in_transaction: Vec<GroupRecord>,
     pub result: Result<Answer, CoordinatorError>,
 }
 
@@ -69,6 +78,7 @@ pub(crate) struct Coordinator {
     released: Vec<Released>,
     /// In order, so that a seed replays exactly.
     groups: BTreeMap<GroupId, Group>,
+    open: OpenTransactions,
     /// When which group is to be looked at, in order. No later than the group's own deadline.
     alarms: BTreeSet<(Instant, GroupId)>,
     /// When offsets are next looked through for those that expired.
@@ -99,6 +109,7 @@ impl Coordinator {
             next_token: Token(0),
             released: Vec::new(),
             groups: BTreeMap::new(),
+            open: OpenTransactions::default(),
             alarms: BTreeSet::new(),
             next_expiry: None,
             gone_since: None,
@@ -145,10 +156,23 @@ impl Coordinator {
         command: Command,
         moment: &Moment<'_>,
     ) -> Decision {
-        let mut records = Vec::new();
-        let result = self.decide(group_id, command, moment, &mut records);
+        let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
+        let producer = match &command {
+            Command::CommitInTransaction { producer, .. } => Some(*producer),
+            _ => None,
+        };
+        let result = self.decide(group_id, command, moment, &mut records, &mut in_transaction);
+        if let Some(producer) = producer {
+            for record in &in_transaction {
+                self.apply_in_transaction(producer, record);
+            }
+        }
         self.settle(group_id);
-        Decision { records, result }
+        Decision {
+            records,
+            in_transaction,
+            result,
+        }
     }
 
     fn decide(
@@ -157,7 +181,14 @@ impl Coordinator {
         command: Command,
         moment: &Moment<'_>,
         records: &mut Vec<GroupRecord>,
+        in_transaction: &mut Vec<GroupRecord>,
     ) -> Result<Answer, CoordinatorError> {
+        let max = self.config.pending_offsets_max;
+        if let Command::CommitInTransaction { commits, .. } = &command
+            && self.open.offsets() + commits.len() > max
+        {
+            return Err(CoordinatorError::TooManyPending { max });
+        }
         let is_known = self.groups.contains_key(group_id);
         if !is_known && command.begins_a_group() && self.groups.len() >= self.config.groups_max {
             return Err(CoordinatorError::TooManyGroups {
@@ -179,6 +210,7 @@ impl Coordinator {
             config: &self.config,
             token,
             records,
+            in_transaction,
             released: &mut self.released,
         };
         group.handle(command, &mut turn)
@@ -254,6 +286,7 @@ impl Coordinator {
                     config: &self.config,
                     token: self.next_token,
                     records,
+                    in_transaction: &mut Vec::new(),
                     released: &mut self.released,
                 });
             }

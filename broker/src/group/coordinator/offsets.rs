@@ -1,11 +1,15 @@
-//! The offsets that one group has committed.
+//! The offsets that one group has committed, and those that wait for the end of a transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::kafka::{GroupRecord, OffsetCommit};
-use corelog_protocol::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
+use corelog_protocol::{
+    LeaderEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TransactionOutcome,
+};
 
+use super::canary::{Canary, is_planted};
 use super::command::{Commit, CommittedTopic};
+use super::pending::Pending;
 use crate::group::GroupId;
 use crate::group::consumer::{Topic, Topics};
 
@@ -22,17 +26,30 @@ pub(crate) struct Committed {
     pub expires_at: Option<Timestamp>,
 }
 
+impl From<&OffsetCommit> for Committed {
+    fn from(commit: &OffsetCommit) -> Self {
+        Self {
+            offset: commit.offset,
+            leader_epoch: commit.leader_epoch,
+            metadata: commit.metadata.clone(),
+            committed_at: commit.commit_timestamp,
+            expires_at: commit.expire_timestamp,
+        }
+    }
+}
+
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Offsets {
     by_topic: BTreeMap<String, OfTopic>,
 }
 
-/// The offsets of one topic; there is at least one.
-#[derive(Debug, PartialEq)]
+/// The offsets of one topic; there is at least one, if only a pending one.
+#[derive(Debug, Default, PartialEq)]
 struct OfTopic {
     /// Which topic of the name. `None`: read from the log, which tells names only.
     topic_id: Option<TopicId>,
     partitions: BTreeMap<PartitionIndex, Committed>,
+    pending: Pending,
 }
 
 impl OfTopic {
@@ -40,9 +57,41 @@ impl OfTopic {
     fn is_current(&self, topic: Option<&Topic>) -> bool {
         topic.is_some_and(|topic| self.topic_id.is_none_or(|id| id == topic.id))
     }
+
+    /// The partitions that have only pending offsets.
+    fn only_pending(&self) -> impl Iterator<Item = PartitionIndex> {
+        let pending = self.pending.partitions();
+        pending.filter(|partition| !self.partitions.contains_key(partition))
+    }
+
+    fn fetch(
+        &self,
+        topic: String,
+        asked: &[PartitionIndex],
+        require_stable: bool,
+    ) -> CommittedTopic {
+        let mut unstable = BTreeSet::new();
+        let partitions = asked.iter().map(|&partition| {
+            let committed = match self.pending.last(partition) {
+                Some(pending) if is_planted(Canary::PendingOffsetsShown) => Some(pending),
+                Some(_) if require_stable => {
+                    unstable.insert(partition);
+                    None
+                }
+                _ => self.partitions.get(&partition),
+            };
+            (partition, committed.cloned())
+        });
+        CommittedTopic {
+            topic,
+            partitions: partitions.collect(),
+            unstable,
+        }
+    }
 }
 
 impl Offsets {
+    /// True if none is pending either.
     pub(super) fn is_empty(&self) -> bool {
         self.by_topic.is_empty()
     }
@@ -54,36 +103,52 @@ impl Offsets {
         partition: PartitionIndex,
         value: Option<&OffsetCommit>,
     ) {
-        match value {
-            Some(commit) => {
-                let committed = Committed {
-                    offset: commit.offset,
-                    leader_epoch: commit.leader_epoch,
-                    metadata: commit.metadata.clone(),
-                    committed_at: commit.commit_timestamp,
-                    expires_at: commit.expire_timestamp,
-                };
-                match self.by_topic.get_mut(topic) {
-                    Some(known) => {
-                        known.partitions.insert(partition, committed);
-                    }
-                    None => {
-                        let first = OfTopic {
-                            topic_id: None,
-                            partitions: BTreeMap::from([(partition, committed)]),
-                        };
-                        self.by_topic.insert(topic.to_owned(), first);
-                    }
-                }
+        self.change(topic, |known| {
+            known.pending.supersede(partition);
+            match value {
+                Some(commit) => known.partitions.insert(partition, commit.into()),
+                None => known.partitions.remove(&partition),
+            };
+        });
+    }
+
+    /// As [`Offsets::apply`], for a record of a producer's transaction.
+    pub(super) fn apply_pending(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        by: ProducerId,
+        value: &OffsetCommit,
+    ) {
+        self.change(topic, |known| {
+            known.pending.add(partition, by, value.into())
+        });
+    }
+
+    /// The transaction has ended in which the producer committed an offset of this partition.
+    pub(super) fn end_pending(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        by: ProducerId,
+        outcome: TransactionOutcome,
+    ) {
+        self.change(topic, |known| {
+            if let Some(committed) = known.pending.end(partition, by, outcome) {
+                known.partitions.insert(partition, committed);
             }
-            None => {
-                if let Some(known) = self.by_topic.get_mut(topic) {
-                    known.partitions.remove(&partition);
-                    if known.partitions.is_empty() {
-                        self.by_topic.remove(topic);
-                    }
-                }
-            }
+        });
+    }
+
+    /// Changes the offsets of a topic, which is known for as long as it has any.
+    fn change(&mut self, topic: &str, change: impl FnOnce(&mut OfTopic)) {
+        let known = match self.by_topic.get_mut(topic) {
+            Some(known) => known,
+            None => self.by_topic.entry(topic.to_owned()).or_default(),
+        };
+        change(known);
+        if known.partitions.is_empty() && known.pending.is_empty() {
+            self.by_topic.remove(topic);
         }
     }
 
@@ -95,13 +160,36 @@ impl Offsets {
         unix_millis: i64,
         records: &mut Vec<GroupRecord>,
     ) {
+        let record = self.prepare(group_id, commit, unix_millis, records);
+        if let GroupRecord::OffsetCommit {
+            topic,
+            partition,
+            value,
+            ..
+        } = &record
+        {
+            self.apply(topic, *partition, value.as_ref());
+        }
+        records.push(record);
+    }
+
+    /// The record of an offset, which the caller has to put into effect. The offsets of an earlier topic of
+    /// the same name are deleted.
+    pub(super) fn prepare(
+        &mut self,
+        group_id: &GroupId,
+        commit: Commit,
+        unix_millis: i64,
+        records: &mut Vec<GroupRecord>,
+    ) -> GroupRecord {
         let known = self.by_topic.get(&commit.topic);
-        let is_another = known
-            .and_then(|known| known.topic_id)
-            .is_some_and(|id| id != commit.topic_id);
-        if is_another {
-            let is_over = |topic: &str, _: &Committed| topic == commit.topic;
-            self.delete_where(group_id, is_over, usize::MAX, records);
+        let known_id = known.and_then(|known| known.topic_id);
+        if known_id != Some(commit.topic_id) {
+            if known_id.is_some() {
+                self.delete_topics(group_id, |topic| topic == commit.topic, usize::MAX, records);
+            }
+            let known = self.by_topic.entry(commit.topic.clone()).or_default();
+            known.topic_id = Some(commit.topic_id);
         }
         let value = OffsetCommit {
             offset: commit.offset,
@@ -112,59 +200,85 @@ impl Offsets {
             // Named, an older monitor could not read the record.
             topic_id: TopicId::ZERO,
         };
-        self.apply(&commit.topic, commit.partition, Some(&value));
-        if let Some(known) = self.by_topic.get_mut(&commit.topic) {
-            known.topic_id = Some(commit.topic_id);
-        }
-        records.push(GroupRecord::OffsetCommit {
+        GroupRecord::OffsetCommit {
             group_id: group_id.to_string(),
             topic: commit.topic,
             partition: commit.partition,
             value: Some(value),
-        });
+        }
     }
 
-    /// Deletes one offset. False if there was none.
+    /// Deletes the offset of one partition, and those that are pending, if there are any.
     pub(super) fn delete(
         &mut self,
         group_id: &GroupId,
         topic: &str,
         partition: PartitionIndex,
         records: &mut Vec<GroupRecord>,
-    ) -> bool {
-        let known = self.by_topic.get(topic);
-        if !known.is_some_and(|known| known.partitions.contains_key(&partition)) {
-            return false;
+    ) {
+        let has_any = |known: &OfTopic| {
+            known.partitions.contains_key(&partition) || known.pending.last(partition).is_some()
+        };
+        if self.by_topic.get(topic).is_some_and(has_any) {
+            self.apply(topic, partition, None);
+            records.push(GroupRecord::OffsetCommit {
+                group_id: group_id.to_string(),
+                topic: topic.to_owned(),
+                partition,
+                value: None,
+            });
         }
-        self.apply(topic, partition, None);
-        records.push(GroupRecord::OffsetCommit {
-            group_id: group_id.to_string(),
-            topic: topic.to_owned(),
-            partition,
-            value: None,
-        });
-        true
     }
 
-    /// Deletes the offsets that are over, `most` of them. False if there are more.
-    pub(super) fn delete_where(
+    /// Deletes the offsets of the topics that are over, pending ones too; `most` of them. False if there are
+    /// more.
+    pub(super) fn delete_topics(
         &mut self,
         group_id: &GroupId,
-        is_over: impl Fn(&str, &Committed) -> bool,
+        is_over: impl Fn(&str) -> bool,
         most: usize,
         records: &mut Vec<GroupRecord>,
     ) -> bool {
-        let over: Vec<(String, PartitionIndex)> = self
-            .iter()
-            .filter(|(topic, _, committed)| is_over(topic, committed))
-            .map(|(topic, partition, _)| (topic.to_owned(), partition))
-            .take(most)
-            .collect();
-        let is_complete = over.len() < most;
-        for (topic, partition) in over {
-            self.delete(group_id, &topic, partition, records);
+        let topics = self.by_topic.iter().filter(|(topic, _)| is_over(topic));
+        let over = topics.flat_map(|(topic, known)| {
+            let partitions = known.partitions.keys().copied().chain(known.only_pending());
+            partitions.map(move |partition| (topic.clone(), partition))
+        });
+        let over: Vec<_> = over.take(most).collect();
+        self.delete_each(group_id, over, records) < most
+    }
+
+    /// Deletes the offsets that have expired, `most` of them. False if there are more. One stays while another
+    /// is pending in its place, which its tombstone would delete too.
+    pub(super) fn delete_expired(
+        &mut self,
+        group_id: &GroupId,
+        has_expired: impl Fn(&str, &Committed) -> bool,
+        most: usize,
+        records: &mut Vec<GroupRecord>,
+    ) -> bool {
+        let mut over = Vec::new();
+        for (topic, known) in &self.by_topic {
+            let expired = known.partitions.iter().filter(|(partition, committed)| {
+                has_expired(topic, committed) && known.pending.last(**partition).is_none()
+            });
+            let expired = expired.map(|(partition, _)| (topic.clone(), *partition));
+            over.extend(expired.take(most - over.len()));
         }
-        is_complete
+        self.delete_each(group_id, over, records) < most
+    }
+
+    /// How many they were comes out.
+    fn delete_each(
+        &mut self,
+        group_id: &GroupId,
+        offsets: Vec<(String, PartitionIndex)>,
+        records: &mut Vec<GroupRecord>,
+    ) -> usize {
+        for (topic, partition) in &offsets {
+            self.delete(group_id, topic, *partition, records);
+        }
+        offsets.len()
     }
 
     /// Deletes the offsets of topics that are no more, also where another one has the name now; `most` of
@@ -188,7 +302,7 @@ impl Offsets {
         if gone.is_empty() {
             return true;
         }
-        self.delete_where(group_id, |topic, _| gone.contains(topic), most, records)
+        self.delete_topics(group_id, |topic| gone.contains(topic), most, records)
     }
 
     /// Those asked for, in the order asked for; `None`: all there are. Offsets of topics that are no more are
@@ -196,54 +310,45 @@ impl Offsets {
     pub(super) fn fetch(
         &self,
         asked: Option<Vec<(String, Vec<PartitionIndex>)>>,
+        require_stable: bool,
         topics: &Topics,
     ) -> Vec<CommittedTopic> {
-        let Some(asked) = asked else {
-            let current = self.by_topic.iter();
-            let current = current.filter(|(name, known)| known.is_current(topics.get(name)));
-            let all = current.map(|(topic, known)| {
-                let partitions = known.partitions.iter();
-                CommittedTopic {
-                    topic: topic.clone(),
-                    partitions: partitions
-                        .map(|(partition, committed)| (*partition, Some(committed.clone())))
-                        .collect(),
+        let asked = asked.unwrap_or_else(|| {
+            let all = self.of_current(topics).map(|(topic, known)| {
+                let mut partitions: Vec<_> = known.partitions.keys().copied().collect();
+                if require_stable {
+                    partitions.extend(known.only_pending());
+                    partitions.sort_unstable();
                 }
+                (topic.clone(), partitions)
             });
-            return all.collect();
-        };
+            all.filter(|(_, partitions)| !partitions.is_empty())
+                .collect()
+        });
+        let none = OfTopic::default();
         let found = asked.into_iter().map(|(topic, partitions)| {
             let known = self.by_topic.get(&topic);
             let known = known.filter(|known| known.is_current(topics.get(&topic)));
-            let committed = |partition| known?.partitions.get(partition).cloned();
-            let partitions = partitions.iter();
-            CommittedTopic {
-                partitions: partitions
-                    .map(|partition| (*partition, committed(partition)))
-                    .collect(),
-                topic,
-            }
+            known
+                .unwrap_or(&none)
+                .fetch(topic, &partitions, require_stable)
         });
         found.collect()
     }
 
-    /// Those of topics that are there.
+    /// Those that count, of topics that are there.
     pub(super) fn current(
         &self,
         topics: &Topics,
     ) -> impl Iterator<Item = (&str, PartitionIndex, &Committed)> {
-        let current = self.by_topic.iter();
-        let current = current.filter(|(name, known)| known.is_current(topics.get(name)));
-        current.flat_map(|(topic, known)| {
+        self.of_current(topics).flat_map(|(topic, known)| {
             let partitions = known.partitions.iter();
             partitions.map(move |(partition, committed)| (topic.as_str(), *partition, committed))
         })
     }
 
-    fn iter(&self) -> impl Iterator<Item = (&str, PartitionIndex, &Committed)> {
-        self.by_topic.iter().flat_map(|(topic, known)| {
-            let partitions = known.partitions.iter();
-            partitions.map(move |(partition, committed)| (topic.as_str(), *partition, committed))
-        })
+    fn of_current(&self, topics: &Topics) -> impl Iterator<Item = (&String, &OfTopic)> {
+        let all = self.by_topic.iter();
+        all.filter(|(name, known)| known.is_current(topics.get(name)))
     }
 }

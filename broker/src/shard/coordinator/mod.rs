@@ -1,81 +1,50 @@
 //! The coordinator of one partition of `__consumer_offsets`, on the core that owns the partition.
 //!
 //! One task decides about the groups of the partition, command by command, with the pure machine of
-//! [`crate::group::coordinator`]. What it decides goes to the partition's log, all that was decided in
-//! one turn as one batch; the answers leave when that batch, and with it all before it, is durable.
-//! While a batch is on its way to the disk, commands gather: the more there is to do, the more fits into
-//! the next.
-//!
-//! When a batch could not be appended, the machine knows more than the log. Then everybody who waits is
-//! sent away to try again, and the machine is built anew from the log.
+//! [`crate::group::coordinator`]. The partition is its [ledger](super::ledger), which says when answers leave
+//! and what happens when a batch is refused.
 //!
 //! | file | holds |
 //! |---|---|
 //! | `load` | the machine out of the log |
-//! | `transactions` | offsets in logs of Kafka's that count once their transaction ended |
+//! | `request` | what the task is asked, and answers that wait for the disk |
 //! | `serve` | commands in, batches and answers out |
+//! | `transactions` | offsets in transactions, and their markers |
+//! | `late` | such offsets that come over a connection that was given up |
 //! | `parked` | heartbeats that wait for something to be told |
 //! | `counts` | what metrics tell of it |
-//! | `batch` | the records of one turn, encoded |
 
-mod batch;
+pub(super) mod awaited;
 mod counts;
+mod late;
 mod load;
 mod parked;
+mod request;
 mod serve;
 #[cfg(test)]
 mod tests;
 mod transactions;
 
+use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use corelog_protocol::ErrorCode;
-
 pub(super) use counts::Present;
 
+use super::ledger::Line;
 use super::state::ShardState;
 use crate::group::GroupId;
 use crate::group::coordinator::{AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup};
 use crate::log::TopicPartition;
 use crate::metrics::ShardMetrics;
-use crate::partition::{Partition, Refusal};
-use crate::runtime::{Event, Task, oneshot, queue, spawn};
-
-/// Commands that wait for the task; who brings one more waits until there is room.
-const WAITING_COMMANDS: usize = 1024;
-
-/// What the task is told.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly all requests are commands, which a box would only cost an allocation each"
-)]
-enum Request {
-    Command {
-        group_id: GroupId,
-        command: Command,
-        /// How long a heartbeat may wait for something to be told to its member.
-        patience: Duration,
-        reply: oneshot::Sender<Result<Answer, Refusal>>,
-    },
-    List {
-        reply: oneshot::Sender<Result<Vec<ListedGroup>, Refusal>>,
-    },
-    /// What all groups have committed, up to `most` offsets.
-    Committed {
-        most: usize,
-        reply: oneshot::Sender<Result<AllCommitted, Refusal>>,
-    },
-}
+use crate::partition::{Marker, Partition, Refusal};
+use late::NewestConnections;
+use request::Request;
 
 /// A coordinator, for those who ask it.
 pub(super) struct GroupCoordinator {
-    requests: queue::Sender<Request>,
+    line: Line<Request>,
     present: Rc<Present>,
-    closing: Rc<Event>,
-    finished: Rc<Event>,
-    /// Dropping it stops the coordinator where it stands.
-    _task: Task<()>,
 }
 
 /// What the task works with.
@@ -87,8 +56,7 @@ struct Environment {
     config: CoordinatorConfig,
     metrics: Rc<ShardMetrics>,
     present: Rc<Present>,
-    closing: Rc<Event>,
-    finished: Rc<Event>,
+    connections: RefCell<NewestConnections>,
 }
 
 impl GroupCoordinator {
@@ -99,25 +67,19 @@ impl GroupCoordinator {
         partition: Rc<Partition>,
         config: CoordinatorConfig,
     ) -> Self {
-        let (requests, received) = queue::bounded(WAITING_COMMANDS);
-        let (closing, finished) = (Rc::new(Event::new()), Rc::new(Event::new()));
         let present = Rc::new(Present::default());
         let environment = Environment {
             shard: Rc::downgrade(shard),
             id,
             partition,
+            connections: RefCell::new(NewestConnections::new(config.connections_max_idle)),
             config,
             metrics: Rc::clone(&shard.metrics),
             present: Rc::clone(&present),
-            closing: Rc::clone(&closing),
-            finished: Rc::clone(&finished),
         };
         Self {
-            requests,
+            line: Line::start(|requests| serve::run(environment, requests)),
             present,
-            closing,
-            finished,
-            _task: spawn(serve::run(environment, received)),
         }
     }
 
@@ -129,13 +91,22 @@ impl GroupCoordinator {
         command: Command,
         patience: Duration,
     ) -> Result<Answer, Refusal> {
-        self.ask(|reply| Request::Command {
-            group_id,
-            command,
-            patience,
-            reply,
-        })
-        .await
+        self.line
+            .ask(|reply| Request::Command {
+                group_id,
+                command,
+                patience,
+                reply,
+            })
+            .await
+    }
+
+    /// Ends a transaction in this partition. Answers when the marker is durable, and the transaction's offsets
+    /// count or are dropped.
+    pub(super) async fn end_transaction(&self, marker: Marker) -> Result<(), Refusal> {
+        self.line
+            .ask(|reply| Request::EndTransaction { marker, reply })
+            .await
     }
 
     pub(super) fn present(&self) -> &Present {
@@ -143,34 +114,17 @@ impl GroupCoordinator {
     }
 
     pub(super) async fn list(&self) -> Result<Vec<ListedGroup>, Refusal> {
-        self.ask(|reply| Request::List { reply }).await
+        self.line.ask(|reply| Request::List { reply }).await
     }
 
     pub(super) async fn committed(&self, most: usize) -> Result<AllCommitted, Refusal> {
-        self.ask(|reply| Request::Committed { most, reply }).await
-    }
-
-    async fn ask<T>(
-        &self,
-        request: impl FnOnce(oneshot::Sender<Result<T, Refusal>>) -> Request,
-    ) -> Result<T, Refusal> {
-        let (reply, answer) = oneshot::channel();
-        if self.requests.send(request(reply)).await.is_err() {
-            return Err(moved());
-        }
-        answer.await.unwrap_or_else(|_| Err(moved()))
+        self.line
+            .ask(|reply| Request::Committed { most, reply })
+            .await
     }
 
     /// Takes nothing new, and returns when all that was decided is answered.
     pub(super) async fn close(&self) {
-        self.closing.set();
-        self.finished.wait().await;
+        self.line.close().await;
     }
-}
-
-fn moved() -> Refusal {
-    Refusal::new(
-        ErrorCode::NotCoordinator,
-        "this broker does not coordinate the group any more: look up its coordinator and try again",
-    )
 }

@@ -1,42 +1,26 @@
 //! Commands in, batches and answers out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Duration;
 
 use corelog_protocol::kafka::GroupRecord;
-use corelog_protocol::{Acks, ErrorCode};
-use futures_util::future::{Either, select};
 
-use super::batch::Batch;
+use super::Environment;
 use super::counts::{Cause, count};
 use super::load::load;
 use super::parked::{Parked, ParkedHeartbeat};
-use super::{Environment, Request};
+use super::request::{Held, Reply, Request};
+use super::transactions::Transactions;
 use crate::group::GroupId;
 use crate::group::classic::Token;
 use crate::group::consumer::{Heartbeat, HeartbeatEpoch, HeartbeatReply, Topics};
-use crate::group::coordinator::{
-    AllCommitted, Answer, Command, Coordinator, CoordinatorError, Decision, ListedGroup, Moment,
-    group_of,
-};
-use crate::partition::{ProduceCommand, ProduceOutcome, Refusal, SubmittedProduce};
-use crate::runtime::{Alarm, Instant, now, oneshot, queue, timeout, unix_millis};
-
-/// After a load that failed, and before the next.
-const LOAD_BACKOFF: Duration = Duration::from_secs(1);
-/// After a batch was refused, and before the next load: what refused it may do so again.
-const RELOAD_BACKOFF: Duration = Duration::from_millis(200);
-
-/// How a machine's service ends.
-enum End {
-    Closed,
-    /// The machine knows more than the log.
-    Broken,
-}
+use crate::group::coordinator::{Answer, Command, Coordinator, Decision, Moment, group_of};
+use crate::partition::Refusal;
+use crate::runtime::{Alarm, Instant, now, unix_millis};
+use crate::shard::ledger::{End, Ledger, Refusable, Requests, unavailable, unwritable};
 
 #[allow(
     clippy::large_enum_variant,
@@ -44,42 +28,21 @@ enum End {
 )]
 enum Event {
     Request(Request),
-    Appended(ProduceOutcome),
     /// There is something to do that nobody asks for.
     Time,
     Closed,
 }
 
-/// An answer that waits for the disk.
-enum Held {
-    Command(
-        oneshot::Sender<Result<Answer, Refusal>>,
-        Result<Answer, CoordinatorError>,
-    ),
-    List(
-        oneshot::Sender<Result<Vec<ListedGroup>, Refusal>>,
-        Vec<ListedGroup>,
-    ),
-    Committed(oneshot::Sender<Result<AllCommitted, Refusal>>, AllCommitted),
-}
-
-struct UnderWay {
-    append: SubmittedProduce,
-    held: Vec<Held>,
-}
-
 struct Serving<'a> {
     environment: &'a Environment,
     machine: Coordinator,
-    batch: Batch,
-    /// Answers to what was decided since the last batch was handed over.
-    held: Vec<Held>,
+    ledger: Ledger<Held>,
+    /// Requests of transactions, which are decided when the others of their turn are.
+    last: VecDeque<Request>,
+    transactions: Transactions,
     parked: Parked,
     /// Members of the classic protocol who wait for what others do.
-    waiting: BTreeMap<Token, oneshot::Sender<Result<Answer, Refusal>>>,
-    /// The batch on its way to the disk. One at a time: the next one rests on it, and must not reach the log
-    /// where this one does not.
-    under_way: Option<UnderWay>,
+    waiting: BTreeMap<Token, Reply<Answer>>,
     /// The topics that were last decided by.
     topics: Rc<Topics>,
     alarm: Alarm,
@@ -88,110 +51,59 @@ struct Serving<'a> {
 }
 
 /// Runs until the coordinator is closed. Who asks afterwards finds nobody.
-pub(super) async fn run(environment: Environment, mut requests: queue::Receiver<Request>) {
-    loop {
-        let machine = {
-            let loading = pin!(load(&environment));
-            match select(loading, pin!(environment.closing.wait())).await {
-                Either::Left((loaded, _)) => loaded,
-                Either::Right(_) => break,
-            }
-        };
-        let machine = match machine {
-            Ok(machine) => machine,
-            Err(error) => {
-                tracing::error!(partition = %environment.id, %error, "groups cannot be loaded");
-                let refusal = unavailable(&format!("the group's records cannot be read: {error}"));
-                if refuse_for(LOAD_BACKOFF, &environment, &mut requests, &refusal).await {
-                    continue;
-                }
-                break;
-            }
-        };
+pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
+    let environment = &environment;
+    let serve = async |machine, requests: &mut Requests<Request>| {
         let serving = Serving {
-            environment: &environment,
+            environment,
             machine,
-            batch: Batch::new(),
-            held: Vec::new(),
+            ledger: Ledger::new(environment.id, Rc::clone(&environment.partition)),
+            last: VecDeque::new(),
+            transactions: Transactions::new(),
             parked: Parked::default(),
             waiting: BTreeMap::new(),
-            under_way: None,
             topics: Rc::default(),
             alarm: Alarm::default(),
             requests_first: false,
         };
-        match serving.serve(&mut requests).await {
-            End::Closed => break,
-            End::Broken => {
-                let refusal = unavailable("the group is being loaded");
-                if !refuse_for(RELOAD_BACKOFF, &environment, &mut requests, &refusal).await {
-                    break;
-                }
-            }
-        }
-    }
-    drop(requests);
-    environment.finished.set();
-}
-
-/// Refuses whatever comes. False if the coordinator is to close.
-async fn refuse_for(
-    duration: Duration,
-    environment: &Environment,
-    requests: &mut queue::Receiver<Request>,
-    refusal: &Refusal,
-) -> bool {
-    let refuse_all = async {
-        while let Some(request) = requests.recv().await {
-            request.refuse(refusal);
-        }
+        serving.serve(requests).await
     };
-    let over = async {
-        let _ = timeout(duration, refuse_all).await;
-    };
-    matches!(
-        select(pin!(over), pin!(environment.closing.wait())).await,
-        Either::Left(_)
-    )
+    let load = async || load(environment).await;
+    requests.serve(environment.id, "groups", load, serve).await;
 }
 
 impl Serving<'_> {
-    async fn serve(mut self, requests: &mut queue::Receiver<Request>) -> End {
+    async fn serve(mut self, requests: &mut Requests<Request>) -> End {
         loop {
             let event = self.next(requests).await;
             self.requests_first = matches!(event, Event::Time);
-            let served = match event {
+            let decided = match event {
                 Event::Request(request) => self.turn(request, requests),
-                Event::Appended(outcome) => self.release(outcome),
                 Event::Time => self.tick(),
                 Event::Closed => return End::Closed,
             };
-            if let Err(refusal) = served {
+            let recorded = match decided {
+                Ok(()) => self.record().await,
+                Err(refusal) => Err(refusal),
+            };
+            if let Err(refusal) = recorded {
                 self.give_up(&refusal);
                 return End::Broken;
             }
         }
     }
 
-    async fn next(&mut self, requests: &mut queue::Receiver<Request>) -> Event {
-        let closing = &self.environment.closing;
-        let under_way = &mut self.under_way;
+    async fn next(&mut self, requests: &mut Requests<Request>) -> Event {
+        if requests.is_closed() {
+            return Event::Closed;
+        }
         let alarm = &mut self.alarm;
         let requests_first = self.requests_first;
         let has_disturbed = self.parked.has_disturbed();
         let deadlines = [self.machine.next_deadline(), self.parked.next_end()];
         let deadline = deadlines.into_iter().flatten().min();
-        let mut request = pin!(requests.recv());
-        let mut closes = pin!(closing.wait());
+        let mut request = pin!(requests.next());
         poll_fn(|context| {
-            if let Some(batch) = under_way {
-                // What is decided next rests on it, and waits.
-                let appended = Pin::new(&mut batch.append).poll(context);
-                return appended.map(Event::Appended);
-            }
-            if closes.as_mut().poll(context).is_ready() {
-                return Poll::Ready(Event::Closed);
-            }
             let is_time = has_disturbed || alarm.poll_until(context, deadline).is_ready();
             if is_time && !requests_first {
                 return Poll::Ready(Event::Time);
@@ -220,22 +132,23 @@ impl Serving<'_> {
     }
 
     /// Decides about a request and all that came with it.
-    fn turn(
-        &mut self,
-        first: Request,
-        requests: &mut queue::Receiver<Request>,
-    ) -> Result<(), Refusal> {
+    fn turn(&mut self, first: Request, requests: &mut Requests<Request>) -> Result<(), Refusal> {
         let topics = self.topics()?;
         let mut next = Some(first);
         while let Some(request) = next {
-            self.take(request, &topics)?;
-            next = match self.batch.is_full() {
+            match request.is_of_a_transaction() {
+                true => self.last.push_back(request),
+                false => self.take(request, &topics)?,
+            }
+            next = match self.ledger.is_full() {
                 true => None,
-                false => requests.try_recv(),
+                false => requests.try_next(),
             };
         }
         self.tell(&topics)?;
-        self.submit();
+        while let Some(request) = self.last.pop_front() {
+            self.take(request, &topics)?;
+        }
         Ok(())
     }
 
@@ -250,7 +163,9 @@ impl Serving<'_> {
                 self.environment.metrics.group_heartbeats.increment();
                 // Whoever has something to say waits no more for what was to be told before.
                 let before = self.parked.take(&group_id, &heartbeat.member_id);
-                self.held.extend(before.map(Held::from));
+                if let Some(before) = before {
+                    self.ledger.hold(before.into());
+                }
                 let until = now() + patience;
                 return self.heartbeat(&group_id, heartbeat, until, reply, topics);
             }
@@ -261,19 +176,42 @@ impl Serving<'_> {
                 reply,
             } => {
                 let moment = moment(topics);
+                let mut in_transaction_of = None;
+                if let Command::CommitInTransaction {
+                    producer, sender, ..
+                } = &command
+                {
+                    if let Err(refusal) =
+                        self.transactions.admit(*producer, sender, self.environment)
+                    {
+                        let _ = reply.send(Err(refusal));
+                        return Ok(());
+                    }
+                    in_transaction_of = Some(*producer);
+                }
                 let moves_members = command.moves_members();
                 let decision = self.machine.handle(&group_id, command, &moment);
                 if moves_members && !decision.records.is_empty() {
                     self.parked.disturb(&group_id);
                 }
-                let held = match decision.result {
-                    Ok(Answer::Later(token)) => {
+                let offsets = &decision.in_transaction;
+                let held = match (decision.result, in_transaction_of) {
+                    (_, Some(producer)) if !offsets.is_empty() => {
+                        count(offsets, Cause::Somebody, &self.environment.metrics);
+                        self.transactions.add_offsets(producer, offsets, reply)?;
+                        None
+                    }
+                    (Ok(Answer::Later(token)), _) => {
                         self.waiting.insert(token, reply);
                         None
                     }
-                    result => Some(Held::Command(reply, result)),
+                    (result, _) => Some(Held::Command(reply, result)),
                 };
                 (decision.records, held)
+            }
+            Request::EndTransaction { marker, reply } => {
+                self.transactions.add_marker(marker, reply);
+                return Ok(());
             }
             Request::List { reply } => (Vec::new(), Some(Held::List(reply, self.machine.list()))),
             Request::Committed { most, reply } => {
@@ -281,7 +219,9 @@ impl Serving<'_> {
                 (Vec::new(), Some(Held::Committed(reply, committed)))
             }
         };
-        self.held.extend(held);
+        if let Some(held) = held {
+            self.ledger.hold(held);
+        }
         self.hold_released();
         self.stage(&records, Cause::Somebody)
     }
@@ -290,7 +230,7 @@ impl Serving<'_> {
     fn hold_released(&mut self) {
         for (token, result) in self.machine.take_released() {
             if let Some(reply) = self.waiting.remove(&token) {
-                self.held.push(Held::Command(reply, result));
+                self.ledger.hold(Held::Command(reply, result));
             }
         }
     }
@@ -301,7 +241,7 @@ impl Serving<'_> {
         group_id: &GroupId,
         heartbeat: Heartbeat,
         until: Instant,
-        reply: oneshot::Sender<Result<Answer, Refusal>>,
+        reply: Reply<Answer>,
         topics: &Topics,
     ) -> Result<(), Refusal> {
         let moment = moment(topics);
@@ -323,14 +263,14 @@ impl Serving<'_> {
                 };
                 self.parked.park(group_id, parked);
             }
-            _ => self.held.push(Held::Command(reply, decision.result)),
+            _ => self.ledger.hold(Held::Command(reply, decision.result)),
         }
         self.stage(&decision.records, Cause::Somebody)
     }
 
     /// Answers those parked heartbeats whose members are to hear something.
     fn tell(&mut self, topics: &Topics) -> Result<(), Refusal> {
-        while !self.batch.is_full() {
+        while !self.ledger.is_full() {
             let machine = &self.machine;
             let has_news = |group: &GroupId, member: &_| machine.has_news(group, member);
             let Some((group_id, parked)) = self.parked.take_with_news(has_news) else {
@@ -354,7 +294,7 @@ impl Serving<'_> {
         let topics = self.topics()?;
         let moment = moment(&topics);
         while let Some(ended) = self.parked.take_ended(moment.now) {
-            self.held.push(Held::from(ended));
+            self.ledger.hold(Held::from(ended));
         }
         let records = self.machine.tick(&moment);
         self.hold_released();
@@ -362,114 +302,40 @@ impl Serving<'_> {
             self.parked.disturb(&group_id);
         }
         self.stage(&records, Cause::Time)?;
-        self.tell(&topics)?;
-        self.submit();
-        Ok(())
+        self.tell(&topics)
     }
 
     fn stage(&mut self, records: &[GroupRecord], cause: Cause) -> Result<(), Refusal> {
         count(records, cause, &self.environment.metrics);
-        let staged = self.batch.add(records, unix_millis());
-        staged.map_err(|error| {
-            Refusal::new(
-                ErrorCode::UnknownServerError,
-                format!("the group's change cannot be recorded: {error}"),
-            )
-        })
+        for record in records {
+            let (key, value) = record.encode().map_err(unwritable)?;
+            self.ledger.write(&key, value.as_deref())?;
+        }
+        Ok(())
     }
 
-    /// Hands the batch of this turn to the log. Without one, the answers leave at once: all that was decided
-    /// before is durable.
-    fn submit(&mut self) {
+    /// Hands what this turn decided to the log, and answers when it is durable.
+    async fn record(&mut self) -> Result<(), Refusal> {
         let present = &self.environment.present;
         present.groups.set(self.machine.groups());
         present.waiting_heartbeats.set(self.parked.len());
-        let held = std::mem::take(&mut self.held);
-        if let Some(batches) = self.batch.take() {
-            let append = self.environment.partition.produce(ProduceCommand {
-                topic_partition: self.environment.id,
-                leader_epoch: None,
-                acks: Acks::All,
-                batches,
-                // An append that is given up on may yet reach the log, and then the log would know more
-                // than the machine.
-                deadline: now() + Duration::MAX,
-            });
-            self.under_way = Some(UnderWay { append, held });
-            return;
-        }
-        held.into_iter().for_each(Held::release);
-    }
-
-    /// The batch under way is durable, or was refused.
-    fn release(&mut self, outcome: ProduceOutcome) -> Result<(), Refusal> {
-        let held = self.under_way.take().map(|batch| batch.held);
-        let held = held.into_iter().flatten();
-        match outcome.result {
-            Ok(_) => {
-                held.for_each(Held::release);
-                Ok(())
-            }
-            Err(refusal) => {
-                held.for_each(|held| held.refuse(&not_recorded(&refusal)));
-                Err(refusal)
-            }
-        }
+        let batch = self.ledger.submit();
+        let under_way = self.transactions.submit(self.environment);
+        under_way.finish(batch, &mut self.machine).await?;
+        // A marker may have taken all that there was of a group.
+        present.groups.set(self.machine.groups());
+        Ok(())
     }
 
     /// Sends everybody away who waits: what they were to hear may never become true.
-    fn give_up(self, refusal: &Refusal) {
-        tracing::warn!(
-            partition = %self.environment.id,
-            "groups are loaded again: a change was not recorded: {}",
-            refusal.message
-        );
-        let refusal = not_recorded(refusal);
-        for held in self.held {
-            held.refuse(&refusal);
+    fn give_up(self, cause: &Refusal) {
+        let refusal = self.ledger.give_up(cause);
+        self.transactions.refuse(&refusal);
+        for request in self.last {
+            request.refuse(&refusal);
         }
         for reply in self.waiting.into_values() {
             let _ = reply.send(Err(refusal.clone()));
-        }
-    }
-}
-
-impl From<ParkedHeartbeat> for Held {
-    fn from(parked: ParkedHeartbeat) -> Self {
-        Self::Command(parked.reply, Ok(Answer::Heartbeat(parked.answer)))
-    }
-}
-
-impl Held {
-    /// Answers. Nobody listening any more is no error: the connection closed meanwhile.
-    fn release(self) {
-        match self {
-            Self::Command(reply, result) => {
-                let answer = result.map_err(|error| Refusal::new(error.code(), error.to_string()));
-                let _ = reply.send(answer);
-            }
-            Self::List(reply, groups) => drop(reply.send(Ok(groups))),
-            Self::Committed(reply, offsets) => drop(reply.send(Ok(offsets))),
-        }
-    }
-
-    fn refuse(self, refusal: &Refusal) {
-        let refusal = refusal.clone();
-        match self {
-            Self::Command(reply, _) => drop(reply.send(Err(refusal))),
-            Self::List(reply, _) => drop(reply.send(Err(refusal))),
-            Self::Committed(reply, _) => drop(reply.send(Err(refusal))),
-        }
-    }
-}
-
-impl Request {
-    fn refuse(self, refusal: &Refusal) {
-        let refusal = refusal.clone();
-        match self {
-            Self::Command { reply, .. } => drop(reply.send(Err(refusal))),
-            Self::List { reply } => drop(reply.send(Err(refusal))),
-            Self::Committed { reply, .. } => drop(reply.send(Err(refusal))),
         }
     }
 }
@@ -501,16 +367,4 @@ fn moment(topics: &Topics) -> Moment<'_> {
         unix_millis: unix_millis(),
         topics,
     }
-}
-
-fn not_recorded(refusal: &Refusal) -> Refusal {
-    unavailable(&format!("the change was not recorded: {}", refusal.message))
-}
-
-/// Clients look the coordinator up again and retry.
-fn unavailable(reason: &str) -> Refusal {
-    Refusal::new(
-        ErrorCode::CoordinatorNotAvailable,
-        format!("{reason}; try again"),
-    )
 }

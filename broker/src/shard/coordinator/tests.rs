@@ -125,6 +125,7 @@ async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), Refus
 async fn committed(router: &Router, number: usize) -> Result<i64, Refusal> {
     let command = Command::FetchOffsets {
         by: Claim::default(),
+        require_stable: false,
         topics: None,
     };
     let answer = router

@@ -1,129 +1,149 @@
-//! Offsets that were committed in transactions.
+//! What a turn does for transactions: their offsets and their markers.
 //!
-//! Kafka's producers commit offsets together with records. Such an offset counts from the moment that a marker in
-//! the log says that its transaction was committed; one that was aborted, or never ended, never counts. No
-//! transaction is begun here: these are in logs that Kafka wrote.
+//! These are decided last in a turn, and go to the log behind the turn's batch, each in a batch of its own. So
+//! the log has the records of one key in the order in which they were decided, and however many producers there
+//! are, they wait for one flush. A marker takes effect when it is durable: one that is refused has changed
+//! nothing.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::future::Future;
 
+use bytes::Bytes;
 use corelog_protocol::kafka::GroupRecord;
-use corelog_protocol::record::Record;
-use corelog_protocol::{Offset, ProducerId};
+use corelog_protocol::record::coordinator_batch;
+use corelog_protocol::{ErrorCode, ProducerId};
 
-/// How a transaction ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Marker {
-    Abort,
-    Commit,
+use super::Environment;
+use super::awaited::Awaited;
+use super::request::Reply;
+use crate::group::coordinator::{Answer, Coordinator};
+use crate::partition::{Identity, Marker, Protocol, Refusal, Sender, SubmittedProduce};
+use crate::runtime::now;
+use crate::shard::ledger::{Batch, append_of, not_recorded, unwritable};
+
+/// The offsets and markers of the present turn, in order.
+pub(super) struct Transactions {
+    batch: Batch,
+    steps: Vec<Step>,
+    /// Those whose markers are among them.
+    ending: BTreeSet<ProducerId>,
 }
 
-/// What the record of a control batch says; `None` if it does not end a transaction. Its key is a version and a
-/// type, of 16 bits each (`ControlRecordType` in Kafka).
-pub(super) fn marker_of(record: &Record<'_>) -> Option<Marker> {
-    match record.key?.get(2..4)? {
-        [0, 0] => Some(Marker::Abort),
-        [0, 1] => Some(Marker::Commit),
-        _ => None,
+enum Step {
+    Offsets(Bytes, Reply<Answer>),
+    Marker(Marker, Reply<()>),
+}
+
+/// The steps of a turn, on their way to the disk.
+pub(super) struct UnderWay(Vec<(Step, SubmittedProduce)>);
+
+impl Transactions {
+    pub(super) fn new() -> Self {
+        Self {
+            batch: Batch::new(),
+            steps: Vec::new(),
+            ending: BTreeSet::new(),
+        }
     }
-}
 
-/// The records of a transaction by their keys, each with its offset.
-type Pending = BTreeMap<Vec<u8>, (Offset, GroupRecord)>;
+    /// Whether offsets may become a part of the producer's transaction. The partition was enlisted when they
+    /// were put in line, but a marker may have been before them.
+    pub(super) fn admit(
+        &self,
+        producer: Identity,
+        sender: &Sender,
+        environment: &Environment,
+    ) -> Result<(), Refusal> {
+        if self.ending.contains(&producer.id) || !environment.partition.is_enlisted(producer) {
+            // The next try hears from the transaction's coordinator what has happened.
+            return Err(Refusal::new(
+                ErrorCode::CoordinatorLoadInProgress,
+                format!("a transaction of {producer} has just ended: try again"),
+            ));
+        }
+        match sender.protocol {
+            Protocol::V1 => {
+                let mut connections = environment.connections.borrow_mut();
+                connections.admit(producer, sender.connected, now())
+            }
+            Protocol::V2 => Ok(()),
+        }
+    }
 
-/// The transactions that have not ended so far.
-#[derive(Debug, Default)]
-pub(super) struct OpenTransactions(BTreeMap<ProducerId, Pending>);
-
-impl OpenTransactions {
-    pub(super) fn add(
+    /// Takes the records of one decision, at least one. After an error the machine knows more than the log.
+    pub(super) fn add_offsets(
         &mut self,
-        producer: ProducerId,
-        key: &[u8],
-        offset: Offset,
-        record: GroupRecord,
-    ) {
-        let pending = self.0.entry(producer).or_default();
-        pending.insert(key.to_owned(), (offset, record));
+        producer: Identity,
+        records: &[GroupRecord],
+        reply: Reply<Answer>,
+    ) -> Result<(), Refusal> {
+        for record in records {
+            let (key, value) = record.encode().map_err(unwritable)?;
+            self.batch.add(&key, value.as_deref())?;
+        }
+        let batch = self.batch.take().expect("there was a record");
+        let batch = coordinator_batch(&batch, producer.id, producer.epoch);
+        self.steps.push(Step::Offsets(batch, reply));
+        Ok(())
     }
 
-    /// A record that counts stands behind those that were to say something else: they never will.
-    pub(super) fn supersede(&mut self, key: &[u8], offset: Offset) {
-        for pending in self.0.values_mut() {
-            if pending.get(key).is_some_and(|(before, _)| *before < offset) {
-                pending.remove(key);
+    pub(super) fn add_marker(&mut self, marker: Marker, reply: Reply<()>) {
+        self.ending.insert(marker.producer.id);
+        self.steps.push(Step::Marker(marker, reply));
+    }
+
+    /// Puts them in the partition's line.
+    pub(super) fn submit(&mut self, environment: &Environment) -> UnderWay {
+        self.ending.clear();
+        let partition = &environment.partition;
+        let steps = self.steps.drain(..).map(|step| {
+            let append = match &step {
+                Step::Offsets(batch, _) => {
+                    partition.produce_as_coordinator(append_of(environment.id, batch.clone()))
+                }
+                Step::Marker(marker, _) => partition.end_transaction(*marker),
+            };
+            (step, append)
+        });
+        UnderWay(steps.collect())
+    }
+
+    /// Sends away those whose steps were not submitted.
+    pub(super) fn refuse(self, refusal: &Refusal) {
+        for step in self.steps {
+            match step {
+                Step::Offsets(_, reply) => drop(reply.send(Err(refusal.clone()))),
+                Step::Marker(_, reply) => drop(reply.send(Err(refusal.clone()))),
             }
         }
     }
-
-    /// The producer's transaction has ended; `apply` is given what counts from now on.
-    pub(super) fn end(
-        &mut self,
-        producer: ProducerId,
-        marker: Marker,
-        mut apply: impl FnMut(&GroupRecord),
-    ) {
-        let ended = self.0.remove(&producer).unwrap_or_default();
-        if marker == Marker::Commit {
-            for (key, (offset, record)) in ended {
-                self.supersede(&key, offset);
-                apply(&record);
-            }
-        }
-    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ONE: ProducerId = ProducerId::new(1);
-    const OTHER: ProducerId = ProducerId::new(2);
-
-    /// What is told by a record that names only a group.
-    fn record(group: &str) -> GroupRecord {
-        GroupRecord::GroupMetadata {
-            group_id: group.to_owned(),
-            value: None,
+impl UnderWay {
+    /// Waits for the turn's batch, then for each step, and answers it. Nothing is under way afterwards, also
+    /// after an error, which says that the machine knows more than the log.
+    pub(super) async fn finish(
+        self,
+        batch: impl Future<Output = Result<(), Refusal>>,
+        machine: &mut Coordinator,
+    ) -> Result<(), Refusal> {
+        let mut recorded = batch.await;
+        for (step, append) in self.0 {
+            let appended = append.await.result.map(drop);
+            match step {
+                Step::Offsets(_, reply) => {
+                    recorded = recorded.and(appended);
+                    let answer = recorded.as_ref().map(|()| Answer::OffsetsCommitted);
+                    let _ = reply.send(answer.map_err(not_recorded));
+                }
+                Step::Marker(marker, reply) => {
+                    if appended.is_ok() {
+                        machine.end_transaction(&marker);
+                    }
+                    let _ = reply.send(appended);
+                }
+            }
         }
-    }
-
-    /// Adds a record for `key` at an offset, which is its name too.
-    fn add(open: &mut OpenTransactions, producer: ProducerId, key: &[u8], offset: i64) {
-        open.add(
-            producer,
-            key,
-            Offset::new(offset),
-            record(&offset.to_string()),
-        );
-    }
-
-    fn end(open: &mut OpenTransactions, producer: ProducerId, marker: Marker) -> Vec<GroupRecord> {
-        let mut applied = Vec::new();
-        open.end(producer, marker, |record| applied.push(record.clone()));
-        applied
-    }
-
-    #[test]
-    fn only_what_was_committed_counts() {
-        let mut open = OpenTransactions::default();
-        add(&mut open, ONE, b"a", 10);
-        add(&mut open, ONE, b"a", 11);
-        add(&mut open, OTHER, b"b", 12);
-        assert_eq!(end(&mut open, OTHER, Marker::Abort), []);
-        assert_eq!(end(&mut open, OTHER, Marker::Commit), []);
-        assert_eq!(end(&mut open, ONE, Marker::Commit), [record("11")]);
-        assert_eq!(end(&mut open, ONE, Marker::Commit), []);
-    }
-
-    #[test]
-    fn the_later_record_counts_whenever_its_transaction_ends() {
-        let mut open = OpenTransactions::default();
-        add(&mut open, ONE, b"a", 10);
-        add(&mut open, ONE, b"b", 11);
-        add(&mut open, OTHER, b"a", 12);
-        // A commit without a transaction.
-        open.supersede(b"b", Offset::new(13));
-        assert_eq!(end(&mut open, OTHER, Marker::Commit), [record("12")]);
-        assert_eq!(end(&mut open, ONE, Marker::Commit), []);
+        recorded
     }
 }

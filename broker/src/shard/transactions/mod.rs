@@ -2,7 +2,7 @@
 
 use corelog_protocol::{ErrorCode, RouteHint};
 
-use super::groups::CoordinatorPlace;
+use super::ledger::CoordinatorPlace;
 use super::router::Router;
 use crate::partition::{Refusal, TransactionalId};
 use crate::transaction::{Answer, Command, Description};

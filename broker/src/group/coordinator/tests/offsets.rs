@@ -43,7 +43,16 @@ fn a_partition_without_a_commit_is_answered_with_nothing() {
         vec![partition(0), partition(1)],
     )]);
     let by = Claim::default();
-    let answer = rig.ask("g", Command::FetchOffsets { by, topics }).unwrap();
+    let answer = rig
+        .ask(
+            "g",
+            Command::FetchOffsets {
+                by,
+                require_stable: false,
+                topics,
+            },
+        )
+        .unwrap();
     let Answer::Offsets(topics) = answer else {
         panic!("not offsets");
     };

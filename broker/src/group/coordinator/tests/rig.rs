@@ -157,7 +157,11 @@ impl Rig {
     /// All offsets of the group, by topic and partition.
     pub(super) fn committed(&mut self, group: &str) -> BTreeMap<(String, i32), i64> {
         let by = Claim::default();
-        let command = Command::FetchOffsets { by, topics: None };
+        let command = Command::FetchOffsets {
+            by,
+            require_stable: false,
+            topics: None,
+        };
         let Answer::Offsets(topics) = self.ask(group, command).unwrap() else {
             panic!("not offsets");
         };

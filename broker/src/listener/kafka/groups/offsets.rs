@@ -298,7 +298,14 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
             topics.collect()
         });
         let by = claim(asked.member, None, asked.epoch)?;
-        Ok((group, Command::FetchOffsets { by, topics }))
+        Ok((
+            group,
+            Command::FetchOffsets {
+                by,
+                require_stable: false,
+                topics,
+            },
+        ))
     });
     let (group, command) = command.map_err(|refusal| refusal.code)?;
     match ask(call, group, command).await {

@@ -149,7 +149,11 @@ pub(in crate::listener::native) async fn fetch(
         .topics
         .as_deref()
         .map(|topics| named(&image, topics));
-    let command = Command::FetchOffsets { by, topics: asked };
+    let command = Command::FetchOffsets {
+        by,
+        require_stable: false,
+        topics: asked,
+    };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
         Ok(Answer::Offsets(found)) => OffsetFetchResponse {

@@ -1,0 +1,8 @@
+//! Bugs that the tests of offsets in transactions must catch.
+
+use crate::canary::canaries;
+
+canaries! {
+    /// An offset is read back while its transaction is open.
+    PendingOffsetsShown,
+}

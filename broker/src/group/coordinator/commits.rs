@@ -1,0 +1,123 @@
+//! Who may commit a group's offsets, at once or in a transaction, and who may fetch them.
+
+use super::CoordinatorError;
+use super::command::{Answer, Claim, Commit};
+use super::group::{Group, Members, Turn, unknown_member};
+use crate::group::classic::{self, CommitClaim};
+use crate::group::consumer::{GroupError, Topics};
+use crate::group::{GroupId, MemberId};
+use crate::runtime::Instant;
+
+/// The epoch of those who are nobody's member.
+const NO_EPOCH: i32 = -1;
+
+impl Group {
+    pub(super) fn commit(
+        &mut self,
+        by: &Claim,
+        commits: Vec<Commit>,
+        turn: &mut Turn<'_>,
+    ) -> Result<Answer, CoordinatorError> {
+        let (group_id, moment) = (turn.group_id, turn.moment);
+        if by.is_nobody() && self.has_members() {
+            return Err(CoordinatorError::Inhabited(group_id.clone()));
+        }
+        self.check_commit(group_id, by, false, moment.now)?;
+        check_topics(&commits, moment.topics)?;
+        for commit in commits {
+            let offsets = &mut self.offsets;
+            offsets.commit(group_id, commit, moment.unix_millis, turn.records);
+        }
+        Ok(Answer::OffsetsCommitted)
+    }
+
+    /// Makes the records of offsets in a transaction, which the coordinator puts into effect.
+    pub(super) fn commit_in_transaction(
+        &mut self,
+        by: &Claim,
+        commits: Vec<Commit>,
+        turn: &mut Turn<'_>,
+    ) -> Result<Answer, CoordinatorError> {
+        let (group_id, moment) = (turn.group_id, turn.moment);
+        // Producers from before KIP-447 do not say for which member they commit.
+        if !by.is_nobody() {
+            self.check_commit(group_id, by, true, moment.now)?;
+        }
+        check_topics(&commits, moment.topics)?;
+        for commit in commits {
+            let offsets = &mut self.offsets;
+            let record = offsets.prepare(group_id, commit, moment.unix_millis, turn.records);
+            turn.in_transaction.push(record);
+        }
+        Ok(Answer::OffsetsCommitted)
+    }
+
+    fn check_commit(
+        &mut self,
+        group_id: &GroupId,
+        by: &Claim,
+        is_transactional: bool,
+        now: Instant,
+    ) -> Result<(), CoordinatorError> {
+        match &mut self.members {
+            Members::None => match (&by.epoch, &by.member_id) {
+                (None, _) => Ok(()),
+                (Some(_), Some(member_id)) => Err(unknown_member(group_id, member_id)),
+                (Some(_), None) => Err(GroupError::InvalidRequest {
+                    what: "a commit names an epoch and no member".to_owned(),
+                }
+                .into()),
+            },
+            Members::Consumer(group) => {
+                let nobody = MemberId::new("");
+                let member_id = by.member_id.as_ref().unwrap_or(&nobody);
+                Ok(group.check_commit(member_id, by.epoch.unwrap_or(NO_EPOCH))?)
+            }
+            Members::Classic(group) => {
+                let claim = CommitClaim {
+                    member_id: by.member_id.clone(),
+                    instance_id: by.instance_id.clone(),
+                    generation: by.epoch,
+                    is_transactional,
+                };
+                Ok(group.check_commit(now, &claim)?)
+            }
+        }
+    }
+
+    fn has_members(&self) -> bool {
+        match &self.members {
+            Members::None => false,
+            Members::Consumer(group) => !group.is_empty(),
+            Members::Classic(group) => !matches!(
+                group.state(),
+                classic::GroupState::Empty | classic::GroupState::Dead
+            ),
+        }
+    }
+
+    pub(super) fn check_fetch(&self, by: &Claim) -> Result<(), CoordinatorError> {
+        match &self.members {
+            Members::Consumer(group) => {
+                let epoch = by.epoch.unwrap_or(NO_EPOCH);
+                Ok(group.check_fetch(by.member_id.as_ref(), epoch)?)
+            }
+            Members::None | Members::Classic(_) => Ok(()),
+        }
+    }
+}
+
+/// Refuses offsets of topics that are not there, or not any more: whoever sent them had looked at other
+/// metadata.
+fn check_topics(commits: &[Commit], topics: &Topics) -> Result<(), CoordinatorError> {
+    let is_there = |commit: &Commit| {
+        let topic = topics.get(&commit.topic);
+        topic.is_some_and(|topic| topic.id == commit.topic_id)
+    };
+    match commits.iter().find(|commit| !is_there(commit)) {
+        Some(commit) => Err(CoordinatorError::TopicChanged {
+            topic: commit.topic.clone(),
+        }),
+        None => Ok(()),
+    }
+}

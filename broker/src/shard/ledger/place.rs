@@ -1,0 +1,163 @@
+//! Which partition of an internal topic a key has, and so where its coordinator is.
+
+use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId};
+
+use super::unavailable;
+use crate::controller::{self, NewTopic};
+use crate::log::TopicPartition;
+use crate::metadata::shard_of;
+use crate::partition::Refusal;
+use crate::shard::Router;
+use crate::shard::partitions::Slot;
+use crate::shard::state::ShardState;
+
+/// The largest batch of a ledger: what a change of one large group may take.
+const MAX_DECISION_BYTES: usize = 16 << 20;
+
+/// Where a group or a transactional id is coordinated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CoordinatorPlace {
+    pub broker: BrokerId,
+    pub shard: ShardId,
+    /// The coordinator's ledger.
+    pub partition: TopicPartition,
+}
+
+/// How Java's hash of a key is rid of its sign.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::shard) enum Spread {
+    /// By its absolute value.
+    AsInKafka,
+    /// By clearing the bit: see `MetadataImage::groups_lie_as_in_kafka`.
+    Masked,
+}
+
+/// How a topic of ledgers is made.
+pub(in crate::shard) fn compacted_topic(
+    name: &str,
+    partitions: u32,
+    segment_bytes: u64,
+) -> NewTopic {
+    let config = |name: &str, value: String| (name.to_owned(), value);
+    NewTopic {
+        name: name.to_owned(),
+        partitions: i32::try_from(partitions).ok(),
+        replication_factor: None,
+        configs: vec![
+            config("cleanup.policy", "compact".to_owned()),
+            config("segment.bytes", segment_bytes.to_string()),
+            config("max.message.bytes", MAX_DECISION_BYTES.to_string()),
+        ],
+        id: None,
+    }
+}
+
+impl ShardState {
+    /// Where the coordinator of a key is, by the topic of that name as it is now.
+    pub(in crate::shard) fn ledger_of(
+        &self,
+        name: &str,
+        key: &str,
+        spread: Spread,
+    ) -> Result<CoordinatorPlace, Refusal> {
+        let image = self.image();
+        let Some(topic) = image.topic(name) else {
+            return Err(unavailable(&format!("topic {name} is not there yet")));
+        };
+        let partition = partition_of(key, topic.partitions.len(), spread);
+        let leader = topic.partition(partition).and_then(|found| found.leader);
+        let Some(broker) = leader else {
+            return Err(unavailable(&format!("{name}-{partition} has no leader")));
+        };
+        Ok(CoordinatorPlace {
+            broker,
+            shard: shard_of(topic.id, partition, self.shards),
+            partition: TopicPartition {
+                topic_id: topic.id,
+                partition,
+            },
+        })
+    }
+
+    /// Why a ledger that was taken to be here has no coordinator.
+    pub(in crate::shard) fn no_coordinator(&self, ledger: TopicPartition) -> Refusal {
+        match self.partitions.get(ledger) {
+            Some(Slot::Unusable(refusal)) => Refusal::new(
+                ErrorCode::CoordinatorNotAvailable,
+                format!(
+                    "the coordinator's records cannot be read: {}",
+                    refusal.message
+                ),
+            ),
+            _ => Refusal::new(
+                ErrorCode::NotCoordinator,
+                "the coordinator is starting or has moved: try again",
+            ),
+        }
+    }
+}
+
+impl Router {
+    /// Has the topic of that name made, unless it is there.
+    pub(in crate::shard) async fn make_ledgers(
+        &self,
+        name: &str,
+        topic: impl FnOnce() -> NewTopic,
+    ) -> Result<(), Refusal> {
+        if self.image().topic(name).is_some() {
+            return Ok(());
+        }
+        let command = controller::Command::CreateTopics {
+            topics: vec![topic()],
+            validate_only: false,
+        };
+        let refuse = |reason: String| {
+            Refusal::new(
+                ErrorCode::CoordinatorNotAvailable,
+                format!("topic {name} cannot be made: {reason}"),
+            )
+        };
+        match self.control(command).await {
+            Ok(controller::Outcome::CreateTopics(created)) => match created.into_iter().next() {
+                // Another shard was faster.
+                Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
+                Some(Err(error)) => Err(refuse(error.message)),
+                _ => Ok(()),
+            },
+            Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
+            Err(error) => Err(refuse(error.to_string())),
+        }
+    }
+}
+
+fn partition_of(key: &str, partitions: usize, spread: Spread) -> PartitionIndex {
+    let hash = key.encode_utf16().fold(0_i32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
+    });
+    let hash = match spread {
+        Spread::AsInKafka => hash.checked_abs().unwrap_or(0),
+        Spread::Masked => hash & i32::MAX,
+    };
+    let position = hash as usize % partitions.max(1);
+    PartitionIndex::new(i32::try_from(position).expect("a topic has fewer than 2^31 partitions"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What Kafka 4.4 does, and what is in folders from before it was done here.
+    #[test]
+    fn a_key_lies_where_kafka_would_put_it() {
+        let partition = |key: &str| partition_of(key, 50, Spread::AsInKafka).get();
+        // The hash is -344717035.
+        let negative = "of-protocol-consumer";
+        assert_eq!(partition(negative), 35);
+        assert_eq!(partition_of(negative, 50, Spread::Masked).get(), 13);
+        assert_eq!(partition(""), 0);
+        assert_eq!(partition("a"), 97 % 50);
+        assert_eq!(partition("ab"), (97 * 31 + 98) % 50);
+        // "polygenelubricants".hashCode() is i32::MIN, whose absolute value does not exist.
+        assert_eq!(partition("polygenelubricants"), 0);
+    }
+}

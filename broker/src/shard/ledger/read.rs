@@ -1,0 +1,139 @@
+//! Reads a ledger back, from its start to the high watermark.
+
+use std::fmt::Display;
+
+use corelog_protocol::record::{
+    BatchError, BatchView, EndMarker, ReadBatchError, RecordError, split_batches,
+};
+use corelog_protocol::{IsolationLevel, Offset};
+
+use crate::log::{Room, TopicPartition};
+use crate::partition::{FetchCommand, FetchedData, Identity, Partition, Refusal};
+use crate::runtime::{now, yield_now};
+
+/// Bytes read at a time.
+const READ_BYTES: usize = 1 << 20;
+/// What one batch may hold once it is decompressed: ours are not compressed, another's may be.
+const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
+
+/// What a ledger holds, in the order of its offsets.
+pub(in crate::shard) enum Entry<'a> {
+    Record {
+        key: &'a [u8],
+        value: Option<&'a [u8]>,
+        /// The producer in whose transaction it was written, however that ended.
+        transaction: Option<Identity>,
+    },
+    Marker(EndMarker),
+}
+
+/// Why a coordinator's state cannot be known.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::shard) enum LoadError {
+    #[error("{}", .0.message)]
+    Read(Refusal),
+    #[error("the batch after offset {offset} is damaged: {error}")]
+    Batch { offset: Offset, error: BatchError },
+    #[error("the batch at offset {offset} cannot be read: {error}")]
+    Records {
+        offset: Offset,
+        error: ReadBatchError,
+    },
+    #[error("a record of the batch at offset {offset} cannot be read: {error}")]
+    Record { offset: Offset, error: RecordError },
+    #[error("the record at offset {offset} is not what coordinators write: {reason}")]
+    Foreign { offset: Offset, reason: String },
+}
+
+/// Gives `apply` every entry, also those behind a transaction that is open. How many there were comes out.
+pub(in crate::shard) async fn read_back<E: Display>(
+    id: TopicPartition,
+    partition: &Partition,
+    mut apply: impl FnMut(Entry<'_>) -> Result<(), E>,
+) -> Result<u64, LoadError> {
+    let mut offset = partition.marks().log_start_offset;
+    let mut entries = 0;
+    loop {
+        let outcome = partition.fetch(command(id, offset)).await;
+        let fetched = outcome.result.map_err(LoadError::Read)?;
+        if fetched.data.is_empty() {
+            return Ok(entries);
+        }
+        let bytes = contiguous(&fetched.data);
+        drop(fetched);
+        for batch in split_batches(&bytes) {
+            let batch = batch.map_err(|error| LoadError::Batch { offset, error })?;
+            entries += read_batch(&batch, &mut apply)?;
+            offset = batch.next_offset();
+            yield_now().await;
+        }
+    }
+}
+
+fn command(id: TopicPartition, fetch_offset: Offset) -> FetchCommand {
+    FetchCommand {
+        topic_partition: id,
+        leader_epoch: None,
+        last_fetched_epoch: None,
+        fetch_offset,
+        max_bytes: READ_BYTES,
+        may_exceed: true,
+        min_bytes: 0,
+        deadline: now(),
+        isolation: IsolationLevel::ReadUncommitted,
+        room: Room::Awaited,
+    }
+}
+
+fn read_batch<E: Display>(
+    batch: &BatchView<'_>,
+    apply: &mut impl FnMut(Entry<'_>) -> Result<(), E>,
+) -> Result<u64, LoadError> {
+    let mut apply = |offset, entry: Entry<'_>| {
+        apply(entry).map_err(|error| LoadError::Foreign {
+            offset,
+            reason: error.to_string(),
+        })
+    };
+    let offset = batch.base_offset();
+    batch
+        .verify_crc()
+        .map_err(|error| LoadError::Batch { offset, error })?;
+    if batch.is_control() {
+        return match EndMarker::of(batch) {
+            Some(marker) => apply(offset, Entry::Marker(marker)).map(|()| 1),
+            None => Ok(0),
+        };
+    }
+    let producer = batch.producer_id().zip(batch.producer_epoch());
+    let producer = producer.filter(|_| batch.is_transactional());
+    let transaction = producer.map(|(id, epoch)| Identity { id, epoch });
+    let mut decompressed = Vec::new();
+    let records = batch
+        .records(&mut decompressed, MAX_DECOMPRESSED_BYTES)
+        .map_err(|error| LoadError::Records { offset, error })?;
+    let mut entries = 0;
+    for record in records {
+        let record = record.map_err(|error| LoadError::Record { offset, error })?;
+        let Some(key) = record.key else {
+            tracing::warn!(offset = %record.offset, "a record without a key is skipped");
+            continue;
+        };
+        let entry = Entry::Record {
+            key,
+            value: record.value,
+            transaction,
+        };
+        apply(record.offset, entry)?;
+        entries += 1;
+    }
+    Ok(entries)
+}
+
+fn contiguous(data: &FetchedData) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(data.len());
+    for slice in data.slices() {
+        bytes.extend_from_slice(slice);
+    }
+    bytes
+}
