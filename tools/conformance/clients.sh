@@ -1,10 +1,10 @@
 # The clients of `run.sh`, which sources this file: how each is installed in the folder $clients, and run.
 
 all=(kcat confluent-kafka kafka-python-3 platformatic kafkajs kafka-python-2 aiokafka
-    franz-go sarama sarama-1.43 kafka-go java-4 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
+    franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
     exchange-with-kafka rdkafka)
 # Those whose checks are compiled here, in the order of `all`.
-compiled=(franz-go sarama sarama-1.43 kafka-go java-4 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
+compiled=(franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
     exchange-with-kafka rdkafka)
 # Those that are soon installed and soon done.
 quick=(confluent-kafka kafkajs franz-go sarama sarama-1.43 kafka-go)
@@ -115,8 +115,9 @@ install_java() {
         cat "$work/install-$client" >&3
 }
 install_java-4() { install_java java-4 kafka-4 Client4.java; }
+install_java-3() { install_java java-3 client-3 Client3.java; }
 install_java-2() { install_java java-2 client-2 Client2.java; }
-install_kafka-tools() { install_java kafka-tools kafka-4 Tools.java; }
+install_kafka-tools() { install_java kafka-tools kafka-4 Tools.java KafkaBroker.java; }
 install_kafka-streams() { install_java kafka-streams kafka-4 Streams.java; }
 install_kafka-connect() { install_java kafka-connect connect Connect.java; }
 install_spring-kafka() { install_java spring-kafka spring Spring.java; }
@@ -175,6 +176,7 @@ java_program() {
         -cp "$clients/$client:$clients/$profile/*" "$program" "${@:3}"
 }
 run_java-4() { java_program kafka-4 Client4 "$@"; }
+run_java-3() { java_program client-3 Client3 "$@"; }
 run_java-2() { java_program client-2 Client2 "$@"; }
 run_kafka-tools() { java_program kafka-4 Tools "$@"; }
 run_kafka-streams() { java_program kafka-4 Streams "$@"; }

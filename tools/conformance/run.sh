@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Has real Kafka clients do their ordinary work with a fresh broker, and checks what comes out.
 #
-#   run.sh [--only CLIENT]... [--quick] [--clients DIR] [--table] [DIR]
+#   run.sh [--only CLIENT]... [--quick] [--checks NAMES] [--clients DIR] [--table] [DIR]
 #
 #   DIR            folder of the binaries corelog-broker and corelog, or the broker itself with corelog
 #                  beside it (default: $CORELOG_BROKER, then target/release)
 #   --only CLIENT  only this client (see `all` in clients.sh); may be repeated
 #   --quick        only the clients that take little time
+#   --checks NAMES only the checks whose names begin with one of these, separated by |, such as `transactions`
 #   --clients DIR  keep the installed clients there, for the next run (default: a temporary folder)
 #   --table        write the table of README.md anew from this run, which is of all clients then
 #
@@ -24,6 +25,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 
 # Checks of the second run, with a node for each shard: those in which it matters who leads what.
 shard_checks='metadata|list-of-topics|round-trip|produce-and-consume|query-of-offsets|offsets-for|commits|group-goes-on|two-|admin-topics|admin-configs|admin-groups|admin-delete'
+shard_checks+='|transactions-commit|transactions-fenced|transactions-offsets|transactions-admin'
 # Clients wait more than they compute, and so some run at a time.
 at_a_time=6
 
@@ -34,7 +36,7 @@ usage() {
 
 . "$here/clients.sh"
 
-only=() clients='' table='' binaries=${CORELOG_BROKER:-$here/../../target/release}
+only=() checks='' clients='' table='' binaries=${CORELOG_BROKER:-$here/../../target/release}
 # The broker would take it for a setting.
 unset CORELOG_BROKER
 while [ $# -gt 0 ]; do
@@ -47,6 +49,10 @@ while [ $# -gt 0 ]; do
         [ $# -gt 1 ] || usage
         clients=$2 && shift
         ;;
+    --checks)
+        [[ $# -gt 1 && $2 ]] || usage
+        checks=$2 && shift
+        ;;
     --quick) only+=("${quick[@]}") ;;
     --table) table=yes ;;
     -*) usage ;;
@@ -54,9 +60,22 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-# A table of some clients would leave out the others.
-[ ! "$table" ] || [ ${#only[@]} = 0 ] || usage
+# A table of some clients or checks would leave out the others.
+[[ ! $table || (${#only[@]} = 0 && ! $checks) ]] || usage
 [ ${#only[@]} -gt 0 ] || only=("${all[@]}")
+
+# The beginnings of the names that begin as one of the first list does, and as one of the second.
+in_both() {
+    local IFS='|' one other both=()
+    for one in $1; do
+        for other in $2; do
+            [[ $one == "$other"* ]] && both+=("$one") || [[ $other != "$one"* ]] || both+=("$other")
+        done
+    done
+    echo "${both[*]}"
+}
+export CHECKS=$checks
+[ ! "$checks" ] || shard_checks=$(in_both "$checks" "$shard_checks")
 
 broker=$binaries
 [ -d "$binaries" ] && broker=$binaries/corelog-broker
@@ -185,7 +204,8 @@ check_installed() {
     for client in "$@"; do
         ! installed "$client" || ready+=("$client")
     done
-    check_all "${ready[@]}" "${ready[@]/%/+shards}"
+    [ ! "$shard_checks" ] || ready+=("${ready[@]/%/+shards}")
+    check_all "${ready[@]}"
 }
 
 # What is compiled here must not keep the others waiting, and comes last.

@@ -18,8 +18,10 @@ import brokers  # noqa: E402
 import codec  # noqa: E402
 import differences  # noqa: E402
 import requests  # noqa: E402
+import transactions  # noqa: E402
 
 NEAR_MS = 3_600_000
+CONCURRENT_TRANSACTIONS = 51
 
 
 class Asker:
@@ -35,18 +37,28 @@ class Asker:
     def once(self, api, body):
         self._ask(api, body, self.versions[api][-1:])
 
+    def step(self, api, name, body, version=None):
+        """Asks in one version, by default the newest, and again while a transaction is ending; gives the answer."""
+        version = self.versions[api][-1] if version is None else version
+        answer = self.until(api, body, lambda answer: not answer or answer.get("ErrorCode") != CONCURRENT_TRANSACTIONS, version)
+        self.steps.append((f"{api} {name} v{version}", body, answer))
+        return answer
+
     def until_it_works(self, api, body, part, but=0):
         """Asks until `part` of the answer has no error, or the one that is expected."""
+        self.until(api, body, lambda answer: answer and part(answer)["ErrorCode"] in (0, but))
+
+    def until(self, api, body, holds, version=None):
         deadline = time.monotonic() + brokers.START_S
         while True:
             connection = brokers.Connection(self.broker, self.schemas)
-            answer = connection.ask(api, self.versions[api][-1], body)
+            answer = connection.ask(api, self.versions[api][-1] if version is None else version, body)
             connection.close()
-            if answer and part(answer)["ErrorCode"] in (0, but):
-                return
+            if holds(answer):
+                return answer
             if time.monotonic() > deadline:
                 raise SystemExit(f"{self.broker.name} does not get ready: {api} says {answer}")
-            time.sleep(0.2)
+            time.sleep(0.05)
 
     def topic_id(self, name):
         if name not in self.ids:
@@ -79,6 +91,8 @@ def plain(path, value):
     name = path.rpartition(".")[2]
     if name.endswith("Message") and value == "":
         return None
+    if name == "Records" and isinstance(value, bytes):
+        return codec.without_own(value)
     if name in ("MemberId", "Leader") and isinstance(value, str):
         return re.sub("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$", "<uuid>", value)
     if name in differences.OWN and value not in (None, "", -1, bytes(16)):
@@ -150,6 +164,7 @@ def ask_both(both, schemas):
     askers = [Asker(broker, schemas, versions) for broker in both]
     for asker in askers:
         requests.everything(asker)
+        transactions.everything(asker)
     return [asker.steps for asker in askers]
 
 

@@ -59,7 +59,8 @@ def start_corelog(binary, folder):
     folder.mkdir()
     command = [binary, "--data-dir", folder / "data", "--cores", "1", "--listen", "127.0.0.1:0",
                "--kafka-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0",
-               "--set", "journal.file.bytes=4MiB", "--set", "num.partitions=1", "--set", "offsets.topic.num.partitions=1"]
+               "--set", "journal.file.bytes=4MiB", "--set", "num.partitions=1", "--set", "offsets.topic.num.partitions=1",
+               "--set", "transaction.state.log.num.partitions=1"]
     return Broker("corelog", command, folder, None).wait()
 
 
@@ -78,6 +79,7 @@ offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
+transaction.state.log.num.partitions=1
 group.initial.rebalance.delay.ms=0
 """)
     java = ["java", "-Xmx512m", "-cp", f"{Path(jars)}/*"]

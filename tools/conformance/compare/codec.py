@@ -293,3 +293,16 @@ def batch(records, timestamp, codec="none", producer=(-1, -1, -1), attributes=0)
         body, attributes = compressor.compress(body) + compressor.flush(), attributes | 1
     covered = struct.pack(">hiqqqhii", attributes, len(records) - 1, timestamp, timestamp, *producer, len(records)) + body
     return struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc32c(covered)) + covered
+
+
+def without_own(records):
+    """Batches without what each broker has of its own in those of transactions: producer ids, and the times of markers."""
+    found = []
+    while len(records) >= 12:
+        length = 12 + struct.unpack_from(">i", records, 8)[0]
+        one, records = records[:length], records[length:]
+        if len(one) == length and one[22] & 0x10:
+            # The checksum covers both.
+            one = one[:17] + one[21:27] + (b"" if one[22] & 0x20 else one[27:43]) + one[51:]
+        found.append(one)
+    return b"".join(found) + records

@@ -13,9 +13,9 @@ IDENTITY = ["ApiKey", "ResourceType", "ResourceName", "Name", "Topic", "TopicNam
 # Lists whose order says something.
 ORDERED = {"Synonyms", "RecordErrors"}
 
-# Keys of APIs: 24 to 28 transactions, 38 to 41 tokens, 49 and 51 quotas and accounts, the others groups of new kinds and
+# Keys of APIs: 38 to 41 tokens, 49 and 51 quotas and accounts, the others groups of new kinds and
 # controllers. A version that is missing of another one is a difference.
-NOT_SERVED = "2[4-8]|38|39|40|41|49|51|7[6-9]|8[013-9]|9[0-4]"
+NOT_SERVED = "38|39|40|41|49|51|7[6-9]|8[013-9]|9[0-4]"
 OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "advertised.listeners", "listeners", "listener.security.protocol.map", "inter.broker.listener.name", "broker.rack",
     "log.dir", "log.dirs", "background.threads", "num.io.threads", "num.network.threads",
@@ -28,15 +28,13 @@ OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
 REASONS = [
     ("", r"Message$", "the code decides; a text says more to people"),
     # What is not here.
-    ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "transactions, share groups, changes of quotas and accounts, and controllers are not served: clients go by this list"),
-    ("^ApiVersions", r"Features\[(transaction|share|streams|kraft|eligible)", "features of what is not served"),
-    ("^FindCoordinator 3", r"(ErrorCode|NodeId|Host|Port)$", "there are no transactions: clients give up at once instead of trying on"),
+    ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "share groups, changes of quotas and accounts, and controllers are not served: clients go by this list"),
+    ("^ApiVersions", r"Features\[(share|streams|kraft|eligible)", "features of what is not served"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),
     ("^DescribeConfigs 5", r"(ConfigSource|ReadOnly|ConfigType|Synonyms)$", "each broker shows its own configuration"),
     ("^DescribeConfigs 8", "", "each broker has loggers of its own"),
     ("^DescribeConfigs 10", r"Configs\[(share|streams|errors)", "there are no groups of these kinds"),
-    ("^DescribeTransactions", r"ErrorCode$", "nobody has begun a transaction yet, and Kafka has no coordinator before; its tools ask for that first"),
     # Settings.
     ("", r"Configs\[(durability|flush\.bytes)\]$", "settings of Corelog's own"),
     ("", r"Configs\[min\.insync\.replicas\]", "Kafka 4.4 sets it for all brokers when it is formatted; the value is the same"),
@@ -53,7 +51,7 @@ REASONS = [
     ("^Produce 15", r"RecordErrors$", "the error holds for the whole batch, and says so"),
     ("^Produce 17", r"ErrorCode$", "Kafka does not know what to say about a codec that does not exist"),
     ("^Produce 20", r"LogAppendTimeMs$", "a producer keeps the time that it gave a batch which was stored before"),
-    ("^Fetch", r"AbortedTransactions$", "none, either way"),
+    (r"^Fetch \d", r"AbortedTransactions$", "none, either way"),
     # The cluster.
     ("^DescribeQuorum", r"(LogEndOffset|HighWatermark|Nodes)$", "the metadata log is each broker's own"),
     ("^ElectLeaders", r"ReplicaElectionResults\[[^\]]*\]$", "topics of which no partition needed an election"),

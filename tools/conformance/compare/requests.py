@@ -13,8 +13,10 @@ SUBSCRIPTION = b"\0\1\0\0\0\1\0\6orders\0\0\0\0\0\0\0\0"
 def everything(ask):
     """`ask(api, body)` asks in every version and remembers the answers; a body may be a function of the version.
     `ask.once(api, body)` asks in the newest, for what follows from it."""
-    # Kafka makes the partitions of groups when somebody first asks for them.
+    # Kafka makes the partitions of groups and of transactions when somebody first asks for them.
     ask.until_it_works("FindCoordinator", {"CoordinatorKeys": ["some"]}, lambda answer: answer["Coordinators"][0])
+    ask.until_it_works("FindCoordinator", {"KeyType": 1, "CoordinatorKeys": ["some"]}, lambda answer: answer["Coordinators"][0])
+    ask.until_it_works("DescribeTransactions", {"TransactionalIds": ["some"]}, lambda answer: answer["TransactionStates"][0], but=105)
     ask.until_it_works("DescribeGroups", {"Groups": ["some"]}, lambda answer: answer["Groups"][0], but=69)
     ask.until_it_works("InitProducerId", {"TransactionTimeoutMs": 60_000, "TransactionalId": None}, lambda answer: answer)
     cluster(ask)

@@ -10,7 +10,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
-import org.apache.kafka.clients.admin.AbortTransactionSpec;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ConfigEntry.ConfigSource;
@@ -75,7 +74,6 @@ final class Administration {
         Checks.check("admin-elections", this::elections);
         Checks.check("admin-reassignments", this::reassignments);
         Checks.check("admin-producers", this::producers);
-        Checks.check("admin-transactions", this::transactions);
         Checks.check("admin-acls", this::acls);
         Checks.check("admin-quotas", Checks.ofAccounts(this::quotas));
         Checks.check("admin-users", Checks.ofAccounts(this::users));
@@ -345,21 +343,6 @@ final class Administration {
         var producers = admin.describeProducers(List.of(here)).all().get().get(here).activeProducers();
         Checks.equal(producers.size(), 1);
         Checks.equal(producers.get(0).lastSequence(), 9);
-    }
-
-    private void transactions() throws Exception {
-        Checks.isTrue(admin.listTransactions().all().get() != null, "no list of transactions");
-        var none = Checks.unique("none");
-        var refusal = Checks.refusal(() -> admin.describeTransactions(List.of(none)).all().get());
-        if (refusal.equals("TransactionalIdAuthorizationException")) {
-            // The client asks for the coordinator first.
-            Checks.remark("refused for good: " + refusal);
-            return;
-        }
-        Checks.equal(refusal, "TransactionalIdNotFoundException");
-        var partition = new TopicPartition(client.newTopic("aborted", 1), 0);
-        var spec = new AbortTransactionSpec(partition, 1234, (short) 0, 0);
-        admin.abortTransaction(spec).all().get();
     }
 
     /** What a broker without an authorizer says of access. */

@@ -38,6 +38,11 @@ abstract class Client {
     /** Replicas by folder of the data, of all nodes. */
     abstract List<TopicPartition> replicasOnDisk() throws Exception;
 
+    /** Whether it names the member with the offsets of a transaction, and waits for pending ones (KIP-447). */
+    abstract boolean guardsOffsets();
+
+    abstract Transactions.Membership membership(Consumer<?, ?> consumer, String group);
+
     /** Settings that choose the protocol of a consumer's group; the first are those of all versions. */
     String[][] groupProtocols() {
         return new String[][] {{}};
@@ -76,7 +81,7 @@ abstract class Client {
         Checks.check("admin-delete-records", this::adminDeleteRecords);
         Checks.check("admin-log-dirs", this::adminLogDirs);
         more();
-        Checks.check("transactions", this::transactions);
+        new Transactions(this).run();
         Checks.end();
     }
 
@@ -399,30 +404,5 @@ abstract class Client {
         var topic = newTopic("dirs", 3);
         var found = replicasOnDisk().stream().filter(it -> it.topic().equals(topic)).map(TopicPartition::partition);
         Checks.equal(found.sorted().toList(), List.of(0, 1, 2));
-    }
-
-    private void transactions() throws Exception {
-        var topic = newTopic("transactions", 1);
-        try (var producer = Records.producer("transactional.id", Checks.unique("transactional"))) {
-            try {
-                producer.initTransactions();
-            } catch (org.apache.kafka.common.errors.AuthorizationException refused) {
-                // The client takes it for an error that no further try mends.
-                Checks.remark("refused for good: " + refused.getClass().getSimpleName());
-                return;
-            }
-            for (var value : List.of("kept", "dropped", "last")) {
-                producer.beginTransaction();
-                producer.send(new ProducerRecord<>(topic, Records.bytes(value)));
-                if (value.equals("dropped")) {
-                    producer.flush();
-                    producer.abortTransaction();
-                } else {
-                    producer.commitTransaction();
-                }
-            }
-        }
-        Checks.equal(Records.values(Records.read(topic, 0, 2, "isolation.level", "read_committed")),
-                List.of("kept", "last"));
     }
 }

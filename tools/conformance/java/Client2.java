@@ -9,7 +9,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 
 /** Java's client 2, which brokers of version 4 still serve from 2.1 on. */
-final class Client2 extends Client {
+class Client2 extends Client {
     public static void main(String[] arguments) throws Exception {
         Checks.begin(arguments, Records.version());
         new Client2().run();
@@ -30,6 +30,16 @@ final class Client2 extends Client {
     @Override
     void alterConfig(ConfigResource resource, String name, String value) throws Exception {
         admin.alterConfigs(Map.of(resource, new Config(Set.of(new ConfigEntry(name, value))))).all().get();
+    }
+
+    @Override
+    boolean guardsOffsets() {
+        return false;
+    }
+
+    @Override
+    Transactions.Membership membership(Consumer<?, ?> consumer, String group) {
+        return (producer, offsets) -> producer.sendOffsetsToTransaction(offsets, group);
     }
 
     @Override

@@ -31,6 +31,7 @@ final class Client4 extends Client {
         }
         Checks.check("subscription-by-the-broker-s-pattern", this::brokerPattern);
         new Administration(this).run();
+        new TransactionAdministration(this).run(2);
     }
 
     private void cooperative() throws Exception {
@@ -87,6 +88,17 @@ final class Client4 extends Client {
     void alterConfig(ConfigResource resource, AlterConfigOp.OpType how, String name, String value) throws Exception {
         Collection<AlterConfigOp> change = List.of(new AlterConfigOp(new ConfigEntry(name, value), how));
         admin.incrementalAlterConfigs(Map.of(resource, change)).all().get();
+    }
+
+    @Override
+    boolean guardsOffsets() {
+        return true;
+    }
+
+    @Override
+    Transactions.Membership membership(Consumer<?, ?> consumer, String group) {
+        var member = consumer.groupMetadata();
+        return (producer, offsets) -> producer.sendOffsetsToTransaction(offsets, member);
     }
 
     @Override

@@ -8,16 +8,18 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
 /**
  * A member of a group that reads one topic in a thread of its own until it leaves.
  *
- * <p>Its consumer must commit by itself, or what it has read is read again by whoever gets its partitions.
+ * <p>Its consumer or its work must commit, or what it has read is read again by whoever gets its partitions.
  */
 final class Member {
     private final Consumer<byte[], byte[]> consumer;
+    private final Work work;
     private final Thread thread;
     private volatile boolean leaving;
     private volatile Throwable error;
@@ -30,8 +32,18 @@ final class Member {
         Member join();
     }
 
+    /** What a member does with the records of one poll, before they count as read. */
+    interface Work {
+        void on(ConsumerRecords<byte[], byte[]> records);
+    }
+
     Member(Consumer<byte[], byte[]> consumer, String topic) {
+        this(consumer, topic, records -> { });
+    }
+
+    Member(Consumer<byte[], byte[]> consumer, String topic, Work work) {
         this.consumer = consumer;
+        this.work = work;
         consumer.subscribe(List.of(topic));
         thread = new Thread(this::readUntilLeaving, "member");
         thread.setDaemon(true);
@@ -41,7 +53,11 @@ final class Member {
     private void readUntilLeaving() {
         try (consumer) {
             while (!leaving) {
-                consumer.poll(Duration.ofMillis(100)).forEach(record -> read.add(new String(record.value())));
+                var records = consumer.poll(Duration.ofMillis(100));
+                if (!records.isEmpty()) {
+                    work.on(records);
+                }
+                records.forEach(record -> read.add(new String(record.value())));
                 var now = consumer.assignment().stream().map(TopicPartition::partition)
                         .collect(Collectors.toCollection(TreeSet::new));
                 if (!now.equals(partitions)) {
@@ -78,8 +94,11 @@ final class Member {
         });
     }
 
-    /** Two members share the partitions, one leaves, the other takes all; nothing is lost or read twice. */
-    static void twoShareAndOneLeaves(String topic, int partitions, Join group) throws Exception {
+    /**
+     * Two members share the partitions, one leaves, the other takes all; nothing is lost or read twice. Gives the values
+     * that were sent, sorted.
+     */
+    static List<String> twoShareAndOneLeaves(String topic, int partitions, Join group) throws Exception {
         var first = group.join();
         awaitAllShared(partitions, first);
         var second = group.join();
@@ -93,8 +112,9 @@ final class Member {
         Checks.eventually("the one that is left has read all",
                 () -> first.read.size() + second.read.size() >= shared.size() + alone.size());
         first.leave();
-        Checks.equal(Stream.concat(first.read.stream(), second.read.stream()).sorted().toList(),
-                Stream.concat(shared.stream(), alone.stream()).sorted().toList());
+        var sent = Stream.concat(shared.stream(), alone.stream()).sorted().toList();
+        Checks.equal(Stream.concat(first.read.stream(), second.read.stream()).sorted().toList(), sent);
+        return sent;
     }
 
     private static List<String> toAllPartitions(String topic, int partitions, String what) throws Exception {

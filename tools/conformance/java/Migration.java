@@ -47,6 +47,7 @@ final class Migration {
         Checks.check("kafka-writes", LIMIT, this::kafkaWrites);
         Checks.check("corelog-goes-on-with-what-kafka-wrote", LIMIT, this::corelogGoesOn);
         Checks.check("kafka-goes-on-with-what-corelog-wrote", LIMIT, this::kafkaGoesOn);
+        new TransactionMigration().run();
         Checks.end();
     }
 
@@ -89,8 +90,7 @@ final class Migration {
                 replaceSegments(from, kafkas.resolve(from.getFileName()));
             }
         }
-        // It must look at the segments as after a crash: what it noted of them is of others.
-        removeAll(kafkas, "\\.kafka_cleanshutdown|.*-checkpoint");
+        forgetCheckpoints(kafkas);
         try (var kafka = BrokerProcess.kafka(folder)) {
             compareWithBefore(kafka.address);
             groupsReadOn(kafka.address, 60, 80);
@@ -155,14 +155,17 @@ final class Migration {
             var now = contents(address, topic);
             Checks.equal(now.keySet(), before.keySet());
             for (var partition : before.keySet()) {
-                var expected = before.get(partition);
-                var found = now.get(partition);
-                for (int i = 0; i < Math.min(expected.size(), found.size()); i++) {
-                    Checks.equal(topic + "-" + partition + ": " + found.get(i), topic + "-" + partition + ": " + expected.get(i));
-                }
-                Checks.equal(topic + "-" + partition + " has " + found.size(), topic + "-" + partition + " has " + expected.size());
+                sameLines(topic + "-" + partition, now.get(partition), before.get(partition));
             }
         }
+    }
+
+    /** Names the first difference. */
+    static void sameLines(String what, List<?> found, List<?> expected) {
+        for (int i = 0; i < Math.min(expected.size(), found.size()); i++) {
+            Checks.equal(what + ": " + found.get(i), what + ": " + expected.get(i));
+        }
+        Checks.equal(what + " has " + found.size(), what + " has " + expected.size());
     }
 
     /** All that consumers see of the records of a topic, by partition. */
@@ -189,7 +192,7 @@ final class Migration {
                 + (text.length() < 10_000 ? text : text.substring(0, 100) + "... with hash " + text.hashCode());
     }
 
-    private static void replaceSegments(Path from, Path to) throws IOException {
+    static void replaceSegments(Path from, Path to) throws IOException {
         removeAll(to, "\\d{20}\\..*|leader-epoch-checkpoint");
         try (var files = Files.list(from)) {
             for (var file : files.toList()) {
@@ -201,6 +204,11 @@ final class Migration {
         }
     }
 
+    /** Kafka must look at the segments as after a crash: what it noted of them is of others. */
+    static void forgetCheckpoints(Path data) throws IOException {
+        removeAll(data, "\\.kafka_cleanshutdown|.*-checkpoint");
+    }
+
     private static void removeAll(Path folder, String names) throws IOException {
         try (Stream<Path> files = Files.list(folder)) {
             for (var file : files.filter(it -> it.getFileName().toString().matches(names)).toList()) {
@@ -209,7 +217,7 @@ final class Migration {
         }
     }
 
-    private static void copy(Path from, Path to) throws IOException {
+    static void copy(Path from, Path to) throws IOException {
         try (var files = Files.walk(from)) {
             for (var file : files.toList()) {
                 var copied = to.resolve(from.relativize(file));

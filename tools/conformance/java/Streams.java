@@ -12,7 +12,6 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
-import org.apache.kafka.common.errors.AuthorizationException;
 import org.apache.kafka.common.errors.UnsupportedVersionException;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.CloseOptions;
@@ -27,6 +26,8 @@ import org.apache.kafka.streams.kstream.TimeWindows;
 
 /** Kafka Streams: applications with stores, repartitioned topics, windows and joins, which stop and go on. */
 final class Streams {
+    private static final String[] EXACTLY_ONCE = {"processing.guarantee", "exactly_once_v2"};
+
     private final Client4 client = new Client4();
 
     public static void main(String[] arguments) throws Exception {
@@ -40,7 +41,8 @@ final class Streams {
         Checks.check("two-instances-share-with-protocol-streams", () -> twoInstances("streams"));
         Checks.check("windows", this::windows);
         Checks.check("joins", this::joins);
-        Checks.check("exactly-once", this::exactlyOnce);
+        Checks.check("transactions-exactly-once", Duration.ofMinutes(2), this::exactlyOnce);
+        Checks.check("transactions-exactly-once-through-kills", Duration.ofMinutes(3), this::exactlyOnceThroughKills);
         Checks.end();
     }
 
@@ -87,7 +89,7 @@ final class Streams {
     /** Waits until the last value of each key is as expected, ends the applications, and sees that it stays so. */
     private static void endWith(Map<String, String> expected, String topic, Application... applications) throws Exception {
         var found = new TreeMap<String, String>();
-        try (var consumer = Records.consumer()) {
+        try (var consumer = Records.consumer(Transactions.COMMITTED)) {
             var partitions = consumer.partitionsFor(topic).stream()
                     .map(it -> new TopicPartition(topic, it.partition())).toList();
             consumer.assign(partitions);
@@ -252,15 +254,59 @@ final class Streams {
         Records.send(records);
     }
 
+    /** Two instances count, one leaves, and a third begins with nothing but what the broker keeps. */
     private void exactlyOnce() throws Exception {
         var lines = client.newTopic("lines", 2);
         var counts = client.newTopic("counts", 2);
-        send(lines, "once and", "only once");
-        try (var application = new Application(Checks.unique("once"), Checks.folder(), wordCount(lines, counts),
-                "processing.guarantee", "exactly_once_v2")) {
-            endWith(Map.of("once", "2", "and", "1", "only", "1"), counts, application);
-        } catch (Exception error) {
-            throw unlessRefused(error, AuthorizationException.class);
+        var id = Checks.unique("once");
+        try (var first = new Application(id, Checks.folder(), wordCount(lines, counts), EXACTLY_ONCE);
+                var second = new Application(id, Checks.folder(), wordCount(lines, counts), EXACTLY_ONCE)) {
+            send(lines, "once and", "only once");
+            endWith(Map.of("once", "2", "and", "1", "only", "1"), counts, second);
+            send(lines, "once and", "only once");
+            endWith(Map.of("once", "4", "and", "2", "only", "2"), counts, first);
+        }
+        try (var third = new Application(id, Checks.folder(), wordCount(lines, counts), EXACTLY_ONCE)) {
+            send(lines, "once and", "only once");
+            endWith(Map.of("once", "6", "and", "3", "only", "3"), counts, third);
+        }
+    }
+
+    /** The broker is killed three times while words are counted. Each count is told once, and none is left out. */
+    private void exactlyOnceThroughKills() throws Exception {
+        var folder = Checks.folder();
+        var small = new String[] {"num.partitions=2", "transaction.state.log.num.partitions=2", "offsets.topic.num.partitions=2"};
+        var broker = BrokerProcess.corelog(folder, "127.0.0.1:0", small);
+        var own = new String[] {"bootstrap.servers", broker.address};
+        var told = new TreeMap<String, List<Long>>(Map.of("to", new ArrayList<>(), "be", new ArrayList<>()));
+        try (var producer = Records.producer(own); var consumer = Records.consumer(Client.and(own, Transactions.COMMITTED))) {
+            producer.partitionsFor("lines");
+            consumer.assign(producer.partitionsFor("counts").stream().map(it -> new TopicPartition("counts", it.partition())).toList());
+            // Without a cache every count is told.
+            var settings = Client.and(Client.and(own, EXACTLY_ONCE), "statestore.cache.max.bytes", "0");
+            try (var application = new Application("kills", Checks.folder(), wordCount("lines", "counts"), settings)) {
+                var sent = new int[1];
+                for (int kills = 0; kills <= 3; kills++) {
+                    int before = sent[0];
+                    boolean last = kills == 3;
+                    Checks.eventually("what was sent before is counted", () -> {
+                        application.fail();
+                        if (!last) {
+                            producer.send(Transactions.record("lines", sent[0]++ % 2, "to be")).get();
+                        }
+                        consumer.poll(Duration.ofMillis(10)).forEach(record ->
+                                told.get(new String(record.key())).add(Long.valueOf(new String(record.value()))));
+                        return told.values().stream().allMatch(counts -> counts.size() >= (last ? before : before + 1));
+                    });
+                    if (!last) {
+                        broker.kill();
+                        broker = BrokerProcess.corelog(folder, own[1], small);
+                    }
+                }
+                told.values().forEach(counts -> Checks.equal(counts, Client.range(1, sent[0] + 1)));
+            }
+        } finally {
+            broker.kill();
         }
     }
 }

@@ -33,16 +33,17 @@ final class Tools {
         Checks.check("kafka-metadata-quorum", Tools::quorum);
         Checks.check("kafka-leader-election", Tools::election);
         Checks.check("kafka-reassign-partitions", Tools::reassign);
-        Checks.check("kafka-transactions", Tools::transactions);
+        Checks.check("kafka-transactions-describe-producers", Tools::producers);
         Checks.check("kafka-acls", Tools::acls);
         Checks.check("kafka-producer-and-consumer-perf-test", Tools::perfTests);
         Checks.check("kafka-e2e-latency", Tools::latency);
         Checks.check("kafka-verifiable-producer-and-consumer", Tools::verifiable);
         Checks.check("kafka-streams-application-reset", Tools::streamsReset);
+        TransactionTools.run();
         Checks.end();
     }
 
-    private static String run(String tool, Object... arguments) throws Exception {
+    static String run(String tool, Object... arguments) throws Exception {
         return Tool.run(tool, withServer(arguments));
     }
 
@@ -52,11 +53,11 @@ final class Tools {
         return all.toArray();
     }
 
-    private static void says(String told, String pattern) {
+    static void says(String told, String pattern) {
         Checks.isTrue(Pattern.compile(pattern, Pattern.MULTILINE).matcher(told).find(), "no " + pattern + " in " + told);
     }
 
-    private static String newTopic(String what, int partitions, Object... more) throws Exception {
+    static String newTopic(String what, int partitions, Object... more) throws Exception {
         var topic = Checks.unique(what);
         var arguments = new ArrayList<Object>(List.of("--create", "--topic", topic, "--partitions", partitions));
         arguments.addAll(List.of(more));
@@ -116,7 +117,7 @@ final class Tools {
                 "retention.ms");
     }
 
-    private static String broker() throws Exception {
+    static String broker() throws Exception {
         var found = Pattern.compile("\\(id: (\\d+) ").matcher(run("BrokerApiVersionsCommand"));
         Checks.isTrue(found.find(), "no broker");
         return found.group(1);
@@ -312,12 +313,10 @@ final class Tools {
         says(run("reassign.ReassignPartitionsCommand", "--list"), "No partition reassignments found");
     }
 
-    private static void transactions() throws Exception {
+    private static void producers() throws Exception {
         var topic = newTopic("producers", 1);
         run("ProducerPerformance", "--topic", topic, "--num-records", 10, "--throughput", -1, "--record-size", 10);
-        says(run("TransactionsCommand", "list"), "^TransactionalId");
         says(run("TransactionsCommand", "describe-producers", "--topic", topic, "--partition", 0), "^\\d+\\s+0\\s+");
-        run("TransactionsCommand", "find-hanging", "--broker-id", broker());
     }
 
     private static void acls() throws Exception {

@@ -6,6 +6,7 @@ import kafkajs from 'kafkajs'
 import snappy from 'kafkajs-snappy'
 import lz4 from 'lz4js'
 import { assert, bootstrap, codecs, eventually, nodes, range, run, sampleRecords, sleep, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { transactionChecks } from './transactions.mjs'
 
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs
 
@@ -75,6 +76,51 @@ async function roundTripOfEveryCodec (config) {
     const compression = { none: 0, gzip: 1, snappy: 2, lz4: 3, zstd: 4 }[name]
     assert.equal(await send(topic, records, { compression, ...config }), 0)
     assert.deepEqual((await read(topic, 300)).map(asRecord), records, name)
+  }
+}
+
+const transacting = {
+  newTopic,
+  refusal,
+  fenced: ['INVALID_PRODUCER_EPOCH'],
+  sendPlain: (topic, partition, values) => send(topic, values.map(value => ({ value })), { partition }),
+
+  async committed (groupId, topic) {
+    const [{ partitions }] = await admin.fetchOffsets({ groupId, topics: [topic] })
+    return Number(partitions.find(({ partition }) => partition === 0).offset)
+  },
+
+  async producer (transactionalId, transactionTimeout) {
+    const producer = kafka.producer({ idempotent: true, maxInFlightRequests: 1, transactionalId, transactionTimeout, retry: { retries: 5 } })
+    await producer.connect()
+    return {
+      close: () => producer.disconnect(),
+      async begin () {
+        const { send, sendOffsets, commit, abort } = await producer.transaction()
+        return {
+          commit,
+          abort,
+          send: (topic, partition, values) => send({ topic, messages: values.map(value => ({ partition, value })) }),
+          sendOffset: (consumerGroupId, { topic, partition, message }) => sendOffsets({
+            consumerGroupId, topics: [{ topic, partitions: [{ partition, offset: String(Number(message.offset) + 1) }] }]
+          })
+        }
+      }
+    }
+  },
+
+  async reader (topic, committed) {
+    const { consumer, found } = await subscribed(topic, { readUncommitted: !committed, maxWaitTimeInMs: 100 })
+    return {
+      values: of => found.filter(({ partition }) => partition === of).map(({ message }) => String(message.value)),
+      leave: () => consumer.disconnect()
+    }
+  },
+
+  async member (groupId, topic, each) {
+    const eachMessage = one => each(groupId, one, String(one.message.value))
+    const { consumer, partitions } = await subscribed(topic, { groupId, run: { autoCommit: false, eachMessage } })
+    return { partitions, leave: () => consumer.disconnect() }
   }
 }
 
@@ -278,26 +324,5 @@ await run(createRequire(import.meta.url)('kafkajs/package.json').version, {
     assert.deepEqual((await read(topic, 20)).map(({ offset }) => Number(offset)), range(30, 50))
   },
 
-  async transactions () {
-    const topic = await newTopic('transactions')
-    const producer = kafka.producer({ idempotent: true, maxInFlightRequests: 1, transactionalId: unique('transactional') })
-    try {
-      await producer.connect()
-      // The client keeps the broker's error to itself, but for whether it may try again.
-      const refused = await producer.transaction().then(started => started.abort(), error => error)
-      if (refused) {
-        assert.deepEqual([refused.name, refused.retriable], ['KafkaJSGroupCoordinatorNotFound', false])
-        return `refused for good: ${refused.message}`
-      }
-      for (const [value, end] of [['kept', 'commit'], ['dropped', 'abort'], ['last', 'commit']]) {
-        const transaction = await producer.transaction()
-        await transaction.send({ topic, messages: [{ partition: 0, value }] })
-        await transaction[end]()
-      }
-    } finally {
-      await producer.disconnect()
-    }
-    const found = await read(topic, 2)
-    assert.deepEqual(found.map(({ value }) => String(value)), ['kept', 'last'])
-  }
+  ...transactionChecks(transacting)
 })

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path'
 import { readFileSync } from 'node:fs'
 import { Admin, ConfigResourceTypes, Consumer, IncrementalAlterConfigOperationTypes, ListOffsetTimestamps, Producer } from '@platformatic/kafka'
 import { assert, bootstrap, codecs, eventually, nodes, range, run, sampleRecords, sleep, staticMemberKeepsItsPartitions, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { transactionChecks } from './transactions.mjs'
 
 // How long a fetch waits for records.
 const maxWaitTime = 500
@@ -94,12 +95,14 @@ async function toAllPartitions (topic, values) {
   }
 }
 
+// The client hands out what a fetch brings that it sent before a rebalance, of partitions that are others' by now.
+const settled = () => sleep(maxWaitTime + 200)
+
 async function shared (config) {
   const topic = await newTopic('shared', 4)
   const groupId = unique('shared')
   await twoMembersShareAndOneLeaves(() => subscribed(topic, { groupId, ...config }), async values => {
-    // The client hands out what a fetch brings that it sent before a rebalance, of partitions that are others' by now.
-    await sleep(maxWaitTime + 200)
+    await settled()
     await toAllPartitions(topic, values)
   })
 }
@@ -110,6 +113,53 @@ async function offsets (topic, timestamp = ListOffsetTimestamps.LATEST, partitio
     topics: [{ name: topic, partitions: partitions.map(partitionIndex => ({ partitionIndex, timestamp: BigInt(timestamp) })) }]
   })
   return found.sort((a, b) => a.partitionIndex - b.partitionIndex).map(({ offset }) => Number(offset))
+}
+
+const transacting = {
+  newTopic,
+  refusal,
+  settled,
+  fenced: ['PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH'],
+  sendPlain: (topic, partition, values) => send(topic, values.map(value => ({ value: Buffer.from(value) })), { partition }),
+
+  async committed (groupId) {
+    const [{ topics }] = await admin.listConsumerGroupOffsets({ groups: [groupId] })
+    return Number(topics[0].partitions.find(({ partitionIndex }) => partitionIndex === 0).committedOffset)
+  },
+
+  async producer (transactionalId, timeout) {
+    // Unless it is told that it has none, the client claims to have producer id 0, and a known id refuses it.
+    const none = { producerId: -1n, producerEpoch: -1 }
+    const producer = new Producer({ ...base, idempotent: true, transactionalId, timeout, retryDelay: 100, retries: 50, ...none })
+    return {
+      close: () => producer.close(true),
+      async begin () {
+        const transaction = await producer.beginTransaction()
+        return {
+          commit: () => transaction.commit(),
+          abort: () => transaction.abort(),
+          send: (topic, partition, values) =>
+            transaction.send({ messages: values.map(value => ({ topic, partition, value: Buffer.from(value) })) }),
+          async sendOffset (consumer, message) {
+            await transaction.addConsumer(consumer)
+            await transaction.addOffset(message)
+          }
+        }
+      }
+    }
+  },
+
+  async reader (topic, committed) {
+    const { found, leave } = await subscribed(topic, { isolationLevel: committed ? 1 : 0 })
+    return { values: of => found.filter(({ partition }) => partition === of).map(({ value }) => String(value)), leave }
+  },
+
+  async member (groupId, topic, each) {
+    const { consumer, stream, partitions, leave } = await subscribed(topic, { groupId, consume: { autocommit: false } })
+    let turn = Promise.resolve()
+    stream.on('data', message => { turn = turn.then(() => each(consumer, message, String(message.value))) })
+    return { partitions, leave }
+  }
 }
 
 const entry = createRequire(import.meta.url).resolve('@platformatic/kafka')
@@ -288,22 +338,5 @@ await run(version, {
     assert.deepEqual((await read(topic, 20)).map(({ offset }) => Number(offset)), range(30, 50))
   },
 
-  async transactions () {
-    const topic = await newTopic('transactions')
-    const producer = new Producer({ ...base, idempotent: true, transactionalId: unique('transactional') })
-    const listed = (await producer.listApis()).some(({ name }) => name === 'AddPartitionsToTxn')
-    if (!listed) {
-      const name = await refusal(producer.beginTransaction())
-      assert.equal(name, 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED')
-      return `refused for good: ${name}`
-    }
-    for (const [value, end] of [['kept', 'commit'], ['dropped', 'abort'], ['last', 'commit']]) {
-      const transaction = await producer.beginTransaction()
-      await transaction.send({ messages: [{ topic, partition: 0, value: Buffer.from(value) }] })
-      await transaction[end]()
-    }
-    await producer.close(true)
-    const found = await read(topic, 2, { isolationLevel: 1 })
-    assert.deepEqual(found.map(({ value }) => String(value)), ['kept', 'last'])
-  }
+  ...transactionChecks(transacting)
 })

@@ -11,6 +11,8 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, for_code
 from aiokafka.structs import OffsetAndMetadata, TopicPartition
 from checks import BOOTSTRAP, run
+from kafka_interface_transactions import OfKafkaInterface
+from transactions import check_transactions
 
 loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
@@ -133,4 +135,5 @@ class Client(kafka_interface.Client):
 
 
 kafka_interface.client = Client()
+check_transactions(OfKafkaInterface(kafka_interface.client, guards_offsets=False))
 run(aiokafka.__version__)

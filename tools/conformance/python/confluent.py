@@ -28,7 +28,9 @@ from confluent_kafka.admin import (
 )
 
 from checks import *
+from confluent_transactions import Confluent
 from own_broker import OwnBroker
+from transactions import check_transactions
 
 admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
 
@@ -478,23 +480,5 @@ def admin_delete_records():
     equal(refusal(admin.delete_records([TopicPartition(topic, 0, 1000)])), "OFFSET_OUT_OF_RANGE")
 
 
-@check
-def transactions():
-    topic = new_topic("transactions")
-    producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": unique("transactional")})
-    try:
-        producer.init_transactions(20)
-    except KafkaException as error:
-        # A retriable error would have the program try for ever.
-        assert error.args[0].fatal() and not error.args[0].retriable(), error
-        return f"refused for good: {error.args[0].name()}"
-    for value, end in ((b"kept", producer.commit_transaction), (b"dropped", producer.abort_transaction), (b"last", producer.commit_transaction)):
-        producer.begin_transaction()
-        producer.produce(topic, value)
-        producer.flush(10)
-        end()
-    found = read(topic, 2, **{"isolation.level": "read_committed"})
-    equal([message.value() for message in found], [b"kept", b"last"])
-
-
+check_transactions(Confluent(admin, new_topic))
 run(f"{confluent_kafka.__version__} (librdkafka {confluent_kafka.libversion()[0]})")

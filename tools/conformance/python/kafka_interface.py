@@ -34,7 +34,6 @@ class Client:
     def group_offsets(self, group): ...
     def delete_group(self, group): ...
     def delete_records(self, partition, offset): ...
-    def has_transactions(self): ...
 
 
 client: Client
@@ -347,21 +346,3 @@ def admin_delete_records():
     equal(client.delete_records(here, 30), 30)
     equal([found.offset for found in read(topic, 20)], list(range(30, 50)))
     equal(refusal(client.delete_records, here, 1000), "OffsetOutOfRangeError")
-
-
-@check
-def transactions():
-    topic = new_topic("transactions")
-    if not client.has_transactions():
-        # A retriable error would have the client try for ever; the time-out of the check is beyond that.
-        name = refusal(lambda: client.producer(transactional_id=unique("transactional")))
-        equal(name.removesuffix("Error"), "TransactionalIdAuthorizationFailed")
-        return f"refused for good: {name}"
-    producer = client.producer(transactional_id=unique("transactional"))
-    for value, end in ((b"kept", "commit"), (b"dropped", "abort"), (b"last", "commit")):
-        producer.begin_transaction()
-        producer.send(topic, value=value).get(timeout=10)
-        getattr(producer, f"{end}_transaction")()
-    producer.close()
-    found = read(topic, 2, isolation_level="read_committed")
-    equal([one.value for one in found], [b"kept", b"last"])

@@ -7,6 +7,8 @@ from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
 from kafka.errors import BrokerResponseError, KafkaError, for_code
 from kafka.structs import OffsetAndMetadata
+from kafka_interface_transactions import OfKafkaInterface
+from transactions import check_transactions
 
 
 class Version3(kafka_interface.Client):
@@ -72,9 +74,6 @@ class Version3(kafka_interface.Client):
     def delete_records(self, partition, offset):
         return self.admin.delete_records({partition: offset})[partition]["low_watermark"]
 
-    def has_transactions(self):
-        return 24 in {int(api) for api in self.admin.api_versions()}
-
 
 class Version2(Version3):
     fault_without_acks = "not with acks=0: the client then sends nothing"
@@ -107,9 +106,6 @@ class Version2(Version3):
         if error.errno:
             raise error()
 
-    def has_transactions(self):
-        return 24 in self.admin._client._api_versions
-
 
 def raise_by_name(name):
     """This client gives some errors as the names of their classes."""
@@ -118,4 +114,5 @@ def raise_by_name(name):
 
 
 kafka_interface.client = Version3() if kafka.__version__.startswith("3.") else Version2()
+check_transactions(OfKafkaInterface(kafka_interface.client, guards_offsets=hasattr(KafkaConsumer, "group_metadata")))
 run(kafka.__version__)

@@ -22,6 +22,7 @@ NAMES = {
     "sarama-1.43": "sarama 1.43",
     "kafka-go": "kafka-go (segmentio)",
     "java-4": "Java client 4",
+    "java-3": "Java client 3",
     "java-2": "Java client 2.1",
     "kafka-tools": "Kafka's own tools",
     "kafka-streams": "Kafka Streams",
@@ -68,17 +69,18 @@ def remarks(checks, sharded):
 
 
 def rows(versions, outcomes, missing):
-    yield "| client | version | one port | a port for each shard | remarks |"
-    yield "|---|---|---|---|---|"
+    yield "| client | version | one port | of these, transactions | a port for each shard | remarks |"
+    yield "|---|---|---|---|---|---|"
     for client, name in NAMES.items():
         if client in missing:
-            yield f"| {name} | | untested | untested | {missing[client]} |"
+            yield f"| {name} | | untested | untested | untested | {missing[client]} |"
         elif client in outcomes:
             one, shards = outcomes[client], outcomes.get(f"{client}+shards", {})
             version = versions.get(client, "")
             if client == "real-lines":
                 version = f"through {version}"
-            yield f"| {name} | {version} | {cell(one)} | {cell(shards)} | {remarks(one, shards)} |"
+            transactions = {check: outcome for check, outcome in one.items() if check.startswith("transactions")}
+            yield f"| {name} | {version} | {cell(one)} | {cell(transactions)} | {cell(shards)} | {remarks(one, shards)} |"
 
 
 def main(lines, readme):

@@ -59,8 +59,6 @@ type Client interface {
 	DeleteGroup(group string) error
 	// DeleteRecords deletes those before the offset.
 	DeleteRecords(topic string, partition int, offset int64) error
-	// BeginTransactions makes a transactional producer ready for its first one.
-	BeginTransactions(id string) error
 }
 
 var (
@@ -83,7 +81,7 @@ func RunShared(with Client) {
 		name := strings.Replace(fmt.Sprintf("produce-and-consume-with-acks-%d", acks), "--1", "-all", 1)
 		all = append(all, check{name, func() (string, error) { return "", acknowledgements(acks) }})
 	}
-	together(append(all,
+	all = append(all,
 		check{"idempotent-producer", func() (string, error) {
 			return "", roundTrip(Sending{Codec: "none", Acks: -1, Idempotent: true})
 		}},
@@ -93,8 +91,8 @@ func RunShared(with Client) {
 		check{"admin-topics", topics},
 		check{"admin-configs", configs},
 		check{"admin-delete-records", deleteRecords},
-		check{"transactions", transactions},
-	))
+	)
+	together(append(all, transactionChecks()...))
 }
 
 // NewTopic makes a topic of its own for a check.
@@ -269,19 +267,25 @@ func sendToAll(topic, what string) ([]string, error) {
 
 // TwoShareAndOneLeaves: two members share the partitions, one leaves, the other takes all; nothing is lost or read twice.
 func TwoShareAndOneLeaves() (string, error) {
+	_, err := twoShareAndOneLeaves(client.Join)
+	return "", err
+}
+
+// Gives the values that were sent, sorted.
+func twoShareAndOneLeaves(join func(group, topic string, read func(string)) (func() error, error)) ([]string, error) {
 	topic, err := NewTopic("shared", partitions)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	group := Unique("shared")
 	var first, second reading
-	leaveFirst, err := client.Join(group, topic, first.add)
+	leaveFirst, err := join(group, topic, first.add)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	leaveSecond, err := client.Join(group, topic, second.add)
+	leaveSecond, err := join(group, topic, second.add)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	var sent []string
 	sendAndAwait := func(what string) error {
@@ -297,22 +301,22 @@ func TwoShareAndOneLeaves() (string, error) {
 	// Clients do not tell who has which partitions; that both read does.
 	for round := 0; len(first.all()) == 0 || len(second.all()) == 0; round++ {
 		if err := sendAndAwait(fmt.Sprint("shared ", round)); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
 	if err := leaveSecond(); err != nil {
-		return "", err
+		return nil, err
 	}
 	if err := sendAndAwait("alone"); err != nil {
-		return "", err
+		return nil, err
 	}
 	if err := leaveFirst(); err != nil {
-		return "", err
+		return nil, err
 	}
 	read := append(first.all(), second.all()...)
 	slices.Sort(read)
 	slices.Sort(sent)
-	return "", equal("records", read, sent)
+	return sent, equal("records", read, sent)
 }
 
 func goesOn() (string, error) {
@@ -425,19 +429,4 @@ func deleteRecords() (string, error) {
 		return "", err
 	}
 	return "", equal("first offset", first, 30)
-}
-
-// The broker has no transactions yet: whoever asks for one must be refused, and not be left trying.
-func transactions() (string, error) {
-	err := client.BeginTransactions(Unique("transactional"))
-	if err == nil && againstCorelog {
-		return "", fmt.Errorf("a transactional producer was let in")
-	}
-	if err == nil {
-		return "", nil
-	}
-	if strings.Contains(strings.ToLower(err.Error()), "authoriz") {
-		return "refused for good: " + err.Error(), nil
-	}
-	return "", err
 }

@@ -133,6 +133,13 @@ func End() {
 	os.Exit(0)
 }
 
+// Note keeps an error that no check waits for; it is shown if one fails.
+func Note(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
+}
+
 // Unique is a name that no other check, client or run uses.
 func Unique(what string) string {
 	return Name + "-" + what + "-" + strings.ToLower(rand.Text()[:8])

@@ -9,8 +9,8 @@ import (
 	"corelog/conformance/checks"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 // A check that hangs is ended from outside.
@@ -20,6 +20,8 @@ type franz struct {
 	admin *kadm.Client
 	// Options of the consumers in groups.
 	group []kgo.Opt
+	// Options that choose the protocol of transactions.
+	versions []kgo.Opt
 }
 
 func main() {
@@ -30,6 +32,11 @@ func main() {
 		client.group = []kgo.Opt{kgo.ServerSideBalancer()}
 		return checks.TwoShareAndOneLeaves()
 	})
+	checks.Check("transactions-speak-protocol-2", func() (string, error) { return "", client.speaks(2) })
+	// What it may send to Kafka 3.9 is the first protocol of transactions.
+	client.versions, checks.Suffix = []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}, "-as-3.9"
+	checks.RunTransactions(client)
+	checks.Check("transactions-speak-protocol-1", func() (string, error) { return "", client.speaks(1) })
 	checks.End()
 }
 
@@ -214,14 +221,4 @@ func (it *franz) DeleteRecords(topic string, partition int, offset int64) error 
 	before.AddOffset(topic, int32(partition), offset, -1)
 	answers, err := it.admin.DeleteRecords(ctx, before)
 	return errors.Join(err, answers.Error())
-}
-
-func (it *franz) BeginTransactions(id string) error {
-	producer := connect(kgo.TransactionalID(id))
-	defer producer.Close()
-	_, _, err := producer.ProducerID(ctx)
-	if kerr.IsRetriable(err) {
-		return errors.New("would be tried for ever: " + err.Error())
-	}
-	return err
 }

@@ -175,7 +175,11 @@ func (it member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.
 }
 
 func (it *client) Join(group, topic string, read func(string)) (func() error, error) {
-	consumer, err := sarama.NewConsumerGroup([]string{checks.Bootstrap}, group, it.Config())
+	return join(it.Config(), group, topic, member{read})
+}
+
+func join(config *sarama.Config, group, topic string, handler sarama.ConsumerGroupHandler) (func() error, error) {
+	consumer, err := sarama.NewConsumerGroup([]string{checks.Bootstrap}, group, config)
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +194,7 @@ func (it *client) Join(group, topic string, read func(string)) (func() error, er
 		var err error
 		// Each call ends with a rebalance.
 		for leaving.Err() == nil && err == nil {
-			err = consumer.Consume(leaving, []string{topic}, member{read})
+			err = consumer.Consume(leaving, []string{topic}, handler)
 		}
 		done <- errors.Join(err, consumer.Close())
 	}()
@@ -221,17 +225,4 @@ func (it *client) DeleteGroup(group string) error { return it.admin.DeleteConsum
 
 func (it *client) DeleteRecords(topic string, partition int, offset int64) error {
 	return it.admin.DeleteRecords(topic, map[int32]int64{int32(partition): offset})
-}
-
-func (it *client) BeginTransactions(id string) error {
-	config := *it.Config()
-	config.Producer.Idempotent = true
-	config.Producer.RequiredAcks = sarama.WaitForAll
-	config.Producer.Transaction.ID = id
-	config.Net.MaxOpenRequests = 1
-	producer, err := sarama.NewSyncProducer([]string{checks.Bootstrap}, &config)
-	if err != nil {
-		return err
-	}
-	return errors.Join(producer.BeginTxn(), producer.AbortTxn(), producer.Close())
 }

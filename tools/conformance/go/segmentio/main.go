@@ -227,11 +227,3 @@ func (it *client) DeleteGroup(group string) error {
 }
 
 func (it *client) DeleteRecords(string, int, int64) error { return checks.ErrCannot }
-
-func (it *client) BeginTransactions(id string) error {
-	answer, err := it.InitProducerID(ctx, &kafka.InitProducerIDRequest{TransactionalID: id, TransactionTimeoutMs: 60_000})
-	if err != nil {
-		return err
-	}
-	return answer.Error
-}

@@ -62,7 +62,7 @@ fn main() {
             ("admin-configs", admin_configs),
             ("admin-groups", admin_groups),
             ("admin-delete-records", admin_delete_records),
-            ("transactions", transactions),
+            ("transactions-commit-and-abort", transactions),
         ],
     )
 }
@@ -543,13 +543,7 @@ fn transactions() -> Outcome {
     let topic = new_topic("transactions", 1)?;
     let id = unique("transactional");
     let producer: BaseProducer = config(&[("transactional.id", &id)]).create()?;
-    match producer.init_transactions(TIME) {
-        // A retriable error would have the program try for ever.
-        Err(KafkaError::Transaction(error)) if error.is_fatal() && !error.is_retriable() => {
-            return Ok(format!("refused for good: {:?}", error.code()));
-        }
-        other => other?,
-    }
+    producer.init_transactions(TIME)?;
     for (value, commit) in [("kept", true), ("dropped", false), ("last", true)] {
         producer.begin_transaction()?;
         producer
