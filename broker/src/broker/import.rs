@@ -273,15 +273,7 @@ impl Import {
         let listed = storage.list_folders(folders.iter().map(path).collect());
         for (folder, entries) in folders.iter().zip(listed.await) {
             let (at, before) = (path(folder), files.len());
-            let entries = entries?;
-            let mut indexes = entries.iter().filter(|it| it.name.ends_with(".txnindex"));
-            if indexes.any(|index| index.len > 0) {
-                tracing::warn!(
-                    partition = folder,
-                    "holds records of aborted transactions, and readers will see them"
-                );
-            }
-            for entry in entries {
+            for entry in entries? {
                 match entry.name.as_str() {
                     PARTITION_METADATA => storage.remove_file(&at.join(entry.name)).await?,
                     _ if entry.is_dir => {}

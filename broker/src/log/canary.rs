@@ -49,4 +49,12 @@ canaries! {
     CheckpointBehindTheLast,
     /// A start does not mind whom the checkpoints leave out.
     LeftOutForgotten,
+    /// A transaction counts as ended although its marker is not flushed.
+    StablePastUnflushedMarker,
+    /// A checkpoint lets the journal forget markers, and keeps no list of what they aborted.
+    AbortedListLostAtCheckpoint,
+    /// A start does not mind the transactions that batches open which no checkpoint covers.
+    OpenTransactionLostAtReplay,
+    /// A segment that compaction wrote has the lists of aborted transactions of those it replaces.
+    OldListWithNewSegment,
 }

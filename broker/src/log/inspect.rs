@@ -12,7 +12,7 @@ use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence}
 use super::checkpoint::format as checkpoint;
 use super::journal::{begun_blocks, format};
 use super::paths;
-use super::producers::Producers;
+use super::producers::{BeforeCut, Producers};
 use super::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 use super::{PartitionStart, Suspect, TopicPartition};
 
@@ -114,13 +114,13 @@ impl ProducersOfLog {
     /// Begins with what the checkpoint says, as far as a log that ends at `end` reaches.
     pub fn new(checkpointed: &RememberedProducers, end: Offset) -> ProducersOfLog {
         let mut producers = Producers::decode(&checkpointed.0, i64::MIN);
-        producers.cut_back(end, Producers::default());
+        producers.cut_back(end, BeforeCut::default());
         ProducersOfLog { producers, end }
     }
 
     /// Takes note of the next batch behind those.
     pub fn note(&mut self, header: &BatchHeader, now_ms: i64) {
-        self.producers.note_on_disk(header, now_ms);
+        self.producers.note_on_disk(header, None, now_ms);
     }
 
     /// What is remembered.
@@ -182,6 +182,7 @@ impl Checkpoint {
             block_crc: place.block_crc,
             epochs: place.epochs.clone(),
             producers: place.producers.0.clone(),
+            transactions: super::transactions::Checkpointed::default(),
         };
         checkpoint.partitions.insert(id, start);
         Ok(checkpoint.encode())

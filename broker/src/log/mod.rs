@@ -11,7 +11,7 @@
 //!
 //! ```text
 //! shard_log, opening → recovery → compaction → checkpoint → journal → truncation → reading → partition
-//!     → producers → segments → resources
+//!     → producers → segments → transactions → resources
 //! ```
 //!
 //! Everything here lives on one core: `Rc`, `Cell` and `RefCell`, and no borrow is held across an
@@ -21,7 +21,7 @@
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
-mod canary;
+pub(crate) mod canary;
 mod checkpoint;
 mod compaction;
 mod error;
@@ -41,6 +41,7 @@ mod segments;
 mod shard_log;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod truncation;
 
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};

@@ -1,6 +1,8 @@
 //! Opening the logs of partitions, and creating those of new ones. Of many at once: they share what each
 //! would wait for alone.
 
+mod lists;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,7 @@ use super::segments::{
     DELETED_SUFFIX, LARGEST_SEGMENT, Segment, base_offset_of, checksums, log_file_name,
     was_never_used,
 };
+use super::transactions::{self, Transactions};
 use super::{LogConfig, LogError, ShardLog, TopicPartition};
 use crate::runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
 
@@ -113,9 +116,13 @@ impl ShardLog {
             folder: Path::new(DATA_FOLDER).join(folder),
             config,
         };
-        let log = opening.open(start, view).await?;
+        let (log, doubtful) = opening.open(start, view).await?;
+        log.mend_lists(doubtful).await;
         self.logs().insert(&log);
         resources.disk_room.provide_for_logs(self.logs().len());
+        resources
+            .producers
+            .add_transactions(log.open_transactions());
         log.note_new_producers(log.known_producers());
         if is_new && log.log_end_offset() > Offset::ZERO {
             // A journal that goes on behind what was adopted says nothing to a start that does not
@@ -195,6 +202,7 @@ impl ShardLog {
             segments: BTreeMap::from([(Offset::ZERO, Rc::new(active))]),
             tail: Tail::default(),
             producers: Producers::default(),
+            transactions: Transactions::default(),
         };
         self.new_log(partition.id, folder, opened, Offset::ZERO)
     }
@@ -285,7 +293,7 @@ impl Opening<'_> {
         self,
         start: Option<PartitionStart>,
         view: View,
-    ) -> Result<Rc<PartitionLog>, LogError> {
+    ) -> Result<(Rc<PartitionLog>, lists::Doubtful), LogError> {
         let storage = self.storage();
         let owner = folder::owner_in(&self.folder, view.owner)?;
         let is_ours = folder::is_owned_by(self.id, &self.folder, owner)?;
@@ -303,7 +311,7 @@ impl Opening<'_> {
         if finish_interrupted(storage, id, folder, config, &entries, closed_end).await? {
             entries = self.list().await?;
         }
-        let mut is_adopted = false;
+        let (is_new, mut is_adopted) = (start.is_none(), false);
         let start = match start {
             Some(start) => start,
             None if !entries.iter().any(|it| base_offset_of(&it.name).is_some()) => {
@@ -319,7 +327,9 @@ impl Opening<'_> {
         if !is_ours && !is_adopted {
             folder::claim(storage, id, folder).await?;
         }
+        let lengths = lists::lengths(&entries);
         let segments = self.segments(entries, &start).await?;
+        let (transactions, doubtful) = lists::find(&start, &segments, &lengths, is_new);
         let first_dirty = match &self.config.compaction {
             Some(_) => {
                 first_dirty::read(storage, folder, start.log_start, start.segment_base).await
@@ -332,6 +342,7 @@ impl Opening<'_> {
         let active_since = active_since(self.shard.resources().options.producer_expiration);
         let opened = Opened {
             producers: Producers::decode(&start.producers, active_since),
+            transactions,
             config: self.config,
             start,
             segments,
@@ -341,7 +352,7 @@ impl Opening<'_> {
             .shard
             .new_log(self.id, self.folder, opened, first_dirty);
         log.retire_below_log_start();
-        Ok(Rc::new(log))
+        Ok((Rc::new(log), doubtful))
     }
 
     /// Takes over what the folder holds, of which no checkpoint and no journal speak.
@@ -370,7 +381,7 @@ impl Opening<'_> {
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
                 self.shard.segments().removal.take_over(path);
             } else if let Some(base) = folder::accompanied_base(&path) {
-                companions.push((base, path));
+                companions.push((base, path, entry.len));
             } else if let Some(base) = base_offset_of(&entry.name) {
                 match self
                     .segment(&path, base, &entry, start, segments.is_empty())
@@ -386,12 +397,14 @@ impl Opening<'_> {
                 }
             }
         }
-        for (base, path) in companions {
+        for (base, path, length) in companions {
             let of_active = base == start.segment_base;
             let of_closed_only = path
                 .extension()
                 .is_some_and(|it| it == checksums::EXTENSION);
+            let is_list = path.extension() == Some(transactions::EXTENSION.as_ref());
             let is_orphan = !segments.contains_key(&base)
+                || (is_list && length == 0)
                 || (of_active && (start.position == 0 || of_closed_only));
             if is_orphan {
                 // It would pass for that of a segment that begins, or is closed, there one day.

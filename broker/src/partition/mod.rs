@@ -316,7 +316,7 @@ impl Partition {
         let describe = |producer: &Producer| ProducerDescription {
             id: producer.id(),
             epoch: producer.epoch(),
-            last_sequence: producer.last_sequence(),
+            last_sequence: producer.last_sequence().unwrap_or_default(),
             last_active_ms: producer.last_active_ms(),
         };
         let described = |producers: &mut Producers| producers.iter().map(describe).collect();

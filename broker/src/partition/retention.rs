@@ -23,7 +23,7 @@ impl Partition {
         let extent = LogExtent {
             segments: &segments,
             log_start: log.log_start_offset(),
-            high_watermark: marks.high_watermark,
+            last_stable_offset: marks.last_stable_offset,
         };
         let now = Timestamp::new(unix_millis());
         let Retained {

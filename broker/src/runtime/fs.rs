@@ -28,7 +28,7 @@ use super::sim::{SimulatedDisk, SimulatedFile};
 mod small_files;
 
 pub use cached_file::CachedFile;
-pub use small_files::{Behind, Part, PartRead, SmallFile};
+pub use small_files::{Behind, FileEnd, Part, PartRead, SmallFile};
 
 /// Bytes of one I/O. Larger ones gain nothing and stall what comes behind them.
 pub const MAX_IO: usize = 1 << 20;

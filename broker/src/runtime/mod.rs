@@ -43,8 +43,8 @@ pub use buffer::{
 pub(crate) use executor::launch_small;
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard};
 pub use fs::{
-    Behind, CachedFile, Device, DirEntry, File, FreeSpace, MAX_IO, OpenMode, Part, PartRead,
-    SmallFile, Storage,
+    Behind, CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part,
+    PartRead, SmallFile, Storage,
 };
 pub(crate) use fs::{first_reserve, holder_of_reserve, is_full, is_short_of_files};
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};

@@ -15,17 +15,20 @@ use crate::field_reader::FieldReader;
 use crate::log::partition::PartitionStart;
 use crate::log::paths::JOURNAL_FOLDER;
 use crate::log::producers::is_coherent;
+use crate::log::transactions::Checkpointed;
 use crate::log::{Generation, TopicPartition};
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
-pub(crate) const FORMAT_VERSION: u16 = 3;
+pub(crate) const FORMAT_VERSION: u16 = 4;
+/// It is read as well. It says nothing of transactions.
+const FORMAT_BEFORE: u16 = 3;
 /// magic, version, reserved, CRC of what follows, generation, salt, covered sequence, flushed
 /// sequence, count of partitions, count of suspects
 pub(crate) const HEADER_BYTES: usize = 52;
 /// A suspect's reason is cut to this many bytes.
 pub(crate) const LARGEST_REASON: usize = 1000;
 /// A checkpoint file beyond this is not read. One for all shards, at the bound of the producers they
-/// remember, has 14 MB for each of them by default, and 139 MB at most.
+/// remember, has 15 MB for each of them by default, and 151 MB at most.
 pub(crate) const LARGEST_CHECKPOINT: u64 = 64 << 30;
 
 /// The checkpoint that a start writes for all shards.
@@ -38,7 +41,7 @@ pub(crate) fn start_checkpoint_path() -> PathBuf {
 pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
     let mut fields = FieldReader::new(bytes);
     let is_checkpoint = fields.array() == Some(MAGIC);
-    let format = fields.u16().filter(|format| *format != FORMAT_VERSION)?;
+    let format = fields.u16().filter(|format| !is_read(*format))?;
     let _reserved = fields.u16()?;
     let _crc = fields.u32()?;
     let generation = Generation {
@@ -46,6 +49,10 @@ pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
         salt: fields.u64()?,
     };
     is_checkpoint.then_some((format, generation))
+}
+
+fn is_read(format: u16) -> bool {
+    (FORMAT_BEFORE..=FORMAT_VERSION).contains(&format)
 }
 
 /// What a checkpoint file says.
@@ -82,6 +89,7 @@ impl Checkpoint {
             let length = u32::try_from(start.producers.len()).expect("producers are bounded");
             bytes.extend_from_slice(&length.to_le_bytes());
             bytes.extend_from_slice(&start.producers);
+            start.transactions.put(&mut bytes);
         }
         for (id, reason) in &self.suspects {
             id.put(&mut bytes);
@@ -116,17 +124,19 @@ impl Checkpoint {
             return Err("not a checkpoint (its first bytes are wrong)".to_owned());
         }
         let format = fields.u16().ok_or_else(cut)?;
-        if format != FORMAT_VERSION {
-            return Err(format!("of format {format}, and {FORMAT_VERSION} is read"));
+        if !is_read(format) {
+            return Err(format!(
+                "of format {format}, and {FORMAT_BEFORE} and {FORMAT_VERSION} are read"
+            ));
         }
         fields.u16().ok_or_else(cut)?;
         if fields.u32() != Some(crc32c(fields.rest())) {
             return Err("damaged (its checksum is wrong)".to_owned());
         }
-        Checkpoint::decode_body(&mut fields).ok_or_else(cut)
+        Checkpoint::decode_body(&mut fields, format).ok_or_else(cut)
     }
 
-    fn decode_body(fields: &mut FieldReader<'_>) -> Option<Checkpoint> {
+    fn decode_body(fields: &mut FieldReader<'_>, format: u16) -> Option<Checkpoint> {
         let generation = Generation {
             number: fields.u64()?,
             salt: fields.u64()?,
@@ -137,7 +147,7 @@ impl Checkpoint {
         let mut partitions = BTreeMap::new();
         for _ in 0..partition_count {
             let id = TopicPartition::take(fields)?;
-            partitions.insert(id, decode_start(fields)?);
+            partitions.insert(id, decode_start(fields, format)?);
         }
         let mut suspects = BTreeMap::new();
         for _ in 0..suspect_count {
@@ -156,7 +166,7 @@ impl Checkpoint {
     }
 }
 
-fn decode_start(fields: &mut FieldReader<'_>) -> Option<PartitionStart> {
+fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionStart> {
     let block_crc = fields.u32()?;
     let applied_sequence = fields.u64()?;
     let segment_base = fields.offset()?;
@@ -170,6 +180,10 @@ fn decode_start(fields: &mut FieldReader<'_>) -> Option<PartitionStart> {
     }
     let length = usize::try_from(fields.u32()?).ok()?;
     let producers = fields.bytes(length).filter(|bytes| is_coherent(bytes))?;
+    let transactions = match format {
+        FORMAT_BEFORE => Checkpointed::default(),
+        _ => Checkpointed::take(fields)?,
+    };
     Some(PartitionStart {
         applied_sequence,
         segment_base,
@@ -179,6 +193,7 @@ fn decode_start(fields: &mut FieldReader<'_>) -> Option<PartitionStart> {
         block_crc,
         epochs,
         producers: Bytes::copy_from_slice(producers),
+        transactions,
     })
 }
 
@@ -190,6 +205,7 @@ mod tests {
 
     use super::*;
     use crate::log::producers::example_producers;
+    use crate::log::transactions::example_transactions;
 
     fn checkpoint() -> Checkpoint {
         let id = |partition| TopicPartition {
@@ -208,6 +224,7 @@ mod tests {
                 (LeaderEpoch::new(4), Offset::new(150)),
             ],
             producers: example_producers(),
+            transactions: example_transactions(),
         };
         Checkpoint {
             generation: Generation {

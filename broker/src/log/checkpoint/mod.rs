@@ -1,7 +1,7 @@
 //! Checkpoints: one file per shard that says, for every partition, what its segments hold, so that
 //! the journal may forget it.
 //!
-//! Order: segment data, segment and folder syncs, checkpoint file, recycling. A partition's own
+//! Order: segment data, segment and folder syncs, lists of aborted transactions, checkpoint file, recycling. A partition's own
 //! position is recorded, not one mark for all: whoever is ahead stays ahead.
 
 mod caches;
@@ -20,7 +20,7 @@ use super::LogFailure;
 use super::canary::{Canary, is_planted};
 use super::journal::JournalFiles;
 use super::journal::begun_blocks::{self, BegunBlocks};
-use super::partition::{OpenLogs, PartitionLog, Reach, Standing};
+use super::partition::{OpenLogs, PartitionLog, Reach, Standing, file_lists};
 use super::paths::{DATA_FOLDER, ShardFile};
 use super::resources::Resources;
 use super::segments::{Segment, Segments};
@@ -154,6 +154,9 @@ impl Checkpointer {
             let segments = written.iter().flat_map(Written::segments);
             self.sync(segments.collect()).await?;
         }
+        let ends = written.iter();
+        let ends = ends.map(|it| (&*it.log, it.standing.start.next_offset));
+        file_lists(&ends.collect::<Vec<_>>()).await?;
         if scope == Scope::Everything {
             // A copy of the last block of each log: what was written there last may turn out damaged.
             let logs: Vec<_> = written.iter().map(|it| Rc::clone(&it.log)).collect();

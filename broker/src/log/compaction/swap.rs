@@ -28,17 +28,15 @@ use super::stop::Stop;
 use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::PartitionLog;
 use crate::log::segments::{
-    Segment, Source, WalkFrom, base_offset_of, checksums, log_file_name, walk,
+    COMPANIONS, Segment, Source, WalkFrom, base_offset_of, log_file_name, walk,
 };
-use crate::log::{LogConfig, LogError, LogFailure, TopicPartition};
+use crate::log::{LogConfig, LogError, LogFailure, TopicPartition, transactions};
 use crate::runtime::{BLOCK, DirEntry, OpenMode, Storage};
 
 /// Put behind a name that a crash may leave half done.
 const CLEANED: &str = ".cleaned";
 /// Put behind the name of a log that replaces others.
 const SWAP: &str = ".swap";
-/// What lies beside a log.
-const COMPANIONS: [&str; 3] = ["index", "timeindex", checksums::EXTENSION];
 
 /// Set while the files of a log are being exchanged; cleared whatever happens.
 struct Exchanging<'a>(&'a Cell<bool>);
@@ -78,6 +76,8 @@ pub(super) async fn swap(
         }
     }
     let _only_one = log.rearranging.acquire(1).await;
+    // Who needs a list of the sources waits until they are replaced, and none is written meanwhile.
+    let _lists = log.hold_lists().await;
     let _exchanging = Exchanging::begin(&log.compaction.exchanging);
     if !log.state().still_has(sources) {
         return Err(cleaned::remove(storage, &cleaned.path, Stop::Ended).await);
@@ -158,6 +158,9 @@ async fn remove_sources(
             storage.remove_if_there(&log).await?;
         }
         for extension in COMPANIONS {
+            if is_planted(Canary::OldListWithNewSegment) && extension == transactions::EXTENSION {
+                continue;
+            }
             storage
                 .remove_if_there(&log.with_extension(extension))
                 .await?;

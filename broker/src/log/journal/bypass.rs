@@ -31,6 +31,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let first_bypassing = group.bypassing.len();
     let bypass_bytes = bypass_bytes(log.resources.options.bypass_bytes, group.logs_in_line);
     let mut mark = state.grouped().clone();
+    let awaits_flush = state.awaits_flush_from(mark.end_offset());
     let mut takes_bytes = false;
     while mark.cursor() < log_end && (!takes_bytes || !group.is_full()) {
         let share = next_share(state, mark.cursor(), group.room_inline(), bypass_bytes);
@@ -42,7 +43,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     }
     let takes_all = mark.cursor() == log_end;
     state.set_in_line(!takes_all);
-    group.is_waited_for |= takes_bytes && state.config().durability == Durability::Sync;
+    group.is_waited_for |= takes_bytes && awaits_flush;
     group.wants_write |= takes_bytes && state.config().durability == Durability::Written;
     group.wants_flush |= group.is_waited_for;
     let has_moved = takes_all && push_moves(id, state, &mut mark, group);

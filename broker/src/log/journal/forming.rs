@@ -37,7 +37,7 @@ pub(super) struct FormingGroup {
     pub(super) bypassing: Vec<BypassingChunk>,
     pub(super) members: Vec<Member>,
     pub(super) wants_flush: bool,
-    /// It has records of a topic that acknowledges what is flushed.
+    /// It has records of a topic that acknowledges what is flushed, or of a transaction.
     pub(super) is_waited_for: bool,
     /// It has records of a topic that acknowledges what is written.
     pub(super) wants_write: bool,

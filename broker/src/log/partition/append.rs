@@ -29,7 +29,8 @@ impl PartitionLog {
     /// Appends whole batches that were checked before: their CRC, their counts, their size. The
     /// first gets `base_offset`, which must be the log end. Base offsets and leader epoch are
     /// patched while the bytes are copied; with `append_time` the batches' timestamps too. Waits
-    /// only for memory and for room in the segment.
+    /// only for memory and for room in the segment. What belongs to a transaction is flushed whatever the
+    /// topic's durability.
     ///
     /// # Errors
     /// Nothing was appended, unless a later batch of several met the error: then
@@ -259,6 +260,10 @@ impl PartitionLog {
         }
         if durability == Durability::Memory {
             self.announce_change();
+        }
+        if appended.new_transactions > 0 {
+            let count = &self.resources.producers;
+            count.add_transactions(appended.new_transactions);
         }
         if appended.new_producers > 0 {
             self.note_new_producers(appended.new_producers);

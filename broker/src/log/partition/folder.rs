@@ -12,7 +12,7 @@ use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 
 use super::PartitionLog;
 use crate::log::paths::DATA_FOLDER;
-use crate::log::segments::{base_offset_of, checksums};
+use crate::log::segments::{COMPANIONS, base_offset_of};
 use crate::log::{LogError, TopicPartition};
 use crate::runtime::{PartRead, Storage};
 
@@ -143,6 +143,8 @@ pub(crate) async fn remove(log: &PartitionLog) -> Result<(), LogError> {
     // Whatever is being written ends first.
     let _permit = log.writing.acquire(1).await;
     log.compaction.ended().await;
+    // No list of a deleted log is written once this was had.
+    drop(log.hold_lists().await);
     let _nothing_else = log.shard_segments.removal.leave(log.folder()).await;
     log.retire();
     log.close_files().await;
@@ -170,11 +172,10 @@ pub(crate) async fn remove_unopened(
     Ok(())
 }
 
-/// The base offset of the segment that a file of indexes or checksums belongs to.
+/// The base offset of the segment that a file of indexes, checksums or aborted transactions belongs to.
 pub(crate) fn accompanied_base(path: &Path) -> Option<Offset> {
-    let accompanies = path
-        .extension()
-        .is_some_and(|it| it == "index" || it == "timeindex" || it == checksums::EXTENSION);
+    let extension = path.extension()?.to_str()?;
+    let accompanies = COMPANIONS.contains(&extension);
     let log = accompanies.then(|| path.with_extension("log"))?;
     base_offset_of(log.file_name()?.to_str()?)
 }

@@ -26,8 +26,9 @@ impl PartitionLog {
     /// The group that says this of the log was flushed, and all before it.
     pub(crate) fn group_flushed(&self, to: &Mark) {
         let mut state = self.state_mut();
+        let is_awaited = state.awaits_flush_from(state.end_at(Durability::Sync));
         let starts_later = state.group_flushed(to);
-        let is_announced = starts_later || state.config().durability == Durability::Sync;
+        let is_announced = starts_later || is_awaited;
         drop(state);
         if starts_later {
             self.retire_below_log_start();

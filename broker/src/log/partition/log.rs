@@ -34,6 +34,8 @@ pub struct PartitionLog {
     pub(crate) read_aheads: ReadAheads,
     /// Held by whoever changes which segments there are, but for appends.
     pub(crate) rearranging: Semaphore,
+    /// See [`PartitionLog::hold_lists`].
+    pub(super) list_files: Semaphore,
     pub(crate) compaction: CompactionState,
 }
 
@@ -61,6 +63,7 @@ impl PartitionLog {
             bypasses: Notify::new(),
             read_aheads: ReadAheads::default(),
             rearranging: Semaphore::new(1),
+            list_files: Semaphore::new(1),
             compaction: CompactionState::new(first_dirty),
         }
     }

@@ -17,6 +17,7 @@ mod retention;
 mod start;
 mod state;
 mod tail;
+mod transactions;
 mod write_out;
 
 pub use append::AppendInfo;
@@ -31,4 +32,5 @@ pub(crate) use state::{Cut, CutPlace, LogState, Mark, Opened, Reach, Standing};
 #[cfg(test)]
 pub(crate) use tail::BatchPlace;
 pub(crate) use tail::{Chunk, LARGE_APPEND, LARGEST_CHUNK, Tail};
+pub(crate) use transactions::file_lists;
 pub(crate) use write_out::write_out_large_tails;

@@ -1,14 +1,11 @@
 //! Which idempotent producers a shard's logs forget: those idle for long, and at the bound on their number
-//! those idle the longest.
+//! those idle the longest. None that has a transaction open.
 
 use std::time::Duration;
 
 use super::{OpenLogs, PartitionLog};
 use crate::log::resources::Resources;
 use crate::runtime::unix_millis;
-
-/// At the bound, one producer in so many goes at once: finding the oldest looks at all of them.
-const SHARE_FORGOTTEN: usize = 16;
 
 impl OpenLogs {
     /// Those producers go that were idle the longest, whatever their partition, until there are fewer than
@@ -20,13 +17,13 @@ impl OpenLogs {
         for log in &logs {
             last_active.extend(log.state().producers().last_active());
         }
-        let (known, bound) = (last_active.len(), count.bound());
-        if known <= bound {
+        let known = logs.iter().map(|log| log.known_producers()).sum();
+        let bound = count.bound();
+        if known <= bound || last_active.is_empty() {
             count.counted(known, 0);
             return;
         }
-        let keep = bound - bound / SHARE_FORGOTTEN;
-        let surplus = known - keep;
+        let surplus = last_active.len().min(known - count.kept());
         let (older, &mut newest, _) = last_active.select_nth_unstable(surplus - 1);
         // Of those that were last active in the same millisecond only some need go.
         let before = older.iter().filter(|time| **time < newest).count();

@@ -42,8 +42,8 @@ pub struct LogExtent<'a> {
     pub segments: &'a [SegmentOverview],
     /// Where the log starts.
     pub log_start: Offset,
-    /// Nothing at or behind it may go.
-    pub high_watermark: Offset,
+    /// Nothing at or behind it may go: a reader of committed records has not been let to read it.
+    pub last_stable_offset: Offset,
 }
 
 /// What is to be done.
@@ -82,7 +82,7 @@ impl RetentionRules {
             .sum();
         for segment in log.segments.iter().skip_while(is_gone) {
             let is_empty = segment.size_bytes == 0;
-            if (is_empty && !segment.is_closed) || segment.end_offset > log.high_watermark {
+            if (is_empty && !segment.is_closed) || segment.end_offset > log.last_stable_offset {
                 break;
             }
             // Compaction may leave nothing of a segment.

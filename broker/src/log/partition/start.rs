@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use corelog_protocol::{LeaderEpoch, Offset};
 
+use crate::log::transactions::Checkpointed;
+
 /// Where a partition's log stands, as its segments hold it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionStart {
@@ -20,6 +22,7 @@ pub struct PartitionStart {
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     /// What the log holds of idempotent producers, as a checkpoint says it.
     pub(crate) producers: Bytes,
+    pub(crate) transactions: Checkpointed,
 }
 
 impl PartitionStart {
@@ -33,6 +36,7 @@ impl PartitionStart {
             block_crc: 0,
             epochs: Vec::new(),
             producers: Bytes::new(),
+            transactions: Checkpointed::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
+use super::producer::NONE;
 use super::{Producer, REMEMBERED_RUNS, Run};
 use crate::field_reader::FieldReader;
 
@@ -12,11 +13,20 @@ pub(crate) const PRODUCER_BYTES: usize = 19;
 #[cfg(test)]
 pub(crate) const RUN_BYTES: usize = 24;
 
+/// Set in the count of runs: the first offset of an open transaction and a coordinator's epoch follow it.
+const HAS_TRANSACTIONS: u8 = 0x80;
+
 pub(super) fn put(producer: &Producer, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&producer.id.get().to_le_bytes());
     bytes.extend_from_slice(&producer.last_active_ms.to_le_bytes());
     bytes.extend_from_slice(&producer.epoch.get().to_le_bytes());
-    bytes.push(producer.count);
+    if producer.open_since().is_some() || producer.coordinator_epoch().is_some() {
+        bytes.push(producer.count | HAS_TRANSACTIONS);
+        bytes.extend_from_slice(&producer.open_since.to_le_bytes());
+        bytes.extend_from_slice(&producer.coordinator_epoch.to_le_bytes());
+    } else {
+        bytes.push(producer.count);
+    }
     for run in producer.runs() {
         bytes.extend_from_slice(&run.base_offset.get().to_le_bytes());
         bytes.extend_from_slice(&run.append_time.get().to_le_bytes());
@@ -47,7 +57,12 @@ fn take(fields: &mut FieldReader<'_>) -> Option<Producer> {
     let last_active_ms = fields.i64()?;
     let epoch = ProducerEpoch::from_sentinel(fields.i16()?)?;
     let count = fields.u8()?;
-    if !(1..=REMEMBERED_RUNS).contains(&usize::from(count)) {
+    let (open_since, coordinator_epoch) = match count & HAS_TRANSACTIONS {
+        0 => (NONE.into(), NONE),
+        _ => (fields.i64()?, fields.i32()?),
+    };
+    let count = count & !HAS_TRANSACTIONS;
+    if usize::from(count) > REMEMBERED_RUNS {
         return None;
     }
     let mut runs = [Run::NONE; REMEMBERED_RUNS];
@@ -58,6 +73,8 @@ fn take(fields: &mut FieldReader<'_>) -> Option<Producer> {
         id,
         epoch,
         count,
+        coordinator_epoch,
+        open_since,
         last_active_ms,
         runs,
     })

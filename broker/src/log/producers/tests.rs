@@ -5,7 +5,7 @@ use corelog_protocol::record::{BatchBuilder, BatchView, ProducerStamp, patch_log
 use corelog_protocol::{Compression, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use proptest::prelude::*;
 
-use super::{Producers, is_coherent};
+use super::{BeforeCut, Producers, is_coherent};
 
 /// The bytes of two producers, one of whose batches the leader stamped.
 pub(crate) fn example_producers() -> Bytes {
@@ -142,7 +142,7 @@ fn a_cut_within_a_run_leaves_what_is_before_it() {
         producers.emptied_by_cut(Offset::new(4)),
         [ProducerId::new(2)]
     );
-    producers.cut_back(Offset::new(4), Producers::default());
+    producers.cut_back(Offset::new(4), BeforeCut::default());
     assert_eq!(told(&producers), [(1, 0, vec![(0, 0, 3)])]);
 }
 

@@ -7,7 +7,10 @@
 //! Offsets have gaps where compaction removed records: a read begins with the first batch at or
 //! behind the offset asked for, in a later segment if need be.
 
+mod committed;
+mod each_batch;
 mod from_segments;
+mod lists;
 mod timestamps;
 
 use std::ops::Deref;

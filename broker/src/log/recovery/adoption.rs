@@ -4,14 +4,17 @@
 //! Every batch is read once. What is whole becomes the log: it begins with the first segment, or later where
 //! Kafka had deleted records of that (`log_start_checkpoint`), and ends behind the last good batch. Its indexes
 //! are written anew and everything is synced. Nothing
-//! is changed before all of it was read. Files that are not segments (`.txnindex`, `.snapshot`,
+//! is changed before all of it was read. Which transactions were aborted is taken from the batches
+//! too; a `.txnindex` that says otherwise is written anew when the log is opened. Other files (`.snapshot`,
 //! Kafka's own checkpoints) are left alone.
+
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use corelog_protocol::record::BatchHeader;
+use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset};
 use crc32c::crc32c;
 
@@ -23,6 +26,7 @@ use crate::log::segments::{
     LARGEST_SEGMENT, SegmentIndex, Source, WalkFrom, Walked, base_offset_of, checksums, find_batch,
     log_file_name, walk_with,
 };
+use crate::log::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
 use crate::log::{LogConfig, LogError, PartitionStart, TopicPartition};
 use crate::runtime::{BLOCK, File, OpenMode, Storage, unix_millis};
 
@@ -56,7 +60,7 @@ pub(crate) async fn adopt(
     let storage = &resources.storage;
     let listed = storage.list(folder).await;
     let entries = listed.map_err(LogError::io("list", folder))?;
-    let files: BTreeMap<Offset, u64> = entries
+    let mut files: BTreeMap<Offset, u64> = entries
         .into_iter()
         .filter(|entry| !entry.is_dir)
         .filter_map(|entry| Some((base_offset_of(&entry.name)?, entry.len)))
@@ -85,12 +89,18 @@ pub(crate) async fn adopt(
     }
     let mut found = adoption.read(&files).await?;
     if origin == Origin::Foreign {
+        adoption.refuse_coordinators_state(&found)?;
         adoption.add_last_epoch(&mut found).await?;
     }
     let log_start = match origin {
         Origin::Unacknowledged => log_start,
         Origin::Foreign => adoption.start_of_foreign(log_start, &found).await?,
     };
+    if origin == Origin::Foreign {
+        adoption
+            .abort_open_transactions(&mut files, &mut found)
+            .await?;
+    }
     let start = adoption.settle(&files, found, log_start).await?;
     tracing::info!(
         folder = %folder.display(),
@@ -135,6 +145,9 @@ struct Found {
     epochs: Vec<(LeaderEpoch, Offset)>,
     /// Those of this cluster.
     producers: Producers,
+    transactions: Scan,
+    /// Of the aborted ones, by the base offset of the segment with their markers.
+    lists: BTreeMap<Offset, Summary>,
 }
 
 struct Whole {
@@ -161,6 +174,8 @@ impl Adoption<'_> {
             next_offset: Offset::ZERO,
             epochs: Vec::new(),
             producers: Producers::default(),
+            transactions: Scan::default(),
+            lists: BTreeMap::new(),
         };
         let last = *files.keys().next_back().expect("there is a segment");
         for (&base, &length) in files {
@@ -251,9 +266,12 @@ impl Adoption<'_> {
         // Another cluster gave out the producer ids of its log, and ours gives out the same ones to
         // others: their batches would pass for each other's.
         let is_ours = self.origin == Origin::Unacknowledged;
-        let note = |header: &BatchHeader| {
+        let note = |header: &BatchHeader, marker: Option<&EndMarker>| {
             if is_ours {
-                found.producers.note_on_disk(header, now);
+                found.producers.note_on_disk(header, marker, now);
+            }
+            if let Some(aborted) = found.transactions.note(header, marker) {
+                found.lists.entry(base).or_default().push(&aborted);
             }
         };
         let interval = self.index_interval_bytes;
@@ -331,12 +349,9 @@ impl Adoption<'_> {
             }
             self.write_indexes(base, &index).await?;
             // Who served it meanwhile may have compacted it under its old name.
-            let checksums = self.path(base).with_extension(checksums::EXTENSION);
-            match self.storage.remove_file(&checksums).await {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(LogError::io("remove", &checksums)(error));
-                }
-                _ => {}
+            self.remove_beside(base, checksums::EXTENSION).await?;
+            if !found.lists.contains_key(&base) {
+                self.remove_beside(base, LIST_EXTENSION).await?;
             }
         }
         let synced = self.storage.sync_dir(self.folder).await;
@@ -350,7 +365,17 @@ impl Adoption<'_> {
             block_crc: self.begun_block_crc(active, position).await?,
             epochs: found.epochs,
             producers: found.producers.encode_at(found.next_offset),
+            transactions: Checkpointed {
+                end: found.transactions.end(),
+                lists: found.lists,
+            },
         })
+    }
+
+    async fn remove_beside(&self, base: Offset, extension: &str) -> Result<(), LogError> {
+        let path = self.path(base).with_extension(extension);
+        let removed = self.storage.remove_if_there(&path).await;
+        removed.map_err(LogError::io("remove", &path))
     }
 
     /// Takes segments out of the log and keeps their bytes: that nothing durable speaks of them may also

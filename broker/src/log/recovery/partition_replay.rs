@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
-use corelog_protocol::record::BatchHeader;
+use corelog_protocol::record::{Attributes, BatchHeader, EndMarker};
 use crc32c::crc32c;
 
 use super::segment_rewrite::{
@@ -21,6 +21,7 @@ use crate::log::journal::format::{EntryHeader, EntryKind};
 use crate::log::producers::Producers;
 use crate::log::segments::WalkFrom;
 use crate::log::segments::log_file_name;
+use crate::log::transactions::{self, Checkpointed};
 use crate::log::{PartitionStart, RecoveryError};
 use crate::runtime::{BLOCK, Behind, DirEntry, File, unix_millis};
 
@@ -257,8 +258,12 @@ impl PartitionReplay {
         let (first, mut walked_to, mut next_offset) = self.trusted;
         let mut epochs = self.start.epochs;
         // What the checkpoint says, and every batch behind it.
-        let mut producers = Producers::decode(&self.start.producers, i64::MIN);
-        let now = unix_millis();
+        let mut told = Told {
+            producers: Producers::decode(&self.start.producers, i64::MIN),
+            transactions: self.start.transactions,
+            entries: BTreeMap::new(),
+            now_ms: unix_millis(),
+        };
         let mut indexes = Vec::new();
         for (&base, rest) in &segments {
             let from = WalkFrom {
@@ -267,11 +272,8 @@ impl PartitionReplay {
                 epoch: epochs.last().map(|(epoch, _)| *epoch),
                 dense: true,
             };
-            let note = |header: &BatchHeader| {
-                if !is_planted(Canary::ProducersNotReplayed) {
-                    producers.note_on_disk(header, now);
-                }
-            };
+            let note =
+                |header: &BatchHeader, marker: Option<&EndMarker>| told.note(base, header, marker);
             let walked = read_back(disk, &folder, base, from, rest, note).await?;
             if let Some(reason) = walked.stopped {
                 let name = log_file_name(base);
@@ -294,6 +296,14 @@ impl PartitionReplay {
         for (base, from, index) in &indexes {
             settle_indexes(disk, &folder, &names, *base, *from, index, &mut unsynced).await?;
         }
+        for (base, (position, entries)) in told.entries {
+            let path = folder.join(log_file_name(base));
+            unsynced.extend_list(
+                path.with_extension(transactions::EXTENSION),
+                position,
+                entries,
+            );
+        }
         for (base, rest) in segments {
             let behind = match base == active {
                 true => Behind::Kept,
@@ -309,9 +319,43 @@ impl PartitionReplay {
             log_start: self.log_start,
             block_crc,
             epochs,
-            producers: producers.encode_at(next_offset),
+            producers: told.producers.encode_at(next_offset),
+            transactions: told.transactions,
         };
         Ok((start, unsynced))
+    }
+}
+
+/// What the checkpoint, and the batches that were read back behind it, tell of producers and transactions.
+struct Told {
+    producers: Producers,
+    transactions: Checkpointed,
+    /// What the lists of aborted transactions lack, and where in their files it belongs.
+    entries: BTreeMap<Offset, (u64, Vec<u8>)>,
+    now_ms: i64,
+}
+
+impl Told {
+    /// Takes the next batch, of the segment that begins at `base`.
+    fn note(&mut self, base: Offset, header: &BatchHeader, marker: Option<&EndMarker>) {
+        let attributes = Attributes::from_bits(header.attributes.get());
+        let is_in_transaction = attributes.is_transactional() && !attributes.is_control();
+        if is_planted(Canary::ProducersNotReplayed)
+            || (is_planted(Canary::OpenTransactionLostAtReplay) && is_in_transaction)
+        {
+            return;
+        }
+        if attributes.is_transactional() {
+            let records = i64::from(header.last_offset_delta.get()) + 1;
+            self.transactions.end = Offset::new(header.base_offset.get() + records);
+        }
+        if let Some(aborted) = self.producers.note_on_disk(header, marker, self.now_ms) {
+            let list = self.transactions.lists.entry(base).or_default();
+            let first = (list.bytes(), Vec::new());
+            let (_, entries) = self.entries.entry(base).or_insert(first);
+            entries.extend(aborted.encode());
+            list.push(&aborted);
+        }
     }
 }
 

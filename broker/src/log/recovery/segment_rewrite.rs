@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::Offset;
-use corelog_protocol::record::BatchHeader;
+use corelog_protocol::record::{BatchHeader, EndMarker};
 
 use crate::log::RecoveryError;
 use crate::log::paths::DATA_FOLDER;
@@ -15,7 +15,9 @@ use crate::log::segments::SegmentIndex;
 use crate::log::segments::checksums;
 use crate::log::segments::{Source, WalkFrom, Walked, walk_with};
 use crate::log::segments::{base_offset_of, log_file_name};
-use crate::runtime::{BLOCK, Behind, BufferPool, DirEntry, File, OpenMode, SmallFile, Storage};
+use crate::runtime::{
+    BLOCK, Behind, BufferPool, DirEntry, File, FileEnd, OpenMode, SmallFile, Storage,
+};
 
 /// Bytes of one write.
 pub(super) const WRITE_BYTES: usize = 1 << 20;
@@ -68,6 +70,8 @@ pub(super) struct Unsynced {
     written: Vec<PathBuf>,
     /// To be written too, if there is room.
     caches: Vec<SmallFile>,
+    /// The same, behind what the checkpoint says that they hold.
+    lists: Vec<FileEnd>,
     bytes: usize,
 }
 
@@ -80,12 +84,19 @@ impl Unsynced {
         }
     }
 
+    /// Has these entries follow what a list of aborted transactions holds up to `position`.
+    pub(super) fn extend_list(&mut self, path: PathBuf, position: u64, entries: Vec<u8>) {
+        self.bytes += entries.len();
+        self.lists.push((path, position, entries));
+    }
+
     pub(super) fn extend(&mut self, other: Unsynced) {
         self.bytes += other.bytes;
         self.files.extend(other.files);
         self.beginnings.extend(other.beginnings);
         self.written.extend(other.written);
         self.caches.extend(other.caches);
+        self.lists.extend(other.lists);
     }
 
     /// Bytes that wait to be written.
@@ -100,6 +111,17 @@ impl Unsynced {
             paths.extend(files.iter().map(|(path, _)| path.clone()));
             let written = storage.write_files(files, behind).await;
             written.map_err(RecoveryError::io("write to", data))?;
+        }
+        if !self.lists.is_empty() {
+            let lists: Vec<_> = self.lists.iter().map(|(path, ..)| path.clone()).collect();
+            match storage.write_ends(self.lists).await {
+                // The checkpoint names them, so they are made anew when their log is opened.
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+                written => {
+                    written.map_err(RecoveryError::io("write to", data))?;
+                    paths.extend(lists);
+                }
+            }
         }
         let caches: Vec<_> = self.caches.iter().map(|(path, _)| path.clone()).collect();
         match storage.write_files(self.caches, Behind::Cut).await {
@@ -162,7 +184,7 @@ pub(super) async fn read_back(
     base: Offset,
     from: WalkFrom,
     rest: &Rest,
-    look: impl FnMut(&BatchHeader),
+    look: impl FnMut(&BatchHeader, Option<&EndMarker>),
 ) -> Result<Walked, RecoveryError> {
     let path = folder.join(log_file_name(base));
     let file = match from.position < rest.at {

@@ -8,7 +8,8 @@ use std::io;
 use std::ops::Range;
 
 use corelog_protocol::record::{
-    BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CRC_COVERS_FROM,
+    Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, BatchView,
+    CRC_COVERS_FROM, EndMarker,
 };
 use corelog_protocol::{LeaderEpoch, Offset};
 use crc32c::crc32c_append;
@@ -138,19 +139,19 @@ pub(crate) async fn walk(
         index_interval_bytes,
         from,
         end,
-        |_| {},
+        |_, _| {},
     )
     .await
 }
 
-/// As [`walk`], with a look at the header of each good batch.
+/// As [`walk`], with a look at the header of each good batch and at the marker that it holds.
 pub(crate) async fn walk_with(
     source: &Source<'_>,
     segment_base: Offset,
     index_interval_bytes: u64,
     from: WalkFrom,
     end: u64,
-    mut look: impl FnMut(&BatchHeader),
+    mut look: impl FnMut(&BatchHeader, Option<&EndMarker>),
 ) -> io::Result<Walked> {
     let mut walked = Walked {
         position: from.position,
@@ -211,7 +212,13 @@ pub(crate) async fn walk_with(
             .index
             .observe(walked.position, size, last_offset, max_timestamp);
         walked.first_last_offset.get_or_insert(last_offset);
-        look(&header);
+        let is_control = Attributes::from_bits(header.attributes.get()).is_control();
+        let marker = match is_control && size <= WINDOW_BYTES {
+            true => BatchView::parse(window.get(walked.position, size).await?).ok(),
+            false => None,
+        };
+        let marker = marker.and_then(|(batch, _)| EndMarker::of(&batch));
+        look(&header, marker.as_ref());
         walked.next_offset = Offset::new(last_offset.get() + 1);
         walked.position += size as u64;
     }

@@ -2,13 +2,15 @@
 //!
 //! An index is read when a lookup needs it. At the bound, the one that was used the longest ago is
 //! forgotten; the next lookup there reads it again from its files. The index of the segment that a log
-//! appends to stays in memory until its partition rests (see `checkpoint`).
+//! appends to stays in memory until its partition rests (see `checkpoint`). Lists of aborted transactions
+//! count for the same bound.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use super::segment::Segment;
+use crate::log::transactions::AbortedList;
 use crate::runtime::Storage;
 
 pub(crate) struct LoadedIndexes {
@@ -17,7 +19,7 @@ pub(crate) struct LoadedIndexes {
     /// Counts uses, from 1.
     clock: Cell<u64>,
     /// By last use, with the bytes counted for it.
-    by_use: RefCell<BTreeMap<u64, (Weak<Segment>, usize)>>,
+    by_use: RefCell<BTreeMap<u64, (Loaded, usize)>>,
     bytes: Cell<usize>,
 }
 
@@ -59,21 +61,52 @@ impl LoadedIndexes {
         if !segment.may_forget_index() {
             return;
         }
+        let bytes = segment.index.borrow().memory_bytes();
+        let loaded = Loaded::Index(Rc::downgrade(segment));
+        self.note(loaded, &segment.index_used, bytes);
+    }
+
+    /// The same for a list of aborted transactions. What its file lacks is never forgotten.
+    pub(crate) fn note_list(&self, list: &Rc<AbortedList>) {
+        let loaded = Loaded::List(Rc::downgrade(list));
+        self.note(loaded, &list.used, list.memory_bytes());
+    }
+
+    fn note(&self, loaded: Loaded, used: &Cell<u64>, bytes: usize) {
         self.clock.set(self.clock.get() + 1);
-        let last_use = segment.index_used.replace(self.clock.get());
+        let last_use = used.replace(self.clock.get());
         let mut by_use = self.by_use.borrow_mut();
         let counted = by_use.remove(&last_use).map_or(0, |(_, bytes)| bytes);
-        let bytes = segment.index.borrow().memory_bytes();
         self.bytes.set(self.bytes.get() - counted + bytes);
-        by_use.insert(self.clock.get(), (Rc::downgrade(segment), bytes));
+        by_use.insert(self.clock.get(), (loaded, bytes));
         while self.bytes.get() > self.limit
             && by_use.len() > 1
-            && let Some((_, (segment, bytes))) = by_use.pop_first()
+            && let Some((_, (loaded, bytes))) = by_use.pop_first()
         {
             self.bytes.set(self.bytes.get() - bytes);
-            // It may have been cut back since, and take appends again.
-            if let Some(segment) = segment.upgrade().filter(|it| it.may_forget_index()) {
-                segment.forget_index();
+            loaded.forget();
+        }
+    }
+}
+
+enum Loaded {
+    Index(Weak<Segment>),
+    List(Weak<AbortedList>),
+}
+
+impl Loaded {
+    fn forget(self) {
+        match self {
+            Loaded::Index(segment) => {
+                // It may have been cut back since, and take appends again.
+                if let Some(segment) = segment.upgrade().filter(|it| it.may_forget_index()) {
+                    segment.forget_index();
+                }
+            }
+            Loaded::List(list) => {
+                if let Some(list) = list.upgrade() {
+                    list.forget();
+                }
             }
         }
     }

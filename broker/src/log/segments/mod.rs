@@ -22,7 +22,7 @@ pub(crate) use open_files::{FileInUse, OpenFiles};
 pub(crate) use read_ahead::{Pieces, ReadAhead, ReadAheads};
 pub(crate) use removal::{DELETED_SUFFIX, Removal};
 pub use segment::base_offset_of;
-pub(crate) use segment::{LARGEST_SEGMENT, Segment, log_file_name, was_never_used};
+pub(crate) use segment::{COMPANIONS, LARGEST_SEGMENT, Segment, log_file_name, was_never_used};
 
 use super::resources::Resources;
 

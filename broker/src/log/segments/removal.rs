@@ -19,8 +19,7 @@ use std::time::Duration;
 
 use futures_util::future::select;
 
-use super::checksums;
-use super::segment::Segment;
+use super::segment::{COMPANIONS, Segment};
 use crate::log::LogFailure;
 use crate::log::options::EMPTIED_SHARE;
 use crate::log::resources::{AppendRate, Resources};
@@ -28,8 +27,6 @@ use crate::runtime::{File, Instant, Notify, OpenMode, Permit, Semaphore, now, sl
 
 /// What Kafka calls a file that is about to be removed.
 pub(crate) const DELETED_SUFFIX: &str = "deleted";
-/// The files of one segment.
-const EXTENSIONS: [&str; 4] = ["log", "index", "timeindex", checksums::EXTENSION];
 /// Behind a whole step: 5 ms and 1 MiB are 200 MB/s. Behind less, its share.
 const PAUSE: Duration = Duration::from_millis(5);
 /// However much is appended, this many times as much is given back.
@@ -263,7 +260,7 @@ impl Removal {
         if let Err(error) = segment.close().await {
             tracing::warn!(path = %segment.path().display(), "close failed: {error}");
         }
-        for extension in EXTENSIONS {
+        for extension in std::iter::once("log").chain(COMPANIONS) {
             let path = segment.path().with_extension(extension);
             let renamed = path.with_extension(format!("{extension}.{DELETED_SUFFIX}"));
             match storage.rename(&path, &renamed).await {

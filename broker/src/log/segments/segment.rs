@@ -18,6 +18,7 @@ use super::batch_scan::{Source, WalkFrom, walk};
 use super::checksums::{self, Checksums};
 use super::index::SegmentIndex;
 use super::open_files::{FileInUse, OpenFiles, SegmentFile};
+use crate::log::transactions;
 use crate::runtime::{
     BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64,
 };
@@ -32,6 +33,14 @@ const WORTH_SYNCING_TOGETHER: usize = 32;
 const LARGEST_INDEX_FILE: u64 = 64 << 20;
 /// A shorter segment is read in one go, whatever its index says.
 const LONGEST_WITHOUT_INDEX: u64 = 64 << 10;
+
+/// The extensions of the files that may lie beside a segment's `.log`, and go with it.
+pub(crate) const COMPANIONS: [&str; 4] = [
+    "index",
+    "timeindex",
+    checksums::EXTENSION,
+    transactions::EXTENSION,
+];
 
 pub(crate) fn log_file_name(base_offset: Offset) -> String {
     format!("{:020}.log", base_offset.get())

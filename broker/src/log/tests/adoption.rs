@@ -162,7 +162,9 @@ fn segments_of_another_broker_are_served_and_appended_to() {
         disk.contents(&segment(1000).with_extension("index"))
             .is_some()
     );
-    let kept = Path::new(FOLDER).join("00000000000000001000.txnindex");
+    let list = segment(1000).with_extension("txnindex");
+    assert_eq!(disk.contents(&list), None, "nothing was aborted there");
+    let kept = segment(2000).with_extension("snapshot");
     assert_eq!(disk.contents(&kept).unwrap(), b"Kafka's");
     // The appended record is in the journal only, and says nothing about what was before it.
     simulator.kill();

@@ -19,6 +19,7 @@ use crate::log::segments::checksums::{self, Checksums};
 use crate::log::segments::{
     LARGEST_SEGMENT, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
 };
+use crate::log::transactions::example_transactions;
 use crate::log::{Generation, PartitionStart, TopicPartition};
 use crate::runtime::BLOCK;
 
@@ -202,6 +203,7 @@ fn a_checkpoint_is_what_it_was() {
             (LeaderEpoch::new(4), Offset::new(150)),
         ],
         producers: example_producers(),
+        transactions: example_transactions(),
     };
     let checkpoint = Checkpoint {
         generation: GENERATION,

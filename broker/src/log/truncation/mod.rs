@@ -11,13 +11,15 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::partition::{Cut, CutPlace, PartitionLog, first_dirty};
-use super::segments::{Segment, checksums};
+use super::segments::{COMPANIONS, Segment};
+use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
 use crate::runtime::{BLOCK, now};
 
 impl PartitionLog {
-    /// Cuts the log back, so that it ends at `to`, or before the batch that holds `to`. Only between
-    /// appends. When this returns the cut is durable; until then a crash leaves the log whole.
+    /// Cuts the log back, so that it ends at `to`, or before the batch that holds `to`. A transaction whose
+    /// marker is cut off is open again. Only between appends.
+    /// When this returns the cut is durable; until then a crash leaves the log whole.
     ///
     /// # Errors
     /// The log directory has stopped, the partition was deleted, `to` is below the log start, or the
@@ -49,8 +51,12 @@ impl PartitionLog {
         }
         // Nothing of the log is on its way any more, and nothing new comes: between appends.
         self.flush().await?;
-        let end = self.find_cut(to).await?.next_offset;
+        let (base, end) = {
+            let cut = self.find_cut(to).await?;
+            (cut.segment.base_offset(), cut.next_offset)
+        };
         let producers = self.producers_before_cut(end).await?;
+        let aborted = self.aborted_before_cut(base, end).await?;
         let buffer = resources.memory.append_buffer(BLOCK).await?;
         // A checkpoint under way has looked at the log as it was.
         let no_checkpoint = resources.checkpoints.turn().await;
@@ -61,6 +67,7 @@ impl PartitionLog {
             CutPlace::InMemory { .. } => Some(cut.segment.keep_from_loading().await),
             CutPlace::InFile { .. } => None,
         };
+        let lists = self.hold_lists().await;
         self.remove_companions(&cut.segment).await?;
         self.compacted_only_below(cut.segment.base_offset()).await?;
         // From here on there is no way back but a start: in memory the log ends at the cut.
@@ -69,10 +76,13 @@ impl PartitionLog {
             if state.is_deleted() {
                 return Err(RearrangeError::Deleted);
             }
-            state.cut_back(&cut, buffer, producers)
+            state.cut_back(&cut, buffer, producers, &aborted)
         };
+        resources
+            .producers
+            .add_transactions(self.open_transactions());
         self.read_aheads.clear();
-        drop((writing, no_checkpoint));
+        drop((lists, writing, no_checkpoint));
         self.announce_change();
         resources.checkpoints.anew().await?;
         drop(index_rests);
@@ -83,6 +93,17 @@ impl PartitionLog {
             return Err(failure.into());
         }
         Ok(cut.next_offset)
+    }
+
+    /// What a cut to `end` leaves of the list of the segment that begins at `base`.
+    async fn aborted_before_cut(
+        &self,
+        base: Offset,
+        end: Offset,
+    ) -> Result<Vec<Aborted>, ReadError> {
+        let mut aborted = self.aborted_within(base, end).await?;
+        aborted.retain(|it| it.last_offset < end);
+        Ok(aborted)
     }
 
     /// The log is cut back into the segment that begins at `base`; what grows there then was not
@@ -102,11 +123,11 @@ impl PartitionLog {
         written.map_err(|error| LogFailure::new("write", folder, &error))
     }
 
-    /// Removes the indexes and checksums of a segment that is to be cut back: the log will grow again,
+    /// Removes the files beside a segment that is to be cut back: the log will grow again,
     /// and they would pass for its own. Durably, before the cut is.
     async fn remove_companions(&self, segment: &Segment) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
-        for extension in ["index", "timeindex", checksums::EXTENSION] {
+        for extension in COMPANIONS {
             let path = segment.path().with_extension(extension);
             match storage.remove_file(&path).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -16,6 +16,8 @@ use crate::runtime::sim::SimulatedDisk;
 
 /// A small file, and what it is to begin with.
 pub type SmallFile = (PathBuf, Vec<u8>);
+/// A path, a position, and the bytes from there to the end of the file.
+pub type FileEnd = (PathBuf, u64, Vec<u8>);
 
 /// Bytes of a file that is not open: where they begin, and at most how many.
 pub type Part = (PathBuf, u64, usize);
@@ -94,6 +96,24 @@ impl Storage {
             Root::Simulated(disk) => {
                 for (path, bytes) in files {
                     let written = write_in_place(disk, &path, bytes, behind).await;
+                    written.map_err(|error| at("write", &path, &error))?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes the ends of files, which are created if they are not there. Nothing of it is durable before
+    /// [`Storage::sync_files`], and until then a power cut may tear the block that an end begins in.
+    pub async fn write_ends(&self, ends: Vec<FileEnd>) -> io::Result<()> {
+        match &self.root {
+            Root::Real(root) => {
+                let write = || root.write_ends(ends.clone());
+                root.descriptors.patiently(write).await
+            }
+            Root::Simulated(disk) => {
+                for (path, position, bytes) in ends {
+                    let written = write_end(disk, &path, position, &bytes).await;
                     written.map_err(|error| at("write", &path, &error))?;
                 }
                 Ok(())
@@ -180,6 +200,23 @@ async fn write_in_place(
     file.write_at(&bytes, 0).await?;
     if behind == Behind::Cut && file.len()? > length as u64 {
         file.truncate(length as u64).await?;
+    }
+    Ok(())
+}
+
+async fn write_end(
+    disk: &SimulatedDisk,
+    path: &Path,
+    position: u64,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::CreateOrOpen).await?;
+    if !bytes.is_empty() {
+        file.write_at(bytes, position).await?;
+    }
+    let end = position + bytes.len() as u64;
+    if file.len()? != end {
+        file.truncate(end).await?;
     }
     Ok(())
 }

@@ -16,8 +16,8 @@ use rustix::io::Errno;
 use super::super::buffer::BLOCK;
 use super::super::engine::{self, blocking};
 use super::super::fs::{
-    Behind, DirEntry, FreeSpace, OpenMode, Part, PartRead, SmallFile, at, is_short_of_files,
-    temporary, too_late, too_long,
+    Behind, DirEntry, FileEnd, FreeSpace, OpenMode, Part, PartRead, SmallFile, at,
+    is_short_of_files, temporary, too_late, too_long,
 };
 use super::boot::since;
 use super::descriptors::Descriptors;
@@ -129,6 +129,19 @@ impl Directory {
             for (path, bytes) in files {
                 let path = root.join(path);
                 let written = write_in_place(&path, bytes, behind);
+                written.map_err(|error| at("write", &path, &error))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    pub(in crate::runtime) async fn write_ends(&self, ends: Vec<FileEnd>) -> io::Result<()> {
+        let root = self.root.clone();
+        blocking(move || {
+            for (path, position, bytes) in ends {
+                let path = root.join(path);
+                let written = write_end(&path, position, &bytes);
                 written.map_err(|error| at("write", &path, &error))?;
             }
             Ok(())
@@ -409,6 +422,17 @@ fn write_in_place(path: &Path, mut bytes: Vec<u8>, behind: Behind) -> io::Result
         file.set_len(length as u64)?;
     }
     Ok(())
+}
+
+fn write_end(path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
+    let mut options = fs::OpenOptions::new();
+    let file = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    file.write_all_at(bytes, position)?;
+    file.set_len(position + bytes.len() as u64)
 }
 
 /// One of these files, open, if a sync of its file system makes them all durable and takes no longer than

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, patch_base_offset};
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, EndMarker, patch_base_offset};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 
 use super::LogState;
@@ -10,6 +10,7 @@ use crate::log::AppendError;
 use crate::log::partition::berth::Berth;
 use crate::log::partition::tail::{BatchPlace, Plan};
 use crate::log::segments::LARGEST_SEGMENT;
+use crate::log::transactions::ending;
 use crate::runtime::AppendBuffer;
 
 /// What a run of batches did, beside making the log longer.
@@ -18,6 +19,8 @@ pub(crate) struct Appended {
     pub(crate) max_timestamp: Timestamp,
     /// Producers that the log did not know before.
     pub(crate) new_producers: usize,
+    /// Transactions that were not open before.
+    pub(crate) new_transactions: usize,
     /// The topic's settings ask for a flush now.
     pub(crate) flush_due: bool,
 }
@@ -27,6 +30,7 @@ struct Run {
     leader_epoch: LeaderEpoch,
     max_timestamp: Timestamp,
     new_producers: usize,
+    new_transactions: usize,
     /// The time, once it was needed.
     now_ms: Option<i64>,
 }
@@ -45,9 +49,10 @@ impl LogState {
         now_ms: i64,
     ) -> Result<(usize, bool), AppendError> {
         let active = self.active();
-        let index_full =
-            active.index.borrow().offset_index_bytes() + 8 > self.config.segment_index_bytes;
-        let too_far = self.log_end().get() - active.base_offset().get() > i64::from(i32::MAX) / 2;
+        let (base, index_bytes) = (active.base_offset(), self.config.segment_index_bytes);
+        let index_full = active.index.borrow().offset_index_bytes() + 8 > index_bytes
+            || self.transactions.list_is_full(base, index_bytes);
+        let too_far = self.log_end().get() - base.get() > i64::from(i32::MAX) / 2;
         let mut roll =
             active.size() > 0 && (self.active_is_too_old(now_ms) || index_full || too_far);
         let mut used = if roll { 0 } else { active.size() };
@@ -136,6 +141,7 @@ impl LogState {
             leader_epoch,
             max_timestamp: Timestamp::new(-1),
             new_producers: 0,
+            new_transactions: 0,
             now_ms: None,
         }
     }
@@ -167,8 +173,13 @@ impl LogState {
             .note_batch(&header, size, last_offset, batch.max_timestamp().get());
         if batch.producer_id().is_some() {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
-            let is_new = self.producers.note(batch.header(), base_offset, now_ms);
-            run.new_producers += usize::from(is_new);
+            if batch.is_transactional() {
+                self.note_transactional(&batch, base_offset, now_ms, run);
+                self.transactions.reach(next_offset);
+            } else {
+                let is_new = self.producers.note(batch.header(), base_offset, now_ms);
+                run.new_producers += usize::from(is_new);
+            }
         }
         self.marks.append_to(next_offset);
         self.unflushed_bytes += size as u64;
@@ -176,10 +187,33 @@ impl LogState {
         Ok((header, size))
     }
 
+    /// Notes records of a transaction, or its marker.
+    fn note_transactional(
+        &mut self,
+        batch: &BatchView<'_>,
+        base_offset: Offset,
+        now_ms: i64,
+        run: &mut Run,
+    ) {
+        let producers = &mut self.producers;
+        let (known, open) = (producers.len(), producers.open_transactions().len());
+        producers.note(batch.header(), base_offset, now_ms);
+        let marker = ending(batch.header(), EndMarker::of(batch).as_ref());
+        let ended = marker.and_then(|marker| producers.note_marker(&marker, base_offset, now_ms));
+        run.new_producers += producers.len().saturating_sub(known);
+        run.new_transactions += producers.open_transactions().len().saturating_sub(open);
+        if let Some(ended) = ended {
+            let active = Rc::clone(self.active());
+            self.transactions
+                .note_ended(ended, active.base_offset(), active.path());
+        }
+    }
+
     fn end_run(&self, run: &Run) -> Appended {
         Appended {
             max_timestamp: run.max_timestamp,
             new_producers: run.new_producers,
+            new_transactions: run.new_transactions,
             flush_due: self.flush_is_due(),
         }
     }

@@ -6,8 +6,9 @@ use corelog_protocol::Offset;
 
 use super::LogState;
 use crate::log::partition::tail::Chunk;
-use crate::log::producers::Producers;
+use crate::log::producers::BeforeCut;
 use crate::log::segments::Segment;
+use crate::log::transactions::Aborted;
 use crate::runtime::AppendBuffer;
 
 /// The end of a log that is to be cut back.
@@ -44,15 +45,19 @@ impl LogState {
     }
 
     /// Ends the log at `cut`, in memory, and returns the segments behind it. Nothing of the log is on its
-    /// way. `buffer` takes the block that this leaves begun; `producers` are what is left of those of whom
-    /// the log would remember nothing.
+    /// way. `buffer` takes the block that this leaves begun; `aborted` is what is left of the list of the
+    /// segment that it ends in.
     pub(crate) fn cut_back(
         &mut self,
         cut: &Cut,
         buffer: AppendBuffer,
-        producers: Producers,
+        producers: BeforeCut,
+        aborted: &[Aborted],
     ) -> Vec<Rc<Segment>> {
         self.producers.cut_back(cut.next_offset, producers);
+        let base = cut.segment.base_offset();
+        self.transactions
+            .cut_back(cut.next_offset, base, cut.segment.path(), aborted);
         match &cut.place {
             CutPlace::InMemory { cursor } => {
                 self.tail.cut_back(*cursor, buffer);
@@ -73,7 +78,6 @@ impl LogState {
             .cut(self.tail.end(), cut.next_offset, &cut.segment);
         self.epochs.retain(|(_, first)| *first < cut.next_offset);
         cut.segment.reopen_at(cut.position);
-        let base = cut.segment.base_offset();
         self.unfinished
             .retain(|segment| segment.base_offset() < base);
         let behind = self.segments.split_off(&Offset::new(base.get() + 1));

@@ -32,6 +32,10 @@ impl Mark {
         self.cursor
     }
 
+    pub(crate) fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
     pub(crate) fn segment(&self) -> &Rc<Segment> {
         &self.segment
     }

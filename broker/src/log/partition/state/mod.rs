@@ -23,6 +23,7 @@ use super::start::PartitionStart;
 use super::tail::Tail;
 use crate::log::producers::Producers;
 use crate::log::segments::Segment;
+use crate::log::transactions::Transactions;
 use crate::log::{LogConfig, LogOptions};
 use crate::runtime::AppendBuffer;
 pub(crate) use appends::Appended;
@@ -45,6 +46,7 @@ pub(crate) struct LogState {
     tail: Tail,
     epochs: Vec<(LeaderEpoch, Offset)>,
     producers: Producers,
+    transactions: Transactions,
     /// How much the tail holds is counted again when the log is written up to here.
     counted_next: u64,
     /// Counts the changes that a checkpoint must record.
@@ -75,6 +77,7 @@ pub(crate) struct Opened {
     pub(crate) segments: BTreeMap<Offset, Rc<Segment>>,
     pub(crate) tail: Tail,
     pub(crate) producers: Producers,
+    pub(crate) transactions: Transactions,
 }
 
 impl LogState {
@@ -98,6 +101,7 @@ impl LogState {
             tail: opened.tail,
             epochs: start.epochs.clone(),
             producers: opened.producers,
+            transactions: opened.transactions,
             counted_next: 0,
             revision: 0,
             checkpointed_revision: 0,
@@ -161,6 +165,21 @@ impl LogState {
             self.revision += 1;
         }
         went
+    }
+
+    pub(crate) fn transactions(&self) -> &Transactions {
+        &self.transactions
+    }
+
+    /// The next checkpoint may have to say something else of it.
+    pub(crate) fn list_was_rebuilt(&mut self) {
+        self.revision += 1;
+    }
+
+    /// Somebody waits for the flush of what lies at `offset` or behind it: the topic is `sync`, or it belongs
+    /// to a transaction. A power cut must not take one partition's part of what others show as committed.
+    pub(crate) fn awaits_flush_from(&self, offset: Offset) -> bool {
+        self.config.durability == Durability::Sync || self.transactions.end() > offset
     }
 
     /// How often the log was cut back.
@@ -242,6 +261,7 @@ impl LogState {
         if to.end_offset == self.log_end() {
             self.unflushed_bytes = 0;
         }
+        self.transactions.flushed(to.end_offset);
         self.marks.flush_group(to)
     }
 

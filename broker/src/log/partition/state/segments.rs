@@ -7,6 +7,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::LogState;
+use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::Segment;
 
 impl LogState {
@@ -38,7 +39,11 @@ impl LogState {
         let mut oldest = self.segments.keys().copied();
         let (base, next) = (oldest.next()?, oldest.next()?);
         let is_needed = next > self.log_start() || base >= self.checkpointed.segment_base;
-        (!is_needed).then(|| self.segments.remove(&base)).flatten()
+        if is_needed {
+            return None;
+        }
+        self.transactions.drop_list(base);
+        self.segments.remove(&base)
     }
 
     /// These segments are in the log, side by side, and closed.
@@ -51,11 +56,17 @@ impl LogState {
         same && !self.deleted && these.iter().all(|segment| segment.is_sealed())
     }
 
-    /// Puts one closed segment in the place of some that follow each other.
+    /// Puts one closed segment in the place of some that follow each other. Their lists of aborted
+    /// transactions go with them: no record that these speak of may be left in the log.
     pub(crate) fn replace_segments(&mut self, these: &[Rc<Segment>], by: &Rc<Segment>) {
         for segment in these {
             segment.retire();
             self.segments.remove(&segment.base_offset());
+            if !is_planted(Canary::OldListWithNewSegment)
+                && self.transactions.drop_list(segment.base_offset())
+            {
+                self.revision += 1;
+            }
         }
         self.segments.insert(by.base_offset(), Rc::clone(by));
     }

@@ -13,8 +13,9 @@ use corelog_protocol::{Compression, Durability, LeaderEpoch, Offset, Timestamp};
 use super::{LogState, Mark, Opened};
 use crate::log::LogConfig;
 use crate::log::partition::{PartitionStart, Tail};
-use crate::log::producers::Producers;
+use crate::log::producers::{BeforeCut, Producers};
 use crate::log::segments::{OpenFiles, Segment};
+use crate::log::transactions::Transactions;
 use crate::runtime::BufferPool;
 
 const BEGUN_MS: i64 = 1_000_000;
@@ -41,6 +42,7 @@ impl Rig {
                 segments: BTreeMap::from([(Offset::ZERO, Rc::new(first))]),
                 tail: Tail::default(),
                 producers: Producers::default(),
+                transactions: Transactions::default(),
             }),
             pool: BufferPool::new(1 << 20),
         }
@@ -119,7 +121,7 @@ fn a_cut_takes_all_marks_back_and_the_log_grows_again() {
     rig.state.group_flushed(&mark);
     let cut = rig.state.find_cut(Offset::new(1)).unwrap();
     let buffer = rig.pool.append_buffer(crate::runtime::BLOCK).unwrap();
-    let cut_off = rig.state.cut_back(&cut, buffer, Producers::default());
+    let cut_off = rig.state.cut_back(&cut, buffer, BeforeCut::default(), &[]);
     assert!(cut_off.is_empty());
     assert_eq!(rig.ends(), [1, 1, 1]);
     assert!(rig.state.needs_checkpoint());

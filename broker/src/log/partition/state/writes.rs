@@ -16,6 +16,7 @@ use crc32c::crc32c;
 use super::LogState;
 use crate::log::partition::start::PartitionStart;
 use crate::log::segments::Segment;
+use crate::log::transactions::Checkpointed;
 use crate::runtime::{BLOCK, BufferSlice};
 
 /// Bytes of one write to a segment.
@@ -208,6 +209,10 @@ impl LogState {
             producers: match reach {
                 Reach::Everything => self.producers.encode_at(written.end_offset),
                 Reach::WholeBlocks => Bytes::new(),
+            },
+            transactions: match reach {
+                Reach::Everything => self.transactions.checkpointed_at(written.end_offset),
+                Reach::WholeBlocks => Checkpointed::default(),
             },
         }
     }

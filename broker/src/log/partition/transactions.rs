@@ -1,0 +1,94 @@
+//! What a log tells of its transactions, and how their lists reach the disk.
+
+use std::io;
+use std::path::Path;
+
+use corelog_protocol::{Offset, ProducerId};
+
+use super::PartitionLog;
+use crate::log::LogFailure;
+use crate::log::paths::DATA_FOLDER;
+use crate::runtime::Permit;
+
+impl PartitionLog {
+    /// The first offset of the earliest transaction that is open, or whose marker is not flushed. It may
+    /// lie below the log start. [`PartitionLog::changed`] resolves when a flush has moved it.
+    pub fn first_unstable_offset(&self) -> Option<Offset> {
+        let state = self.state();
+        let unflushed = state.transactions().stable_before_unflushed();
+        unflushed.or_else(|| state.producers().open_transactions().first())
+    }
+
+    /// Whether this producer may append to a transaction: it has one open here, or the shard has room for
+    /// one more. A producer with an open transaction cannot be forgotten, so their number has a bound.
+    pub fn may_open_transaction(&self, id: ProducerId) -> bool {
+        let count = &self.resources.producers;
+        if count.has_room_for_transaction() {
+            return true;
+        }
+        let has_one = self.with_producers(|producers| {
+            let producer = producers.get(id);
+            producer.is_some_and(|producer| producer.open_since().is_some())
+        });
+        if has_one {
+            return true;
+        }
+        if let Some(logs) = self.open_logs.upgrade() {
+            let logs = logs.all();
+            count.counted_transactions(logs.iter().map(|log| log.open_transactions()).sum());
+        }
+        count.has_room_for_transaction()
+    }
+
+    /// Transactions that are open in this log.
+    pub(crate) fn open_transactions(&self) -> usize {
+        self.state().producers().open_transactions().len()
+    }
+
+    /// Nobody else reads or writes the files of this log's lists of aborted transactions as long as this is
+    /// held. Who holds it waits for nothing but the disk: a checkpoint may be waiting for it.
+    pub(crate) async fn hold_lists(&self) -> Permit {
+        self.list_files.acquire(1).await
+    }
+}
+
+/// Appends to their files what they lack of these logs' lists, as far as the markers lie below the offset
+/// beside each log, and syncs them together.
+///
+/// A full disk is no error: a checkpoint is what makes room. The entries stay in memory, and a start makes
+/// anew what a checkpoint names and no file holds.
+pub(crate) async fn file_lists(logs: &[(&PartitionLog, Offset)]) -> Result<(), LogFailure> {
+    let (mut held, mut ends, mut lists) = (Vec::new(), Vec::new(), Vec::new());
+    for &(log, end) in logs {
+        if log.state().transactions().lists().is_empty() {
+            continue;
+        }
+        let hold = log.hold_lists().await;
+        let state = log.state();
+        let unfiled = state.transactions().unfiled(end);
+        if unfiled.is_empty() || state.is_deleted() {
+            continue;
+        }
+        held.push(hold);
+        for it in unfiled {
+            ends.push((it.list.path().to_owned(), it.position, it.bytes));
+            lists.push((it.list, it.summary));
+        }
+    }
+    let Some((log, _)) = logs.first().filter(|_| !lists.is_empty()) else {
+        return Ok(());
+    };
+    let (storage, data) = (&log.resources.storage, Path::new(DATA_FOLDER));
+    let paths: Vec<_> = ends.iter().map(|(path, ..)| path.clone()).collect();
+    match storage.write_ends(ends).await {
+        Err(error) if error.kind() == io::ErrorKind::StorageFull => return Ok(()),
+        written => written.map_err(|error| LogFailure::new("write", data, &error))?,
+    }
+    let synced = storage.sync_files(&paths).await;
+    synced.map_err(|error| LogFailure::new("sync", data, &error))?;
+    for (list, summary) in lists {
+        list.is_filed(summary);
+        log.shard_segments.indexes.note_list(&list);
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! What a log remembers of one producer.
+
+use corelog_protocol::{Offset, ProducerEpoch, ProducerId, Sequence};
+
+use super::{REMEMBERED_RUNS, Run};
+
+/// Stands for no offset and no epoch: an `Option` would make every producer larger.
+pub(super) const NONE: i32 = -1;
+
+/// One producer, each of its runs with the sequence behind the one before. It has none behind a marker of
+/// a new epoch, and none if only a coordinator has written in its name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Producer {
+    pub(super) id: ProducerId,
+    pub(super) epoch: ProducerEpoch,
+    pub(super) count: u8,
+    pub(super) coordinator_epoch: i32,
+    pub(super) open_since: i64,
+    /// When its last batch or marker came, by the broker's clock. A producer's own timestamps may lie
+    /// years back and would have it forgotten at once.
+    pub(super) last_active_ms: i64,
+    /// The oldest first; the first `count` mean something.
+    pub(super) runs: [Run; REMEMBERED_RUNS],
+}
+
+/// What a batch changed of a producer whose epoch it had.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Pushed {
+    /// The last run became longer, which had this [`Run::last_offset_delta`].
+    Extended(i32),
+    /// A run began, for which the oldest may have had to go.
+    Began(Option<Run>),
+}
+
+impl Producer {
+    pub(super) fn new(id: ProducerId, epoch: ProducerEpoch, now_ms: i64) -> Producer {
+        Producer {
+            id,
+            epoch,
+            count: 0,
+            coordinator_epoch: NONE,
+            open_since: NONE.into(),
+            last_active_ms: now_ms,
+            runs: [Run::NONE; REMEMBERED_RUNS],
+        }
+    }
+
+    pub(crate) fn id(&self) -> ProducerId {
+        self.id
+    }
+
+    pub(crate) fn last_active_ms(&self) -> i64 {
+        self.last_active_ms
+    }
+
+    pub(crate) fn epoch(&self) -> ProducerEpoch {
+        self.epoch
+    }
+
+    /// The first offset of its open transaction.
+    pub(crate) fn open_since(&self) -> Option<Offset> {
+        Offset::from_sentinel(self.open_since)
+    }
+
+    /// The epoch of the last coordinator that ended a transaction of its here.
+    pub(crate) fn coordinator_epoch(&self) -> Option<i32> {
+        (self.coordinator_epoch >= 0).then_some(self.coordinator_epoch)
+    }
+
+    /// The remembered runs of its epoch, the oldest first.
+    pub(crate) fn runs(&self) -> &[Run] {
+        &self.runs[..usize::from(self.count)]
+    }
+
+    pub(crate) fn next_sequence(&self) -> Sequence {
+        let last = self.runs().last();
+        last.map_or(Sequence::ZERO, Run::next_sequence)
+    }
+
+    /// The sequence of its last record in its epoch.
+    pub(crate) fn last_sequence(&self) -> Option<Sequence> {
+        let last = self.runs().last()?;
+        Some(last.base_sequence.advance(last.last_offset_delta))
+    }
+
+    /// A batch or a marker of this epoch came.
+    pub(super) fn is_active(&mut self, epoch: ProducerEpoch, now_ms: i64) {
+        if self.epoch != epoch {
+            (self.epoch, self.count) = (epoch, 0);
+        }
+        self.last_active_ms = now_ms;
+    }
+
+    /// Its transaction is not open any more. Returns where it began.
+    pub(super) fn close(&mut self) -> Option<Offset> {
+        Offset::from_sentinel(std::mem::replace(&mut self.open_since, NONE.into()))
+    }
+
+    /// Takes back the runs from `end` on.
+    pub(super) fn cut_back(&mut self, end: Offset) {
+        let left = self.runs().partition_point(|run| run.base_offset < end);
+        self.count = u8::try_from(left).expect("at most five are remembered");
+        if let Some(last) = self.runs[..left].last_mut()
+            && last.last_offset() >= end
+        {
+            last.end_before(end);
+        }
+    }
+
+    /// Takes the next batch of the same epoch.
+    pub(super) fn push(&mut self, batch: Run) -> Pushed {
+        let count = usize::from(self.count);
+        if let Some(last) = self.runs[..count].last_mut() {
+            let before = last.last_offset_delta;
+            if last.extend(&batch) {
+                return Pushed::Extended(before);
+            }
+        }
+        if count < REMEMBERED_RUNS {
+            self.runs[count] = batch;
+            self.count += 1;
+            return Pushed::Began(None);
+        }
+        let oldest = self.runs[0];
+        self.runs.copy_within(1.., 0);
+        self.runs[REMEMBERED_RUNS - 1] = batch;
+        Pushed::Began(Some(oldest))
+    }
+
+    /// Takes back the last [`Producer::push`].
+    pub(super) fn pop(&mut self, pushed: Pushed) {
+        match pushed {
+            Pushed::Extended(before) => {
+                self.runs[usize::from(self.count) - 1].last_offset_delta = before;
+            }
+            Pushed::Began(Some(oldest)) => {
+                self.runs.copy_within(..REMEMBERED_RUNS - 1, 1);
+                self.runs[0] = oldest;
+            }
+            Pushed::Began(None) => self.count -= 1,
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Batches of a producer that follow each other.
+
+use corelog_protocol::record::{Attributes, BatchHeader};
+use corelog_protocol::{Offset, Sequence, Timestamp, TimestampType};
+
+/// Records of one run. Sequences begin anew behind [`i32::MAX`]: if all remembered runs together
+/// reached back that far, what comes next would pass for a retry.
+const MOST_RECORDS: i32 = 1 << 28;
+
+/// Records that the log took from a producer, neither sequence nor offset left out between them: as
+/// far as a retry of some of them is recognised and answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) base_offset: Offset,
+    pub(crate) base_sequence: Sequence,
+    /// Offset, and sequence, of the last record minus that of the first.
+    pub(crate) last_offset_delta: i32,
+    /// The time that the leader stamped on them, or [`Timestamp::NONE`].
+    pub(super) append_time: Timestamp,
+}
+
+impl Run {
+    pub(super) const NONE: Run = Run {
+        base_offset: Offset::ZERO,
+        base_sequence: Sequence::ZERO,
+        last_offset_delta: 0,
+        append_time: Timestamp::NONE,
+    };
+
+    /// Of a batch at `base_offset`; `None` when it has no sequences.
+    pub(super) fn of(header: &BatchHeader, base_offset: Offset) -> Option<Run> {
+        let attributes = Attributes::from_bits(header.attributes.get());
+        let append_time = match attributes.timestamp_type() {
+            TimestampType::LogAppendTime => Timestamp::new(header.max_timestamp.get()),
+            TimestampType::CreateTime => Timestamp::NONE,
+        };
+        Some(Run {
+            base_offset,
+            base_sequence: Sequence::from_sentinel(header.base_sequence.get())?,
+            last_offset_delta: header.last_offset_delta.get(),
+            append_time,
+        })
+    }
+
+    pub(crate) fn last_offset(&self) -> Offset {
+        Offset::new(self.base_offset.get() + i64::from(self.last_offset_delta))
+    }
+
+    /// The sequence that follows the run.
+    pub(crate) fn next_sequence(&self) -> Sequence {
+        self.base_sequence
+            .advance(self.last_offset_delta)
+            .advance(1)
+    }
+
+    /// The time that the leader stamped on them, if it did.
+    pub(crate) fn append_time(&self) -> Option<Timestamp> {
+        (self.append_time != Timestamp::NONE).then_some(self.append_time)
+    }
+
+    /// The part with these sequences, if the run holds all of it.
+    pub(crate) fn part(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<Run> {
+        let before = base_sequence.distance_from(self.base_sequence);
+        let is_within = last_offset_delta <= self.last_offset_delta - before;
+        is_within.then(|| Run {
+            base_offset: Offset::new(self.base_offset.get() + i64::from(before)),
+            base_sequence,
+            last_offset_delta,
+            append_time: self.append_time,
+        })
+    }
+
+    /// Takes `next` in as its end, if that follows it in everything.
+    pub(super) fn extend(&mut self, next: &Run) -> bool {
+        let records = i64::from(self.last_offset_delta) + i64::from(next.last_offset_delta) + 2;
+        let follows = next.base_offset.get() == self.last_offset().get() + 1
+            && next.base_sequence == self.next_sequence()
+            && next.append_time == self.append_time
+            && records <= i64::from(MOST_RECORDS);
+        if follows {
+            self.last_offset_delta += next.last_offset_delta + 1;
+        }
+        follows
+    }
+
+    /// Ends the run before `end`, which lies in it.
+    pub(super) fn end_before(&mut self, end: Offset) {
+        let records = end.distance_from(self.base_offset);
+        self.last_offset_delta = i32::try_from(records - 1).expect("it is shorter than it was");
+    }
+}

@@ -1,0 +1,125 @@
+//! Loading a list of aborted transactions: from its file, or from the batches where the file is not what
+//! the checkpoint says. A list is never taken for empty because it cannot be read.
+
+use std::rc::Rc;
+
+use corelog_protocol::{Durability, Offset};
+
+use crate::log::ReadError;
+use crate::log::partition::{PartitionLog, file_lists};
+use crate::log::transactions::{Aborted, AbortedList, Scan, Summary};
+
+/// How far the batches were read, so that the next list goes on from there.
+#[derive(Default)]
+struct Rebuilding {
+    began: Offset,
+    at: Offset,
+    scan: Scan,
+}
+
+impl PartitionLog {
+    /// Has the whole of a list in memory when it returns, unless the list has left the log.
+    pub(super) async fn load_list(&self, list: &Rc<AbortedList>) -> Result<(), ReadError> {
+        self.load_or_rebuild(list, true, &mut Rebuilding::default())
+            .await
+    }
+
+    /// Looks at lists of a log that is being opened, the earliest first, and mends them. Beside each stands
+    /// whether its file may be right. One that cannot be mended fails the reads that need it, and no others.
+    pub(crate) async fn mend_lists(&self, lists: Vec<(Rc<AbortedList>, bool)>) {
+        let mut rebuilding = Rebuilding::default();
+        for (list, may_be_right) in lists {
+            let loaded = self.load_or_rebuild(&list, may_be_right, &mut rebuilding);
+            if let Err(error) = loaded.await {
+                tracing::error!(
+                    path = %list.path().display(),
+                    "a list of aborted transactions cannot be made anew, so its records cannot be read at \
+                     read_committed: {error}; stop the broker and run `corelog log verify`"
+                );
+                rebuilding = Rebuilding::default();
+            }
+            self.shard_segments.indexes.note_list(&list);
+        }
+    }
+
+    async fn load_or_rebuild(
+        &self,
+        list: &Rc<AbortedList>,
+        may_be_right: bool,
+        rebuilding: &mut Rebuilding,
+    ) -> Result<(), ReadError> {
+        // One at a time: who comes second finds it loaded.
+        let _loading = list.begin_loading().await;
+        let Some(forgotten) = list.forgotten_from(Offset::ZERO) else {
+            return Ok(());
+        };
+        if may_be_right && let Some(entries) = self.read_list(list, forgotten).await {
+            list.loaded(entries);
+            return Ok(());
+        }
+        if list.is_retired() {
+            return Ok(());
+        }
+        tracing::warn!(
+            path = %list.path().display(),
+            "the list of aborted transactions is missing or wrong: making it anew from the batches"
+        );
+        let entries = self.aborted_in_batches(list, forgotten, rebuilding).await?;
+        {
+            // A checkpoint may be appending to what it takes for the file.
+            let _held = self.hold_lists().await;
+            list.rebuilt(entries);
+        }
+        self.state_mut().list_was_rebuilt();
+        if self.resources.check().is_ok()
+            && let Err(failure) = file_lists(&[(self, self.end_offset_at(Durability::Sync))]).await
+        {
+            self.resources.fail(failure);
+        }
+        Ok(())
+    }
+
+    /// The first entries of a list's file, if they are what `summary` says.
+    async fn read_list(&self, list: &AbortedList, summary: Summary) -> Option<Vec<Aborted>> {
+        let _held = self.hold_lists().await;
+        if list.is_retired() {
+            return None;
+        }
+        let length = usize::try_from(summary.bytes()).ok()?;
+        let part = (list.path().to_owned(), 0, length);
+        let read = self.resources.storage.read_parts(vec![part]).await.pop()?;
+        summary.entries_in(&read.ok()?.0)
+    }
+
+    /// The entries that `summary` stands for, as far as the log still has their records.
+    async fn aborted_in_batches(
+        &self,
+        list: &Rc<AbortedList>,
+        summary: Summary,
+        rebuilding: &mut Rebuilding,
+    ) -> Result<Vec<Aborted>, ReadError> {
+        let base = {
+            let state = self.state();
+            let mut lists = state.transactions().lists().iter();
+            let own = lists.find(|(_, it)| Rc::ptr_eq(it, list));
+            *own.expect("a list that is not retired is in its log").0
+        };
+        let goes_on = (rebuilding.began..=rebuilding.at).contains(&summary.since);
+        if !goes_on || rebuilding.at > base {
+            *rebuilding = Rebuilding {
+                began: summary.since,
+                at: summary.since,
+                scan: Scan::default(),
+            };
+        }
+        let until = Offset::new(summary.last_offset.get().saturating_add(1));
+        let mut entries = Vec::new();
+        let read = self.each_batch(rebuilding.at, until, |batch, marker| {
+            let aborted = rebuilding.scan.note(batch.header(), marker);
+            entries.extend(aborted.filter(|it| it.last_offset >= base));
+        });
+        read.await?;
+        rebuilding.at = until;
+        Ok(entries)
+    }
+}

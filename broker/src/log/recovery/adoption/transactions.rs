@@ -1,0 +1,95 @@
+//! The transactions in a folder that is taken over.
+//!
+//! One that another broker left open is aborted: no coordinator here knows it, so nobody else would end
+//! it, and its producer's id may be given out again. The markers get a segment of their own, which is there
+//! whole or not at all, before anything speaks of the log: a start that is cut short reads them like the rest.
+
+use std::collections::BTreeMap;
+
+use corelog_protocol::record::{EndMarker, patch_base_offset};
+use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
+
+use super::{Adoption, Found, Whole};
+use crate::log::LogError;
+use crate::runtime::unix_millis;
+
+/// How the folders of the topic begin in which coordinators keep their transactions.
+const COORDINATORS_FOLDER: &str = "__transaction_state-";
+
+impl Adoption<'_> {
+    /// Another broker's coordinator would take its producers' ids, and its open transactions, for ours.
+    pub(super) fn refuse_coordinators_state(&self, found: &Found) -> Result<(), LogError> {
+        let name = self.folder.file_name().and_then(|name| name.to_str());
+        let number = name.and_then(|name| name.strip_prefix(COORDINATORS_FOLDER));
+        let is_coordinators = number.is_some_and(|number| number.parse::<u32>().is_ok());
+        if !is_coordinators || found.next_offset == Offset::ZERO {
+            return Ok(());
+        }
+        Err(self.suspect(format!(
+            "{} holds the transactions of another broker, whose producer ids mean nothing here: move the \
+             folder away and restart the broker",
+            self.folder.display()
+        )))
+    }
+
+    /// Ends the log with an abort marker for each transaction that is open, durably.
+    pub(super) async fn abort_open_transactions(
+        &self,
+        files: &mut BTreeMap<Offset, u64>,
+        found: &mut Found,
+    ) -> Result<(), LogError> {
+        let markers = self.markers_for_open(found);
+        if markers.is_empty() {
+            return Ok(());
+        }
+        // A torn end is taken for damage once another segment follows it.
+        let (&last, whole) = found.segments.last_key_value().expect("there is a segment");
+        self.cut_and_sync(last, files[&last], whole.bytes).await?;
+        files.insert(last, whole.bytes);
+
+        let (base, length) = (found.next_offset, markers.len() as u64);
+        let path = self.path(base);
+        let written = self.storage.replace_if_room(&path, &markers).await;
+        written.map_err(LogError::io("write", &path))?;
+        files.insert(base, length);
+        let walked = self.walk(base, length, found).await?;
+        if let Some(problem) = walked.stopped {
+            return self.refuse_damage(base, problem);
+        }
+        found.next_offset = walked.next_offset;
+        found.epochs.extend(walked.epochs);
+        let whole = Whole {
+            bytes: length,
+            index: walked.index,
+        };
+        found.segments.insert(base, whole);
+        Ok(())
+    }
+
+    fn markers_for_open(&self, found: &Found) -> Vec<u8> {
+        let last_epoch = found.epochs.last();
+        let leader_epoch = last_epoch.map_or(LeaderEpoch::ZERO, |(epoch, _)| *epoch);
+        let now = Timestamp::new(unix_millis());
+        let mut markers = Vec::new();
+        for (offset, open) in (found.next_offset.get()..).zip(found.transactions.open()) {
+            let (producer_id, producer_epoch, first_offset) = open;
+            tracing::warn!(
+                folder = %self.folder.display(),
+                producer_id = producer_id.get(),
+                first_offset = first_offset.get(),
+                "a transaction was open when the other broker stopped: it is aborted, even if that broker \
+                 had decided to commit it"
+            );
+            let marker = EndMarker {
+                producer_id,
+                producer_epoch,
+                outcome: TransactionOutcome::Abort,
+                coordinator_epoch: 0,
+            };
+            let mut batch = marker.batch(now).to_vec();
+            patch_base_offset(&mut batch, Offset::new(offset), leader_epoch);
+            markers.extend(batch);
+        }
+        markers
+    }
+}

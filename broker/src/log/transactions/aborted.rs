@@ -1,0 +1,86 @@
+//! An aborted transaction, in the bytes of Kafka's `.txnindex`. `broker/docs/on_disk_format.md` shows them.
+
+use corelog_protocol::{Offset, ProducerId};
+use crc32c::crc32c_append;
+
+/// Of the file beside a segment.
+pub(crate) const EXTENSION: &str = "txnindex";
+/// A version, which is 0, and four numbers.
+pub(crate) const ENTRY_BYTES: usize = 34;
+
+/// One entry of a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Aborted {
+    pub(crate) producer_id: ProducerId,
+    /// Of its first batch.
+    pub(crate) first_offset: Offset,
+    /// Of its marker.
+    pub(crate) last_offset: Offset,
+    /// No transaction that ends later begins below this.
+    pub(crate) last_stable_offset: Offset,
+}
+
+impl Aborted {
+    pub(crate) fn encode(&self) -> [u8; ENTRY_BYTES] {
+        let numbers = [
+            self.producer_id.get(),
+            self.first_offset.get(),
+            self.last_offset.get(),
+            self.last_stable_offset.get(),
+        ];
+        let mut bytes = [0; ENTRY_BYTES];
+        bytes[2..].copy_from_slice(numbers.map(i64::to_be_bytes).as_flattened());
+        bytes
+    }
+
+    /// `None` for another version, and for a negative number.
+    pub(crate) fn decode(bytes: &[u8; ENTRY_BYTES]) -> Option<Aborted> {
+        let (numbers, _) = bytes.strip_prefix(&[0, 0])?.as_chunks::<8>();
+        let number = |index: usize| i64::from_be_bytes(numbers[index]);
+        Some(Aborted {
+            producer_id: ProducerId::from_sentinel(number(0))?,
+            first_offset: Offset::from_sentinel(number(1))?,
+            last_offset: Offset::from_sentinel(number(2))?,
+            last_stable_offset: Offset::from_sentinel(number(3))?,
+        })
+    }
+}
+
+/// What a checkpoint says of a list: enough to know whether a file holds it, who needs it, and from
+/// which batches it can be made anew. The default is that of a list without entries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Summary {
+    pub(crate) entries: u32,
+    /// CRC-32C of their bytes.
+    pub(crate) crc: u32,
+    /// No transaction that was open at one of its markers begins below this.
+    pub(crate) since: Offset,
+    /// Of the last marker.
+    pub(crate) last_offset: Offset,
+}
+
+impl Summary {
+    /// Takes the next entry in.
+    pub(crate) fn push(&mut self, aborted: &Aborted) {
+        if self.entries == 0 {
+            self.since = aborted.first_offset.min(aborted.last_stable_offset);
+        }
+        self.entries += 1;
+        self.crc = crc32c_append(self.crc, &aborted.encode());
+        self.last_offset = aborted.last_offset;
+    }
+
+    /// Bytes of its entries.
+    pub(crate) fn bytes(&self) -> u64 {
+        u64::from(self.entries) * ENTRY_BYTES as u64
+    }
+
+    /// The entries in these bytes, if they are the ones that this speaks of.
+    pub(crate) fn entries_in(&self, bytes: &[u8]) -> Option<Vec<Aborted>> {
+        if bytes.len() as u64 != self.bytes() || crc32c::crc32c(bytes) != self.crc {
+            return None;
+        }
+        let (entries, _) = bytes.as_chunks::<ENTRY_BYTES>();
+        entries.iter().map(Aborted::decode).collect()
+    }
+}
