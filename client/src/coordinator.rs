@@ -1,12 +1,14 @@
-//! The way to a group's coordinator: looked up when first needed, and again when it turned out to be elsewhere.
+//! The way to the coordinator of a group or of a transactional id: looked up when first needed, and again when it turned
+//! out to be elsewhere.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     ConsumerGroupHeartbeatResponse, DeleteGroupsResponse, DescribeGroupsResponse,
-    FindCoordinatorRequest, ListGroupsResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetFetchResponse, RouteHint,
+    EndTransactionResponse, FindCoordinatorRequest, FindTransactionCoordinatorRequest,
+    InitTransactionsResponse, ListGroupsResponse, OffsetCommitResponse, OffsetDeleteResponse,
+    OffsetFetchResponse, RouteHint, StableOffsetFetchResponse, TransactionOffsetCommitResponse,
 };
 use tracing::debug;
 
@@ -16,8 +18,15 @@ use crate::error::{RequestError, words};
 
 pub(crate) struct Coordinator {
     cluster: Arc<Cluster>,
-    group: String,
+    subject: Subject,
     node: Mutex<Option<Node>>,
+}
+
+/// What a coordinator looks after.
+#[derive(Debug)]
+enum Subject {
+    Group(String),
+    Transactions(String),
 }
 
 /// What every answer of a coordinator says.
@@ -50,6 +59,32 @@ from_coordinator! {
     OffsetCommitResponse,
     OffsetFetchResponse,
     OffsetDeleteResponse,
+    InitTransactionsResponse,
+    EndTransactionResponse,
+}
+
+/// Of answers that are another one under a name of their own.
+macro_rules! from_coordinator_within {
+    ($($response:ty,)*) => {
+        $(impl FromCoordinator for $response {
+            fn error(&self) -> ErrorCode {
+                self.0.error()
+            }
+
+            fn error_message(&self) -> Option<&str> {
+                self.0.error_message()
+            }
+
+            fn hint(&self) -> Option<RouteHint> {
+                self.0.hint()
+            }
+        })*
+    };
+}
+
+from_coordinator_within! {
+    StableOffsetFetchResponse,
+    TransactionOffsetCommitResponse,
 }
 
 impl FromCoordinator for ListGroupsResponse {
@@ -92,9 +127,17 @@ from_coordinator_of_one! {
 
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, group: String) -> Self {
+        Self::of(cluster, Subject::Group(group))
+    }
+
+    pub(crate) fn of_transactions(cluster: Arc<Cluster>, transactional_id: String) -> Self {
+        Self::of(cluster, Subject::Transactions(transactional_id))
+    }
+
+    fn of(cluster: Arc<Cluster>, subject: Subject) -> Self {
         Self {
             cluster,
-            group,
+            subject,
             node: Mutex::new(None),
         }
     }
@@ -145,32 +188,46 @@ impl Coordinator {
         if let Some(node) = *self.node.lock().unwrap_or_else(PoisonError::into_inner) {
             return Ok(node);
         }
-        let request = FindCoordinatorRequest {
-            groups: vec![self.group.clone()],
+        let (request, found) = match &self.subject {
+            Subject::Group(group) => {
+                let groups = vec![group.clone()];
+                let found = self
+                    .cluster
+                    .call_any(&FindCoordinatorRequest { groups })
+                    .await?;
+                let mine = found.coordinators.into_iter().find(|it| it.group == *group);
+                let mine = mine.map(|it| (it.error, it.error_message, it.broker, it.shard));
+                ("FindCoordinator", mine)
+            }
+            Subject::Transactions(id) => {
+                let request = FindTransactionCoordinatorRequest {
+                    transactional_ids: vec![id.clone()],
+                };
+                let mut found = self
+                    .cluster
+                    .call_any(&request)
+                    .await?
+                    .coordinators
+                    .into_iter();
+                let mine = found.find(|it| it.transactional_id == *id);
+                let mine = mine.map(|it| (it.error, it.error_message, it.broker, it.shard));
+                ("FindTransactionCoordinator", mine)
+            }
         };
-        let found = self.cluster.call_any(&request).await?;
         let refused = |code, message| RequestError::Broker {
-            request: "FindCoordinator",
+            request,
             code,
             message,
         };
-        let coordinator = found
-            .coordinators
-            .into_iter()
-            .find(|coordinator| coordinator.group == self.group)
-            .ok_or_else(|| {
-                let what = "the broker's answer leaves the group out";
-                refused(ErrorCode::CoordinatorNotAvailable, what.to_owned())
-            })?;
-        if coordinator.error != ErrorCode::None {
-            let message = words(coordinator.error, coordinator.error_message);
-            return Err(refused(coordinator.error, message));
+        let (error, message, broker, shard) = found.ok_or_else(|| {
+            let what = "the broker's answer leaves it out";
+            refused(ErrorCode::CoordinatorNotAvailable, what.to_owned())
+        })?;
+        if error != ErrorCode::None {
+            return Err(refused(error, words(error, message)));
         }
-        let node = Node {
-            broker: coordinator.broker,
-            shard: coordinator.shard,
-        };
-        debug!(group = self.group, %node, "coordinator found");
+        let node = Node { broker, shard };
+        debug!(subject = ?self.subject, %node, "coordinator found");
         self.set(Some(node));
         Ok(node)
     }

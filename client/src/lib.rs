@@ -109,6 +109,7 @@ mod owning;
 mod producer;
 mod record;
 mod requests;
+mod transform;
 mod troubles;
 
 pub use admin::{
@@ -121,10 +122,11 @@ pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_is
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
 pub use error::{
     AdminError, ConfigError, ConnectError, ConnectionError, ConsumeError, GroupError, ProduceError,
-    RequestError,
+    Remedy, RequestError, TransactionError, TransformError,
 };
 pub use group::{
-    CommittedOffset, GroupConsumer, Listening, PendingCommit, Rebalance, RebalanceListener,
+    CommittedOffset, GroupConsumer, GroupOffsets, Listening, PendingCommit, Rebalance,
+    RebalanceListener,
 };
 pub use metadata::PartitionInfo;
 pub use offsets::ListedOffset;
@@ -135,6 +137,7 @@ pub use producer::{
 pub use record::{
     ConsumerRecord, Header, ProducerRecord, RecordHeader, RecordMetadata, TopicPartition,
 };
+pub use transform::{Output, Transform};
 
 pub use corelog_protocol::{
     Acks, BrokerId, Compression, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset,

@@ -23,20 +23,26 @@ pub(crate) struct GroupSettings {
 impl GroupSettings {
     pub(crate) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
         let mut keys = Keys::of(config);
-        let consumer = ConsumerSettings::read_keys(&mut keys)?;
-        let group_id = name(&mut keys, "group.id")?;
-        let instance_id = name(&mut keys, "group.instance.id")?;
+        let settings = Self::read_keys(&mut keys)?;
+        keys.finish(Role::GroupConsumer)?;
+        Ok(settings)
+    }
+
+    pub(super) fn read_keys(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+        let consumer = ConsumerSettings::read_keys(keys)?;
+        let group_id = name(keys, "group.id")?;
+        let instance_id = name(keys, "group.instance.id")?;
         // Programs of Kafka's clients choose this one by name. There is no other here.
         keys.choice("group.protocol", (), &[("consumer", ())])?;
-        let assignor = name(&mut keys, "group.remote.assignor")?;
-        let rack = name(&mut keys, "client.rack")?;
+        let assignor = name(keys, "group.remote.assignor")?;
+        let rack = name(keys, "client.rack")?;
         let automatic = keys.choice(
             "enable.auto.commit",
             true,
             &[("true", true), ("false", false)],
         )?;
         let interval = keys.millis("auto.commit.interval.ms", 5_000, 1..=MAX_MS)?;
-        let settings = Self {
+        Ok(Self {
             consumer,
             group_id: group_id.ok_or(ConfigError::MissingValue { name: "group.id" })?,
             instance_id,
@@ -44,9 +50,7 @@ impl GroupSettings {
             rack,
             auto_commit: automatic.then_some(interval),
             max_poll_interval: keys.millis("max.poll.interval.ms", 300_000, 1..=MAX_MS)?,
-        };
-        keys.finish(Role::GroupConsumer)?;
-        Ok(settings)
+        })
     }
 }
 

@@ -93,6 +93,7 @@ impl<'a> Keys<'a> {
     /// Refuses names that nobody asked for.
     pub(super) fn finish(mut self, role: Role) -> Result<(), ConfigError> {
         self.known.sort_unstable();
+        self.known.dedup();
         for (name, _) in self.config.iter() {
             if self.known.binary_search(&name).is_err() {
                 return Err(ConfigError::UnknownName {

@@ -8,6 +8,7 @@ mod group;
 mod iso_duration;
 mod keys;
 mod settings;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,7 @@ pub(crate) use settings::{
     AdminSettings, BackoffSettings, ConnectionSettings, ConsumerSettings, KeyHash, ProducerSettings,
 };
 pub use settings::{AutoOffsetReset, FetchMode, Partitioner};
+pub(crate) use transactions::{TransactionSettings, TransformSettings};
 
 use crate::error::ConfigError;
 
@@ -95,6 +97,7 @@ pub(crate) enum Role {
     Producer,
     Consumer,
     GroupConsumer,
+    Transform,
     Admin,
 }
 
@@ -104,6 +107,7 @@ impl fmt::Display for Role {
             Self::Producer => "producer",
             Self::Consumer => "consumer",
             Self::GroupConsumer => "group consumer",
+            Self::Transform => "transform",
             Self::Admin => "admin client",
         })
     }

@@ -6,7 +6,7 @@ use corelog_protocol::{Acks, Compression, IsolationLevel};
 
 use super::iso_duration::parse_iso_duration;
 use super::keys::Keys;
-use super::{ClientConfig, ConfigError, Role};
+use super::{ClientConfig, ConfigError, Role, TransactionSettings};
 
 pub(super) const MAX_MS: u64 = i32::MAX as u64;
 const MAX_BYTES: u32 = 1 << 30;
@@ -120,12 +120,19 @@ pub(crate) struct ProducerSettings {
     pub(crate) delivery_timeout: Duration,
     pub(crate) partitioner: Partitioner,
     pub(crate) key_hash: KeyHash,
+    pub(crate) transactions: Option<TransactionSettings>,
 }
 
 impl ProducerSettings {
     pub(crate) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
         let mut keys = Keys::of(config);
-        let connection = ConnectionSettings::read(&mut keys)?;
+        let settings = Self::read_keys(&mut keys)?;
+        keys.finish(Role::Producer)?;
+        Ok(settings)
+    }
+
+    pub(super) fn read_keys(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+        let connection = ConnectionSettings::read(keys)?;
         let linger = keys.millis("linger.ms", 5, 0..=MAX_MS)?;
         let least_delivery = linger + connection.request_timeout;
         let default_delivery = Duration::from_secs(120).max(least_delivery);
@@ -167,10 +174,11 @@ impl ProducerSettings {
                 ("consistent_random", (Partitioner::Sticky, KeyHash::Crc32)),
             ],
         )?;
-        let settings = Self {
+        let lacking = read_idempotence(keys, acks, retries, max_in_flight)?;
+        Ok(Self {
             connection,
             acks,
-            idempotent: read_idempotence(&mut keys, acks, retries, max_in_flight)?,
+            idempotent: lacking.is_none(),
             batch_bytes: keys.number("batch.size", DEFAULT_BATCH_BYTES, 0..=MAX_BYTES as usize)?,
             linger,
             buffer_bytes: keys.number("buffer.memory", 32 << 20, 16 << 10..=1 << 40)?,
@@ -196,19 +204,19 @@ impl ProducerSettings {
             delivery_timeout,
             partitioner,
             key_hash,
-        };
-        keys.finish(Role::Producer)?;
-        Ok(settings)
+            transactions: TransactionSettings::read(keys, lacking)?,
+        })
     }
 }
 
-/// `enable.idempotence`: on, unless it was not asked for and another setting excludes it, as in Kafka's producer.
+/// `enable.idempotence`: on, unless it was not asked for and another setting excludes it, as in Kafka's producer. Returns
+/// the setting that it lacks if it is off.
 fn read_idempotence(
     keys: &mut Keys<'_>,
     acks: Acks,
     retries: u32,
     max_in_flight: usize,
-) -> Result<bool, ConfigError> {
+) -> Result<Option<&'static str>, ConfigError> {
     const NAME: &str = "enable.idempotence";
     let is_asked_for = keys.text(NAME).is_some();
     let wanted = keys.choice(NAME, true, &[("true", true), ("false", false)])?;
@@ -219,7 +227,7 @@ fn read_idempotence(
     } else if max_in_flight > IN_FLIGHT_MAX {
         "max.in.flight.requests.per.connection of at most 5"
     } else {
-        return Ok(wanted);
+        return Ok((!wanted).then_some("enable.idempotence=true"));
     };
     if wanted && is_asked_for {
         return Err(ConfigError::InvalidValue {
@@ -228,7 +236,7 @@ fn read_idempotence(
             expected: format!("false, or {hindrance}"),
         });
     }
-    Ok(false)
+    Ok(Some(hindrance))
 }
 
 /// The broker remembers so many batches of a producer and partition.

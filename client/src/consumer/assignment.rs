@@ -57,6 +57,8 @@ struct State {
     last_fetched_epoch: Option<LeaderEpoch>,
     /// Who wrote the last record before the position.
     position_epoch: Option<LeaderEpoch>,
+    /// The position before the first poll that moved it.
+    first_position: Option<Offset>,
     /// The topic meant, where a group's coordinator named it: another one of its name is not read.
     topic_id: Option<TopicId>,
     /// About to be given up: nothing of it is returned any more.
@@ -73,6 +75,7 @@ impl State {
             route: None,
             last_fetched_epoch: None,
             position_epoch: None,
+            first_position: None,
             topic_id: None,
             withheld: false,
         }
@@ -287,6 +290,10 @@ impl Assignment {
         }
     }
 
+    pub(super) fn first_position(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.partitions.get(partition)?.first_position
+    }
+
     /// Notes how far `poll` has come.
     pub(super) fn advance(
         &mut self,
@@ -296,11 +303,12 @@ impl Assignment {
         epoch: Option<LeaderEpoch>,
     ) {
         if let Some(state) = self.current(partition, generation) {
-            match &mut state.target {
-                Target::At { position, .. } => *position = to,
-                Target::Stopped { position } => *position = Some(to),
-                Target::Seeking(_) => {}
-            }
+            let from = match &mut state.target {
+                Target::At { position, .. } => Some(std::mem::replace(position, to)),
+                Target::Stopped { position } => position.replace(to),
+                Target::Seeking(_) => None,
+            };
+            state.first_position = state.first_position.or(from);
             state.position_epoch = epoch.or(state.position_epoch);
         }
     }

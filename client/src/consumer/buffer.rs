@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use corelog_protocol::Offset;
+use corelog_protocol::native::AbortedTransaction;
 use tokio::sync::Notify;
 
 use crate::error::ConsumeError;
@@ -21,8 +22,12 @@ pub(super) struct Portion {
 }
 
 pub(super) enum Content {
-    /// Whole batches, checked.
-    Batches { bytes: Bytes, hold: Option<Hold> },
+    /// Whole batches, checked, and the aborted transactions among them.
+    Batches {
+        bytes: Bytes,
+        aborted: Vec<AbortedTransaction>,
+        hold: Option<Hold>,
+    },
     /// The position is outside the log.
     OutOfRange(Offset),
     /// The log was cut back to this offset by a new leader.

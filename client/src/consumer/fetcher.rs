@@ -297,6 +297,7 @@ impl Work<'_> {
                 content: Content::Batches {
                     hold: Some(self.window.hold(bytes.len())),
                     bytes: bytes.slice(..checked.bytes),
+                    aborted: answer.aborted.clone(),
                 },
             });
         }

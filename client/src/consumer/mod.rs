@@ -9,6 +9,7 @@ mod batch;
 mod buffer;
 mod coordinator;
 mod fetcher;
+mod hidden;
 mod poll;
 mod shared;
 
@@ -67,9 +68,12 @@ use shared::Shared;
 /// | `fetch.min.bytes` | 1 | an answer waits for so many |
 /// | `fetch.max.wait.ms` | 500 | but no longer than this |
 /// | `max.poll.records` | 500 | most records of one `poll` |
-/// | `isolation.level` | `read_uncommitted` | `read_committed` leaves out what a transaction has not committed |
+/// | `isolation.level` | `read_uncommitted` | `read_committed` leaves out the records of aborted transactions, and reads no further than to the first record of one that is open |
 /// | `check.crcs` | `true` | whether the checksum of each batch is compared |
 /// | `default.api.timeout.ms` | 60000 | how long offsets are asked for |
+///
+/// The marker that ends a transaction takes an offset and is never returned. Offsets have gaps there, and the position
+/// moves past it.
 pub struct Consumer {
     shared: Arc<Shared>,
     poller: Poller,
@@ -392,6 +396,11 @@ impl Consumer {
     /// How far every partition that has a position was polled.
     pub(crate) fn progress(&self) -> Vec<Progress> {
         self.shared.assignment().progress()
+    }
+
+    /// Where a partition stood before anything of it was polled; none if nothing was.
+    pub(crate) fn first_position(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.shared.assignment().first_position(partition)
     }
 
     /// What there is now, up to `limit` records.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
@@ -11,6 +11,7 @@ use super::assignment::{Assignment, SeekTo};
 use super::batch::{BatchReader, ConsumerBatch};
 use super::buffer::{Content, Hold, Portion};
 use super::coordinator::fail;
+use super::hidden::Hidden;
 use super::shared::Shared;
 use crate::config::AutoOffsetReset;
 use crate::error::ConsumeError;
@@ -40,6 +41,7 @@ struct OpenPortion {
     generation: u64,
     /// The batches not yet looked at.
     rest: Bytes,
+    hidden: Hidden,
     /// The batch looked at last, while records of it are left.
     batch: Option<BatchReader>,
     /// Where the partition stands after what was returned.
@@ -105,6 +107,9 @@ impl Poller {
                 Ok(true) => {
                     let portion = self.open.as_mut().expect("a portion was just opened");
                     let result = take(portion, limit - taken.len(), taken);
+                    if result.is_ok() {
+                        portion.pass_hidden();
+                    }
                     portion.note_position(shared);
                     if let Err(error) = &result {
                         let (partition, generation) =
@@ -148,8 +153,14 @@ impl Poller {
                 content,
             } = portion;
             match content {
-                Content::Batches { bytes, hold } => {
-                    let portion = OpenPortion::new(shared, partition, generation, bytes, hold);
+                Content::Batches {
+                    bytes,
+                    aborted,
+                    hold,
+                } => {
+                    let hidden = Hidden::new(aborted);
+                    let portion =
+                        OpenPortion::new(shared, partition, generation, bytes, hidden, hold);
                     self.open = Some(Box::new(portion));
                     return Ok(true);
                 }
@@ -262,6 +273,7 @@ impl OpenPortion {
         partition: TopicPartition,
         generation: u64,
         bytes: Bytes,
+        hidden: Hidden,
         hold: Option<Hold>,
     ) -> Self {
         let position = shared.assignment().position(&partition);
@@ -269,6 +281,7 @@ impl OpenPortion {
             partition,
             generation,
             rest: bytes,
+            hidden,
             batch: None,
             position,
             epoch: None,
@@ -289,15 +302,26 @@ impl OpenPortion {
         }
     }
 
-    /// Splits the next batch off, with the offset after it.
-    fn next_batch(&mut self) -> Option<(Bytes, Offset)> {
-        if self.rest.is_empty() {
-            return None;
+    /// Moves the position past hidden batches that come next, so that a reader which has all records stands at the end.
+    /// Returns the size of the batch behind them, its leader epoch, and the offset after it.
+    fn pass_hidden(&mut self) -> Option<(usize, Option<LeaderEpoch>, Offset)> {
+        while self.batch.is_none() && !self.rest.is_empty() {
+            let (view, _) =
+                BatchView::parse(&self.rest).expect("it was parsed when it was fetched");
+            let (size, epoch) = (view.size_in_bytes(), view.partition_leader_epoch());
+            if !self.hidden.hides(&view) {
+                return Some((size, epoch, view.next_offset()));
+            }
+            (self.position, self.epoch) = (Some(view.next_offset()), epoch);
+            self.rest.advance(size);
         }
-        let (view, _) = BatchView::parse(&self.rest).expect("it was parsed when it was fetched");
-        let next_offset = view.next_offset();
-        let size = view.size_in_bytes();
-        self.epoch = view.partition_leader_epoch();
+        None
+    }
+
+    /// Splits the next batch off that is not hidden, with the offset after it.
+    fn next_batch(&mut self) -> Option<(Bytes, Offset)> {
+        let (size, epoch, next_offset) = self.pass_hidden()?;
+        self.epoch = epoch;
         Some((self.rest.split_to(size), next_offset))
     }
 

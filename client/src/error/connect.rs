@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_protocol::nearest_name;
 use thiserror::Error;
 
-use super::RequestError;
+use super::{RequestError, TransactionError};
 
 /// A setting that a client cannot be built with.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -72,6 +72,9 @@ pub enum ConnectError {
         /// What the last attempt met.
         last: RequestError,
     },
+    /// The producer could not take its `transactional.id` over.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
 }
 
 fn outcome(last: &RequestError, waited: &Duration) -> String {
@@ -88,6 +91,7 @@ impl ConnectError {
         match self {
             Self::Config(_) => false,
             Self::Unreachable { last, .. } => last.is_retriable(),
+            Self::Transaction(error) => error.is_retriable(),
         }
     }
 }

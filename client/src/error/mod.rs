@@ -7,6 +7,7 @@ mod connection;
 mod consume;
 mod group;
 mod produce;
+mod transaction;
 
 use std::fmt;
 
@@ -18,6 +19,7 @@ pub use connection::{ConnectionError, RequestError};
 pub use consume::ConsumeError;
 pub use group::GroupError;
 pub use produce::ProduceError;
+pub use transaction::{Remedy, TransactionError, TransformError};
 
 /// Joins the broker's words with the code's own sentence where the broker said nothing.
 pub(crate) fn words(code: ErrorCode, message: Option<impl fmt::Display>) -> String {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use corelog_protocol::{ErrorCode, PartitionIndex};
 use thiserror::Error;
 
+use super::TransactionError;
 use crate::record::TopicPartition;
 
 /// A record that was not accepted, or not acknowledged.
@@ -94,6 +95,12 @@ pub enum ProduceError {
         /// The limit that it exceeds.
         reason: String,
     },
+    /// The producer has a `transactional.id`, and no transaction that takes records.
+    #[error(transparent)]
+    Transaction(Box<TransactionError>),
+    /// The record's transaction failed or was aborted before the record was acknowledged.
+    #[error("the record's transaction is aborted")]
+    Aborted,
     /// The producer was closed before the record was acknowledged. It may have been written.
     #[error("the producer is closed")]
     Closed,
@@ -123,6 +130,8 @@ impl ProduceError {
             | Self::RecordTooLarge { .. }
             | Self::Unencodable { .. }
             | Self::Unsendable { .. }
+            | Self::Transaction(_)
+            | Self::Aborted
             | Self::Closed => false,
         }
     }

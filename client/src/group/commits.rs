@@ -300,7 +300,7 @@ impl Attempt<'_> {
 }
 
 /// A topic that is gone stays gone, whatever its code says of retries: another one of its name has another id.
-fn is_worth_another_try(code: ErrorCode) -> bool {
+pub(super) fn is_worth_another_try(code: ErrorCode) -> bool {
     code.is_retriable()
         && !matches!(
             code,

@@ -7,6 +7,7 @@ use corelog_protocol::Offset;
 
 use super::member::Member;
 use super::offsets::CommittedOffset;
+use super::transactional::GroupOffsets;
 use crate::consumer::SeekTo;
 use crate::error::GroupError;
 use crate::record::TopicPartition;
@@ -66,6 +67,12 @@ impl Rebalance<'_> {
     /// The partition is not assigned.
     pub async fn seek(&mut self, partition: &TopicPartition, to: SeekTo) -> Result<(), GroupError> {
         self.member.seek(partition, to).await
+    }
+
+    /// The positions for a transaction, as [`GroupConsumer::offsets`](crate::GroupConsumer::offsets).
+    #[must_use]
+    pub fn offsets(&self) -> GroupOffsets {
+        self.member.offsets()
     }
 
     /// Commits, as [`GroupConsumer::commit`](crate::GroupConsumer::commit).

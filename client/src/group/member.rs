@@ -14,6 +14,7 @@ use super::commits::Outcome;
 use super::holdings::{IdPartition, Owned};
 use super::offsets::{self, CommittedOffset};
 use super::shared::Shared;
+use super::transactional::GroupOffsets;
 use crate::consumer::{Beginning, Consumer, SeekTo};
 use crate::error::GroupError;
 use crate::record::TopicPartition;
@@ -166,6 +167,37 @@ impl Member {
             .collect()
     }
 
+    /// The position of every partition that was polled from, whether or not it is still owned.
+    pub(super) fn offsets(&self) -> GroupOffsets {
+        let positions = self.reader.progress().into_iter().map(|progress| {
+            let committed = CommittedOffset {
+                leader_epoch: progress.epoch,
+                ..CommittedOffset::from(progress.position)
+            };
+            (progress.partition, committed)
+        });
+        GroupOffsets::of_member(self, positions)
+    }
+
+    /// The coordinator is asked, since a commit whose answer was lost may have moved the offsets.
+    pub(super) async fn rewind(&mut self) -> Result<(), GroupError> {
+        let owned = self.shared.membership().holdings.owned();
+        let names = owned.iter().map(|it| (it.id, it.name.clone())).collect();
+        let mut committed = offsets::fetch(&self.shared, &names).await?;
+        for partition in owned {
+            let committed = committed.remove(&partition.name).flatten();
+            if let Some(committed) = &committed {
+                let holdings = &mut self.shared.membership().holdings;
+                holdings.note_committed(&partition, committed.offset);
+            }
+            let first = self.reader.first_position(&partition.name);
+            if let Some(offset) = committed.map(|it| it.offset).or(first) {
+                self.seek(&partition.name, SeekTo::Offset(offset)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// The positions that the coordinator does not have yet.
     fn uncommitted(&self) -> Vec<(Owned, CommittedOffset)> {
         let mut positions = self.positions();
@@ -174,7 +206,7 @@ impl Member {
         positions
     }
 
-    fn owned_by_name(&self) -> HashMap<TopicPartition, Owned> {
+    pub(super) fn owned_by_name(&self) -> HashMap<TopicPartition, Owned> {
         let owned = self.shared.membership().holdings.owned();
         owned
             .into_iter()

@@ -14,6 +14,7 @@ mod membership;
 mod offsets;
 mod shared;
 mod starts;
+mod transactional;
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
@@ -28,6 +29,8 @@ use tokio::time::Instant;
 
 pub use listener::{Listening, Rebalance, RebalanceListener};
 pub use offsets::CommittedOffset;
+pub use transactional::GroupOffsets;
+pub(crate) use transactional::NotTaken;
 
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, GroupSettings};
@@ -70,6 +73,9 @@ use shared::Shared;
 /// again after a crash. Without it, [`commit`](Self::commit) and its like decide.
 ///
 /// # What counts exactly once
+///
+/// A program whose results are records commits them and the offsets in one transaction: see [`Transform`](crate::Transform),
+/// or [`offsets`](Self::offsets) for a loop of its own.
 ///
 /// A program that keeps its results in a store of its own keeps the offsets there as well, and writes both in one step: then
 /// they agree, whatever crashes. Its listener's [`assigned`](RebalanceListener::assigned) seeks each partition to the offset
@@ -121,7 +127,10 @@ impl GroupConsumer {
     /// # Errors
     /// A setting that is unknown, missing or out of range; no bootstrap server that answers.
     pub async fn new(config: &ClientConfig) -> Result<Self, ConnectError> {
-        let settings = GroupSettings::read(config)?;
+        Self::start(GroupSettings::read(config)?).await
+    }
+
+    pub(crate) async fn start(settings: GroupSettings) -> Result<Self, ConnectError> {
         let consumer = &settings.consumer;
         let cluster = Cluster::connect(consumer.connection.clone(), consumer.api_timeout).await?;
         let reader = Consumer::start(consumer.clone(), Arc::clone(&cluster));
@@ -204,7 +213,7 @@ impl GroupConsumer {
         limit: usize,
     ) -> Result<ConsumerRecords, GroupError> {
         let mut records = Vec::new();
-        self.poll_with(timeout, |reader| {
+        self.poll_with(timeout, Parting::Now, |reader| {
             reader.take_records(limit, &mut records)?;
             Ok(!records.is_empty())
         })
@@ -222,7 +231,7 @@ impl GroupConsumer {
         limit: usize,
     ) -> Result<Vec<ConsumerBatch>, GroupError> {
         let mut batches = Vec::new();
-        self.poll_with(timeout, |reader| {
+        self.poll_with(timeout, Parting::Now, |reader| {
             reader.take_batches(limit, &mut batches)?;
             Ok(!batches.is_empty())
         })
@@ -230,19 +239,40 @@ impl GroupConsumer {
         Ok(batches)
     }
 
+    /// As [`poll`](Self::poll), but gives no partition up: `None` says that [`rebalance`](Self::rebalance) is due.
+    pub(crate) async fn poll_until_rebalance(
+        &mut self,
+        timeout: Duration,
+    ) -> Result<Option<ConsumerRecords>, GroupError> {
+        let limit = self.member.shared.settings.consumer.max_poll_records;
+        let mut records = Vec::new();
+        let polled = self.poll_with(timeout, Parting::Later, |reader| {
+            reader.take_records(limit, &mut records)?;
+            Ok(!records.is_empty())
+        });
+        Ok(polled.await?.then_some(records))
+    }
+
+    /// Gives up the partitions that are lost or another member's.
+    pub(crate) async fn rebalance(&mut self) {
+        self.reconcile(Parting::Now).await;
+    }
+
+    /// False if it has not polled, because partitions are to be given up first.
     async fn poll_with(
         &mut self,
         timeout: Duration,
+        parting: Parting,
         mut take: impl FnMut(&mut Consumer) -> Result<bool, ConsumeError>,
-    ) -> Result<(), GroupError> {
+    ) -> Result<bool, GroupError> {
         let deadline = Instant::now() + timeout;
         let _polling = Polling::begin(&self.member.shared);
         let within = self.member.shared.settings.consumer.api_timeout;
         loop {
             // Whatever earlier polls returned is processed.
             self.member.commit_when_due();
-            if self.member.is_behind() {
-                self.reconcile().await;
+            if self.member.is_behind() && !self.reconcile(parting).await {
+                return Ok(false);
             }
             let error = self
                 .member
@@ -253,7 +283,7 @@ impl GroupConsumer {
                 return Err(error);
             }
             if take(&mut self.member.reader)? {
-                return Ok(());
+                return Ok(true);
             }
             let next_commit = self.member.next_commit().unwrap_or(deadline);
             let Member {
@@ -264,15 +294,16 @@ impl GroupConsumer {
                 _ = changes.changed() => self.member.is_behind = true,
                 () = tokio::time::sleep_until(next_commit.min(deadline)) => {
                     if Instant::now() >= deadline {
-                        return Ok(());
+                        return Ok(true);
                     }
                 }
             }
         }
     }
 
-    /// Does what the coordinator wants done with the partitions, as far as nothing is to be waited for.
-    async fn reconcile(&mut self) {
+    /// Does what the coordinator wants done with the partitions, as far as nothing is to be waited for. False if
+    /// partitions are to be given up, and `parting` does not allow it.
+    async fn reconcile(&mut self, parting: Parting) -> bool {
         let Self { member, listener } = self;
         loop {
             if !member.to_announce.is_empty() {
@@ -285,6 +316,7 @@ impl GroupConsumer {
             }
             let pending = member.shared.membership().holdings.pending();
             match pending {
+                Pending::Lost(_) | Pending::Revoke(_) if parting == Parting::Later => return false,
                 Pending::Lost(lost) => {
                     let lost = names(&lost);
                     member.revocation = None;
@@ -301,7 +333,7 @@ impl GroupConsumer {
                     let Some(leaving) = member.revocable() else {
                         // The commit's end is a change too.
                         member.is_behind = false;
-                        return;
+                        return true;
                     };
                     let partitions = names(&leaving);
                     if let Some(listener) = listener {
@@ -318,7 +350,7 @@ impl GroupConsumer {
                 Pending::Take => member.take_in(),
                 Pending::Nothing => {
                     member.is_behind = false;
-                    return;
+                    return true;
                 }
             }
         }
@@ -452,6 +484,30 @@ impl GroupConsumer {
         Ok(PendingCommit { outcome })
     }
 
+    /// The position of every partition, for [`Producer::commit_offsets`](crate::Producer::commit_offsets): everything that
+    /// was polled counts as processed once that transaction commits. The consumer needs `enable.auto.commit=false` and
+    /// `isolation.level=read_committed`; with the latter it also waits, before it begins with a partition, until no open
+    /// transaction has an offset of it.
+    #[must_use]
+    pub fn offsets(&self) -> GroupOffsets {
+        self.member.offsets()
+    }
+
+    /// As [`offsets`](Self::offsets), with those that the program names.
+    #[must_use]
+    pub fn offsets_at(&self, offsets: &[(TopicPartition, CommittedOffset)]) -> GroupOffsets {
+        GroupOffsets::of_member(&self.member, offsets.iter().cloned())
+    }
+
+    /// Moves every partition back to the group's committed offset, or to where this member began with it if there is none:
+    /// after [`Producer::abort`](crate::Producer::abort), `poll` returns the aborted transaction's records again.
+    ///
+    /// # Errors
+    /// No answer within `default.api.timeout.ms`; no partition has moved then.
+    pub async fn rewind(&mut self) -> Result<(), GroupError> {
+        self.member.rewind().await
+    }
+
     /// Commits what goes by itself, waits for commits under way, gives all partitions up and leaves the group, so that its
     /// other members need not wait for a time-out. A static member leaves for now only.
     ///
@@ -468,7 +524,7 @@ impl GroupConsumer {
     pub async fn unsubscribe(&mut self) -> Result<(), GroupError> {
         let start = Instant::now();
         // Whatever was lost before is not committed.
-        self.reconcile().await;
+        self.reconcile(Parting::Now).await;
         let committed = self.member.finish_commits().await;
         let Self { member, listener } = self;
         let owned = names(&member.shared.membership().holdings.owned());
@@ -509,6 +565,14 @@ impl GroupConsumer {
             }
         }
     }
+}
+
+/// When a poll gives up partitions that are no longer the member's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Parting {
+    Now,
+    /// When the transaction that has read them has ended.
+    Later,
 }
 
 /// While it lives, the caller is in `poll`.

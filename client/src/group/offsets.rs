@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use corelog_protocol::native::{MemberEpoch, OffsetFetchRequest};
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
+use corelog_protocol::native::{
+    MemberEpoch, OffsetFetchRequest, OffsetFetchResponse, StableOffsetFetchRequest,
+};
+use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 use super::holdings::{IdPartition, by_topic};
 use super::shared::Shared;
 use crate::backoff::Backoff;
-use crate::error::{GroupError, words};
+use crate::error::{GroupError, RequestError, words};
 use crate::record::{ConsumerRecord, TopicPartition};
 
 /// How far a group has come with a partition.
@@ -75,7 +77,7 @@ pub(super) async fn fetch_once(
         member,
         topics: Some(by_topic(partitions)),
     };
-    let response = match shared.coordinator.call(&request).await {
+    let response = match ask(shared, request).await {
         Ok(response) => response,
         Err(error) if error.is_retriable() => return Err(Unfetched::Again(error.to_string())),
         Err(error) => return Err(Unfetched::Never(error.into())),
@@ -123,6 +125,25 @@ pub(super) async fn fetch_once(
         }
     }
     Ok(fetched)
+}
+
+/// A reader of committed records must not begin at an offset that an open transaction is about to move (KIP-447).
+async fn ask(
+    shared: &Shared,
+    request: OffsetFetchRequest,
+) -> Result<OffsetFetchResponse, RequestError> {
+    if shared.settings.consumer.isolation == IsolationLevel::ReadUncommitted {
+        return shared.coordinator.call(&request).await;
+    }
+    let stable = StableOffsetFetchRequest(request);
+    match shared.coordinator.call(&stable).await {
+        // A broker without transactions has only stable offsets.
+        Err(RequestError::Broker {
+            code: ErrorCode::UnsupportedVersion,
+            ..
+        }) => shared.coordinator.call(&stable.0).await,
+        answer => Ok(answer?.0),
+    }
 }
 
 /// Asks again and again while the coordinator is not to be had, for at most `default.api.timeout.ms`.

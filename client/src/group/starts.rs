@@ -84,6 +84,12 @@ async fn find_some(
     for (id, (code, message)) in &fetched.refused {
         debug!(?id, %code, message, "the committed offset is not known yet");
     }
+    let troubles = shared.cluster.troubles();
+    let what = format!("the offsets of group {}", shared.settings.group_id);
+    match fetched.refused.values().next() {
+        Some((code, message)) => troubles.refused(&what, &format_args!("{code}: {message}")),
+        None => troubles.served(&what),
+    }
     wanted
         .iter()
         .filter_map(|(id, round)| {

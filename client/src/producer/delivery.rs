@@ -68,6 +68,20 @@ impl BatchOutcome {
         }
     }
 
+    /// True if all its records are acknowledged.
+    pub(super) fn is_written(&self) -> bool {
+        self.is_settled() && self.failure().is_none()
+    }
+
+    /// Why records of it have failed, if some have.
+    pub(super) fn failure(&self) -> Option<ProduceError> {
+        match self.fate.get()? {
+            Fate::Written(_) => None,
+            Fate::Failed(error) => Some(error.clone()),
+            Fate::Split(parts) => parts.iter().find_map(|part| part.outcome.failure()),
+        }
+    }
+
     fn wakers(&self) -> std::sync::MutexGuard<'_, Vec<Waker>> {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }

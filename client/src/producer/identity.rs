@@ -30,7 +30,13 @@ impl IdentitySource {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, identity: Identity) {
+    /// That of the transaction that is open, or of the next one.
+    pub(super) fn of_transaction(&self) -> Identity {
+        self.current()
+            .expect("a producer with transactions is built with an identity")
+    }
+
+    pub(super) fn set(&self, identity: Identity) {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(identity);
     }
 }

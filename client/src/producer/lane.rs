@@ -6,6 +6,7 @@
 //! overtakes or is overtaken on this side.
 
 mod routing;
+mod transactional;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -26,6 +27,7 @@ use crate::error::ProduceError;
 use crate::record::{ProducerRecord, TopicPartition};
 
 pub(super) use routing::Route;
+use transactional::{Standing, aborted};
 
 pub(super) struct Lane {
     partition: TopicPartition,
@@ -44,6 +46,7 @@ struct LaneState {
     accepted_bytes: usize,
     /// The batches' numbers, where the producer is idempotent.
     sequences: Option<Sequences>,
+    standing: Standing,
     route: Option<Route>,
     /// Of the route, or of the one before.
     topic_id: Option<TopicId>,
@@ -70,9 +73,11 @@ pub(super) enum Appended {
     WantsNewBatch,
     /// So many bytes of memory are needed first.
     WantsMemory(usize),
+    /// The lane has to enter a transaction first.
+    WantsTransaction,
 }
 
-/// Batches of a partition that is no more, and what their records are to be told.
+/// Batches of a partition that is no more or of a transaction that is aborted, and what their records are to be told.
 pub(super) struct Gone {
     batches: Vec<SealedBatch>,
     error: ProduceError,
@@ -121,6 +126,7 @@ impl Lane {
                 usual_bytes: 0,
                 accepted_bytes: usize::MAX,
                 sequences: identity.map(Sequences::new),
+                standing: Standing::Free,
                 route: None,
                 topic_id: None,
                 under_way_at: Weak::new(),
@@ -208,6 +214,9 @@ impl Lane {
         }
         if let Some(partitions) = state.gone {
             return (Err(self.no_such_partition(partitions)), [None, None]);
+        }
+        if matches!(state.standing, Standing::Outside | Standing::Aborted) {
+            return (Ok(Appended::WantsTransaction), [None, None]);
         }
         let batch_bytes = state.batch_bytes(settings);
         let mut full = None;
@@ -357,8 +366,8 @@ impl Lane {
     }
 
     /// The broker misses what comes before this batch. Unless something does and has yet to come back, the numbers lead
-    /// nowhere any more.
-    pub(super) fn out_of_order(&self, batch: &SealedBatch) {
+    /// nowhere any more: then this is true.
+    pub(super) fn out_of_order(&self, batch: &SealedBatch) -> bool {
         let mut guard = self.state();
         let state = &mut *guard;
         let is_first_under_way = state
@@ -375,7 +384,9 @@ impl Lane {
             && let (Some(sequences), Some(stamp)) = (&mut state.sequences, batch.stamp)
         {
             sequences.disown(stamp);
+            return true;
         }
+        false
     }
 
     /// Takes a batch back for another attempt, in its old place; not to a partition that is no more.
@@ -384,6 +395,9 @@ impl Lane {
         state.forget(batch.completion.outcome());
         if let Some(partitions) = state.gone {
             return Err(self.gone(vec![batch], partitions));
+        }
+        if let Standing::Aborted = state.standing {
+            return Err(aborted(vec![batch]));
         }
         if state.closed {
             return Ok(());
@@ -407,6 +421,9 @@ impl Lane {
         state.forget(outcome);
         if let Some(partitions) = state.gone {
             return Err(self.gone(parts, partitions));
+        }
+        if let Standing::Aborted = state.standing {
+            return Err(aborted(parts));
         }
         if state.closed {
             return Ok(());
@@ -536,6 +553,7 @@ impl LaneState {
         };
         let size = open.size();
         self.next_number += 1;
+        self.standing.opened(open.completion.outcome());
         self.open = Some(open);
         let full = has_no_room_for_another(BATCH_HEADER_BYTES, size, self.batch_bytes(settings))
             .then(|| self.seal())
@@ -596,6 +614,10 @@ impl LaneState {
     fn close_gap(&mut self, identity: Option<Identity>) -> Option<Taken> {
         let sequences = self.sequences.as_mut()?;
         let gap = sequences.gap()?;
+        if !matches!(self.standing, Standing::Free) {
+            // Whoever made the gap fails the transaction.
+            return Some(Taken::Nothing);
+        }
         if !self.under_way.is_empty() {
             // The last to come back lists the lane.
             self.recovering = true;

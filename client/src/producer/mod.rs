@@ -19,6 +19,7 @@ mod router;
 mod sequences;
 mod settle;
 mod shared;
+mod transaction;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,6 +82,8 @@ use shared::{Shared, TopicLanes};
 /// | `max.request.size` | 1048576 | bytes of a request, and so of a record |
 /// | `compression.type` | `none` | of batches: `none`, `gzip`, `snappy`, `lz4`, `zstd` |
 /// | `partitioner` | `default` | where records go that name no partition: see below |
+/// | `transactional.id` | none | gives the producer transactions, see [`begin`](Self::begin); it then sends only within one. The same for a program over its restarts, and another one for each instance. It needs `enable.idempotence` |
+/// | `transaction.timeout.ms` | 60000 | the broker aborts a transaction that is open for longer; so long a producer that dies holds readers back |
 ///
 /// # Partitions
 ///
@@ -133,12 +136,14 @@ pub struct ProducerMetrics {
 
 impl Producer {
     /// Reads the settings and connects to the cluster, trying for up to `max.block.ms`. The producer's tasks run on the
-    /// tokio runtime of this call.
+    /// tokio runtime of this call. With a `transactional.id` it takes that id over: the producer that had it is fenced, and
+    /// its open transaction aborted.
     ///
     /// # Errors
-    /// A setting that is unknown or out of range; no bootstrap server that answers.
+    /// A setting that is unknown or out of range; no bootstrap server that answers; a `transaction.timeout.ms` above the
+    /// broker's `transaction.max.timeout.ms`.
     pub async fn new(config: &ClientConfig) -> Result<Self, ConnectError> {
-        Self::start(config, None).await
+        Self::start(ProducerSettings::read(config)?, None).await
     }
 
     /// As [`new`](Self::new), with a rule of the program's own in the place of `partitioner` and of the key's hash: of a
@@ -170,21 +175,22 @@ impl Producer {
         config: &ClientConfig,
         partitioner: impl Fn(&ProducerRecord<'_>, usize) -> PartitionIndex + Send + Sync + 'static,
     ) -> Result<Self, ConnectError> {
-        Self::start(config, Some(Box::new(partitioner))).await
+        Self::start(ProducerSettings::read(config)?, Some(Box::new(partitioner))).await
     }
 
-    async fn start(
-        config: &ClientConfig,
+    pub(crate) async fn start(
+        settings: ProducerSettings,
         partitioner: Option<CustomPartitioner>,
     ) -> Result<Self, ConnectError> {
-        let settings = ProducerSettings::read(config)?;
         let cluster = Cluster::connect(settings.connection.clone(), settings.max_block).await?;
         let shared = Arc::new(Shared::new(settings, partitioner, cluster));
         shared.keep_task(shared.spawn(clock::run(Arc::clone(&shared))));
         shared.keep_task(shared.spawn(router::run(Arc::clone(&shared))));
-        Ok(Self {
+        let producer = Self {
             handle: Arc::new(Handle { shared }),
-        })
+        };
+        producer.init_transactions().await?;
+        Ok(producer)
     }
 
     /// Copies a record into a batch. Waits, for up to `max.block.ms`, only while the topic's metadata is unknown or
@@ -197,7 +203,8 @@ impl Producer {
     /// excludes the latter. A call that is cancelled before it returns has not taken the record.
     ///
     /// # Errors
-    /// A record that can never be sent, metadata or memory that did not come in time, a closed producer.
+    /// A record that can never be sent, metadata or memory that did not come in time, a closed producer. With a
+    /// `transactional.id`: no transaction is open, or it has failed.
     pub async fn send(&self, record: impl RecordToSend) -> Result<Delivery, ProduceError> {
         let taken = self.try_send(&record.as_record());
         match taken {
@@ -489,14 +496,20 @@ impl Producer {
     }
 
     /// Refuses further records, flushes for up to `timeout`, and ends. Records still unacknowledged then fail as closed;
-    /// they may have been written.
+    /// they may have been written. A transaction that is open is aborted.
     ///
     /// # Errors
     /// [`ProduceError::FlushTimeout`] if the time did not suffice.
     pub async fn close(&self, timeout: Duration) -> Result<(), ProduceError> {
         let shared = &self.handle.shared;
-        shared.closed.store(true, Ordering::Release);
         let start = Instant::now();
+        if shared.transactions.is_some() {
+            // If this fails, the transaction's time-out does the same.
+            let aborted = tokio::time::timeout(timeout, self.abort()).await;
+            tracing::debug!(?aborted, "the producer closes");
+        }
+        let timeout = timeout.saturating_sub(start.elapsed());
+        shared.closed.store(true, Ordering::Release);
         let mut waiting = self.start_flush();
         let flushed = tokio::time::timeout(timeout, join_all(waiting.iter_mut())).await;
         let batches = waiting.iter().filter(|batch| !batch.is_settled()).count();
@@ -573,6 +586,12 @@ fn append(
             Appended::WantsNewBatch => {
                 index = partitioner::move_on(topic, index);
                 may_open = true;
+            }
+            Appended::WantsTransaction => {
+                let transactions = shared.transactions.as_ref();
+                transactions
+                    .expect("only their lanes ask for it")
+                    .admit(lane, shared)?;
             }
             Appended::WantsMemory(bytes) => return Ok(Attempt::WantsMemory(bytes)),
             Appended::Done { delivery, opened } => {

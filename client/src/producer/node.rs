@@ -23,8 +23,10 @@ use crate::cluster::Node;
 use crate::connection::Connection;
 use crate::error::{ConnectionError, RequestError};
 
-/// Most bytes of a produce request's metadata without its partitions: none of them is transactional.
+/// Most bytes of a produce request's metadata without its partitions and its transactional id.
 const REQUEST_METADATA_BYTES: u32 = 64;
+/// Most bytes of metadata that a transactional id adds beside its own.
+const ID_METADATA_BYTES: usize = 16;
 /// Most bytes of metadata that one partition adds.
 const PARTITION_METADATA_BYTES: u32 = 48;
 
@@ -147,7 +149,7 @@ fn collect(queue: &Arc<NodeQueue>, limits: FrameLimits, shared: &Arc<Shared>) ->
     let mut shipped = Vec::new();
     let max_payload = usize::try_from(limits.max_payload).unwrap_or(usize::MAX);
     let mut room = shared.settings.max_request_bytes.min(max_payload);
-    let most_partitions = most_partitions(&limits);
+    let most_partitions = most_partitions(&limits, shared.transactional_id());
     // Several batches of one lane go together where that keeps no other lane waiting.
     let share = room / queue.ready().len().max(1);
     // Lanes with more to send go behind all others.
@@ -217,8 +219,10 @@ fn collect(queue: &Arc<NodeQueue>, limits: FrameLimits, shared: &Arc<Shared>) ->
 }
 
 /// How many partitions a request can name. One is always tried.
-fn most_partitions(limits: &FrameLimits) -> usize {
+fn most_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usize {
+    let id_bytes = transactional_id.map_or(0, |id| id.len() + ID_METADATA_BYTES);
     let room = limits.max_metadata.saturating_sub(REQUEST_METADATA_BYTES);
+    let room = room.saturating_sub(u32::try_from(id_bytes).unwrap_or(u32::MAX));
     usize::try_from(room / PARTITION_METADATA_BYTES).map_or(usize::MAX, |most| most.max(1))
 }
 
@@ -242,7 +246,7 @@ fn send(
         acks: settings.acks,
         timeout_ms: u32::try_from(settings.connection.request_timeout.as_millis())
             .unwrap_or(u32::MAX),
-        transactional_id: None,
+        transactional_id: shared.transactional_id(),
         partitions: &partitions,
     };
     let payload: Vec<Bytes> = shipped.iter().flat_map(Shipped::payload).cloned().collect();
@@ -289,7 +293,12 @@ mod tests {
 
     #[test]
     fn a_request_that_names_as_many_partitions_as_allowed_fits_its_frame() {
-        for count in [1, 2, 3, 1000] {
+        let long = "x".repeat(999);
+        let ids = [None, Some("x"), Some(&*long)];
+        for (count, transactional_id) in [1, 2, 3, 1000]
+            .into_iter()
+            .flat_map(|it| ids.map(|id| (it, id)))
+        {
             let partition = ProducePartition {
                 topic_id: TopicId::random(),
                 partition: PartitionIndex::new(i32::MAX),
@@ -299,7 +308,7 @@ mod tests {
             let request = ProduceRequest {
                 acks: Acks::All,
                 timeout_ms: u32::MAX,
-                transactional_id: None,
+                transactional_id,
                 partitions: &vec![partition; count],
             };
             let frame = encode_frame(FrameKind::Request, 1, &request, 0).unwrap();
@@ -308,7 +317,10 @@ mod tests {
                 max_metadata: metadata,
                 ..FrameLimits::default()
             };
-            assert!(most_partitions(&limits) <= count, "{metadata} bytes");
+            assert!(
+                most_partitions(&limits, transactional_id) <= count,
+                "{metadata} bytes"
+            );
         }
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct Sequences {
     next: Sequence,
     /// The broker has taken a batch of this identity, and there is no reason to believe that it has forgotten it.
     is_known: bool,
+    /// The numbers are of one transaction, and a gap in them is its end.
+    is_transactional: bool,
     gap: Option<Gap>,
 }
 
@@ -45,7 +47,16 @@ impl Sequences {
             identity,
             next: Sequence::ZERO,
             is_known: false,
+            is_transactional: false,
             gap: None,
+        }
+    }
+
+    /// The numbers of one transaction, which has an epoch of its own.
+    pub(super) fn of_transaction(identity: Identity) -> Self {
+        Self {
+            is_transactional: true,
+            ..Self::new(identity)
         }
     }
 
@@ -60,16 +71,21 @@ impl Sequences {
             id: self.identity.id,
             epoch: self.identity.epoch,
             base_sequence: self.next,
-            transactional: false,
+            transactional: self.is_transactional,
         };
         self.next = after(self.next, records);
         stamp
     }
 
     /// How many requests may be under way. A broker takes any numbers from a producer that it does not know yet: behind a
-    /// first one that it refused for now, the second would become the first.
+    /// first one that it refused for now, the second would become the first. Of a transaction it takes only 0 as the
+    /// first number.
     pub(super) fn most_under_way(&self) -> usize {
-        if self.is_known { MOST_UNDER_WAY } else { 1 }
+        if self.is_known || self.is_transactional {
+            MOST_UNDER_WAY
+        } else {
+            1
+        }
     }
 
     /// The broker has taken a batch.

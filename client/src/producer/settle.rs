@@ -204,9 +204,14 @@ fn refuse(
                 return;
             }
             code if is_about_order(code) => {
-                part.lane.out_of_order(&part.batch);
-                retry(part, format!("{code}: {message}"), Some(code), shared);
-                return;
+                let leads_nowhere = part.lane.out_of_order(&part.batch);
+                // A transaction cannot go on under another epoch.
+                let is_final = shared.transactions.is_some()
+                    && (leads_nowhere || code != ErrorCode::OutOfOrderSequenceNumber);
+                if !is_final {
+                    retry(part, format!("{code}: {message}"), Some(code), shared);
+                    return;
+                }
             }
             _ => {}
         }
@@ -346,7 +351,7 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
     }
 }
 
-/// Fails batches of a partition that is no more.
+/// Fails batches of a partition that is no more, or of a transaction that is aborted.
 pub(super) fn fail_gone(gone: Gone, shared: &Arc<Shared>) {
     for (batch, error) in gone.each() {
         fail(batch, error, shared);
@@ -360,9 +365,13 @@ fn give_up(lane: Arc<Lane>, batch: SealedBatch, error: ProduceError, shared: &Ar
     shared.list(&lane);
 }
 
-/// Fails a batch that its lane has given up.
+/// Fails a batch that its lane has given up, and with it its transaction.
 pub(super) fn fail(batch: SealedBatch, error: ProduceError, shared: &Arc<Shared>) {
     shared.metrics.errors.add(u64::from(batch.records));
+    // Before the batch is settled: until then its transaction cannot end, so this is not the next one.
+    if let Some(transactions) = &shared.transactions {
+        transactions.fail(error.clone().into(), shared);
+    }
     batch.settle(Err(error));
 }
 

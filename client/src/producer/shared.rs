@@ -18,6 +18,7 @@ use super::memory::Memory;
 use super::node::{self, NodeQueue};
 use super::partitioner::CustomPartitioner;
 use super::settle::fail_gone;
+use super::transaction::Transactions;
 use crate::cluster::{Cluster, ClusterImage, Node, Topic};
 use crate::config::ProducerSettings;
 use crate::record::TopicPartition;
@@ -41,6 +42,8 @@ pub(super) struct Shared {
     pub(super) memory: Memory,
     pub(super) metrics: Counters,
     pub(super) identity: IdentitySource,
+    /// Where the producer has a `transactional.id`.
+    pub(super) transactions: Option<Transactions>,
     pub(super) lingering: Lingering,
     pub(super) closed: AtomicBool,
     /// A batch was filled: whoever sends next lets the other tasks of its thread run first, so that the batch leaves
@@ -129,6 +132,8 @@ impl Shared {
             partitioner,
             memory: Memory::new(settings.buffer_bytes),
             lingering: Lingering::new(settings.linger),
+            transactions: (settings.transactions.clone())
+                .map(|it| Transactions::new(it, Arc::clone(&cluster))),
             settings,
             cluster,
             metrics: Counters::default(),
@@ -191,6 +196,10 @@ impl Shared {
         }
     }
 
+    pub(super) fn transactional_id(&self) -> Option<&str> {
+        Some(&self.transactions.as_ref()?.settings.id)
+    }
+
     pub(super) fn want_metadata(&self) {
         self.metadata_wanted.notify_one();
     }
@@ -229,7 +238,10 @@ impl Shared {
             let index = i32::try_from(index).expect("partition counts are i32 on the wire");
             let partition =
                 TopicPartition::new(Arc::clone(&topic.name), PartitionIndex::new(index));
-            lanes.push(Arc::new(Lane::new(partition, self.identity.current())));
+            lanes.push(Arc::new(match self.transactions {
+                Some(_) => Lane::new(partition, None).outside_of_transactions(),
+                None => Lane::new(partition, self.identity.current()),
+            }));
         }
         let lanes = Arc::new(TopicLanes {
             producer: self.number,

@@ -1,0 +1,131 @@
+//! Takes a transaction from where it stands to its end. Every step may be repeated, and the phase changes before the step
+//! that makes the change necessary: so a call may be dropped at any `await`.
+
+use std::sync::Arc;
+
+use corelog_protocol::TransactionOutcome;
+use futures_util::future::join_all;
+
+use super::requests;
+use super::state::{Phase, Transactions, drop_unsent};
+use crate::error::{Remedy, TransactionError};
+use crate::producer::delivery::{BatchOutcome, Settled};
+use crate::producer::shared::Shared;
+
+pub(super) async fn commit(
+    shared: &Arc<Shared>,
+    transactions: &Transactions,
+) -> Result<(), TransactionError> {
+    let _one_at_a_time = transactions.ending.lock().await;
+    let was_asked = {
+        let mut state = transactions.state();
+        match &state.phase {
+            Phase::Open => state.begin_commit(shared),
+            Phase::Writing | Phase::Committing => {}
+            other => return Err(other.refusal()),
+        }
+        matches!(state.phase, Phase::Committing)
+    };
+    if !was_asked {
+        write_all(shared, transactions).await;
+        let mut state = transactions.state();
+        if !matches!(state.phase, Phase::Writing) {
+            return Err(state.phase.refusal());
+        }
+        if state.batches.is_empty() && state.offsets.is_empty() {
+            // No coordinator has heard of it.
+            state.ended(TransactionOutcome::Commit);
+            return Ok(());
+        }
+        state.phase = Phase::Committing;
+    }
+    end(shared, transactions, TransactionOutcome::Commit, was_asked).await
+}
+
+pub(super) async fn abort(
+    shared: &Arc<Shared>,
+    transactions: &Transactions,
+) -> Result<(), TransactionError> {
+    let _one_at_a_time = transactions.ending.lock().await;
+    if matches!(transactions.state().phase, Phase::Committing) {
+        match end(shared, transactions, TransactionOutcome::Commit, true).await {
+            Ok(()) => return Err(TransactionError::AlreadyCommitted),
+            Err(error) if error.remedy() == Remedy::Abort => {}
+            Err(error) => return Err(error),
+        }
+    }
+    {
+        let mut state = transactions.state();
+        match &state.phase {
+            Phase::Idle => return Ok(()),
+            Phase::Dead(error) => return Err(error.clone()),
+            // Its offsets have not left.
+            Phase::Open => state.offsets.clear(),
+            Phase::Writing | Phase::Failed(_) | Phase::Committing | Phase::Aborting => {}
+        }
+        state.phase = Phase::Aborting;
+        drop_unsent(state, shared);
+    }
+    // What is under way comes back within `request.timeout.ms`. Then the lanes are empty for the next transaction.
+    let batches = transactions.state().batches.clone();
+    settled(&batches).await;
+    if batches.is_empty() && transactions.state().offsets.is_empty() {
+        transactions.state().ended(TransactionOutcome::Abort);
+        return Ok(());
+    }
+    end(shared, transactions, TransactionOutcome::Abort, false).await
+}
+
+/// Returns when all records and offsets are written, or the transaction has failed.
+async fn write_all(shared: &Arc<Shared>, transactions: &Transactions) {
+    let (batches, offsets) = {
+        let state = transactions.state();
+        (state.batches.clone(), state.offsets.clone())
+    };
+    let records = async {
+        settled(&batches).await;
+        match batches.iter().find_map(|batch| batch.failure()) {
+            Some(error) => Err(error.into()),
+            None => Ok(()),
+        }
+    };
+    let offsets = async {
+        for offsets in &offsets {
+            requests::add_offsets(shared, transactions, offsets).await?;
+        }
+        Ok(())
+    };
+    if let Err(error) = tokio::try_join!(records, offsets) {
+        transactions.fail(error, shared);
+    }
+}
+
+async fn settled(batches: &[Arc<BatchOutcome>]) {
+    join_all(batches.iter().map(Settled::of)).await;
+}
+
+/// Has the coordinator decide. `was_asked`: an earlier call may have reached it.
+async fn end(
+    shared: &Arc<Shared>,
+    transactions: &Transactions,
+    outcome: TransactionOutcome,
+    was_asked: bool,
+) -> Result<(), TransactionError> {
+    let answer = requests::end(shared, transactions, outcome, was_asked).await;
+    let mut state = transactions.state();
+    match answer {
+        Ok(next) => {
+            shared.identity.set(next);
+            state.ended(outcome);
+            Ok(())
+        }
+        Err(error) => {
+            match error.remedy() {
+                Remedy::Retry => {}
+                Remedy::Abort => state.phase = Phase::Failed(error.clone()),
+                Remedy::GiveUp => state.phase = Phase::Dead(error.clone()),
+            }
+            Err(error)
+        }
+    }
+}

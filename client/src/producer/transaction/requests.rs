@@ -1,0 +1,238 @@
+//! What a producer asks of coordinators, again and again while they are not to be had, and what their answers mean.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use corelog_protocol::native::{EndTransactionRequest, InitTransactionsRequest};
+use corelog_protocol::{ErrorCode, TransactionOutcome};
+use tokio::time::Instant;
+
+use super::state::Transactions;
+use crate::backoff::Backoff;
+use crate::connection::{Request, name_of};
+use crate::coordinator::FromCoordinator;
+use crate::error::{RequestError, TransactionError, words};
+use crate::group::{GroupOffsets, NotTaken};
+use crate::producer::sequences::Identity;
+use crate::producer::shared::Shared;
+
+/// Takes the transactional id over, within `max.block.ms`, but with time for one request.
+pub(super) async fn init(
+    shared: &Shared,
+    transactions: &Transactions,
+) -> Result<Identity, TransactionError> {
+    const ACTION: &str = "taking the transactional.id over";
+    let request = InitTransactionsRequest {
+        transactional_id: transactions.settings.id.clone(),
+        timeout_ms: u32::try_from(transactions.settings.timeout.as_millis()).unwrap_or(u32::MAX),
+        current: None,
+    };
+    let settings = &shared.settings;
+    let within = settings.max_block.max(settings.connection.request_timeout);
+    let mut attempts = Attempts::new(shared, transactions, within);
+    let response = attempts.call(ACTION, &request).await?;
+    Ok(Identity {
+        id: response.producer_id,
+        epoch: response.producer_epoch,
+    })
+}
+
+/// Ends the transaction, and returns who the producer is in the next one.
+pub(super) async fn end(
+    shared: &Shared,
+    transactions: &Transactions,
+    outcome: TransactionOutcome,
+    was_asked: bool,
+) -> Result<Identity, TransactionError> {
+    let identity = shared.identity.of_transaction();
+    let request = EndTransactionRequest {
+        transactional_id: transactions.settings.id.clone(),
+        producer_id: identity.id,
+        producer_epoch: identity.epoch,
+        outcome,
+    };
+    let is_commit = outcome == TransactionOutcome::Commit;
+    let action = if is_commit { "committing" } else { "aborting" };
+    let mut attempts = Attempts::new(shared, transactions, shared.settings.delivery_timeout);
+    let error = match attempts.call(action, &request).await {
+        Ok(response) => {
+            return Ok(Identity {
+                id: response.producer_id,
+                epoch: response.producer_epoch,
+            });
+        }
+        Err(error) => error,
+    };
+    let TransactionError::Refused { source, .. } = &error else {
+        return Err(error);
+    };
+    let RequestError::Broker { code, message, .. } = (**source).clone() else {
+        return Err(error);
+    };
+    let transactional_id = request.transactional_id;
+    Err(match code {
+        ErrorCode::TransactionAbortable | ErrorCode::InvalidTxnState if is_commit => {
+            TransactionError::Aborted {
+                transactional_id,
+                code,
+                message,
+            }
+        }
+        ErrorCode::ProducerFenced
+        | ErrorCode::InvalidProducerEpoch
+        | ErrorCode::InvalidProducerIdMapping => TransactionError::Fenced {
+            transactional_id,
+            may_be_committed: is_commit && (was_asked || attempts.were_several),
+            code,
+            message,
+        },
+        _ => error,
+    })
+}
+
+/// Has a group's coordinator take offsets into the transaction. If it says that the producer is fenced, the abort that
+/// follows finds that out from the one who knows.
+pub(super) async fn add_offsets(
+    shared: &Shared,
+    transactions: &Transactions,
+    offsets: &GroupOffsets,
+) -> Result<(), TransactionError> {
+    let identity = shared.identity.of_transaction();
+    let (id, producer) = (&transactions.settings.id, (identity.id, identity.epoch));
+    let mut attempts = Attempts::new(shared, transactions, shared.settings.delivery_timeout);
+    let error = loop {
+        match attempts
+            .make(offsets.send(&shared.cluster, id, producer))
+            .await
+        {
+            Some(Ok(())) => {
+                attempts.succeeded();
+                return Ok(());
+            }
+            Some(Err(NotTaken::Never(error))) => break error,
+            Some(Err(NotTaken::Again(why))) => attempts.refused(why),
+            None => {}
+        }
+        if !attempts.pause().await? {
+            break offsets.timeout(attempts.start.elapsed(), attempts.reason.clone());
+        }
+    };
+    Err(TransactionError::OffsetsRefused(Box::new(error)))
+}
+
+/// The attempts at one request, with pauses between them, for a bounded time.
+struct Attempts<'a> {
+    shared: &'a Shared,
+    transactions: &'a Transactions,
+    start: Instant,
+    within: Duration,
+    backoff: Backoff,
+    were_several: bool,
+    /// What the last one met.
+    reason: String,
+}
+
+impl<'a> Attempts<'a> {
+    fn new(shared: &'a Shared, transactions: &'a Transactions, within: Duration) -> Self {
+        Self {
+            shared,
+            transactions,
+            start: Instant::now(),
+            within,
+            backoff: Backoff::new(shared.settings.connection.retry_backoff),
+            were_several: false,
+            reason: "the coordinator has not answered".to_owned(),
+        }
+    }
+
+    /// Asks the transaction's coordinator until it answers without an error, or with one that stays.
+    async fn call<R>(
+        &mut self,
+        action: &'static str,
+        request: &R,
+    ) -> Result<R::Response, TransactionError>
+    where
+        R: Request<Response: FromCoordinator>,
+    {
+        let transactions = self.transactions;
+        loop {
+            let answer = self.make(transactions.coordinator.call(request)).await;
+            match answer.map(|answer| without_error::<R>(answer?)) {
+                Some(Ok(response)) => {
+                    self.succeeded();
+                    return Ok(response);
+                }
+                Some(Err(error)) if !error.is_retriable() => {
+                    return Err(TransactionError::Refused {
+                        transactional_id: transactions.settings.id.clone(),
+                        action,
+                        source: Box::new(error),
+                    });
+                }
+                Some(Err(error @ RequestError::Broker { .. })) => self.refused(error.to_string()),
+                // A broker that cannot be reached is a trouble of its own.
+                Some(Err(error)) => self.reason = error.to_string(),
+                None => {}
+            }
+            if !self.pause().await? {
+                return Err(TransactionError::Timeout {
+                    transactional_id: transactions.settings.id.clone(),
+                    action,
+                    waited: self.start.elapsed(),
+                    reason: self.reason.clone(),
+                });
+            }
+        }
+    }
+
+    /// None if the time is over first.
+    async fn make<T>(&self, attempt: impl Future<Output = T>) -> Option<T> {
+        let deadline = self.start + self.within;
+        tokio::time::timeout_at(deadline, attempt).await.ok()
+    }
+
+    fn succeeded(&self) {
+        self.shared.cluster.troubles().served(self);
+    }
+
+    fn refused(&mut self, why: String) {
+        self.shared.cluster.troubles().refused(self, &why);
+        self.reason = why;
+    }
+
+    /// Waits for the next attempt; false if there is no time for one.
+    async fn pause(&mut self) -> Result<bool, TransactionError> {
+        self.were_several = true;
+        let wait = self.backoff.next_wait();
+        if self.start.elapsed() + wait >= self.within {
+            self.shared.cluster.troubles().given_up(self);
+            return Ok(false);
+        }
+        tokio::time::sleep(wait).await;
+        match self.shared.closed.load(Ordering::Acquire) {
+            true => Err(TransactionError::Closed),
+            false => Ok(true),
+        }
+    }
+}
+
+/// What a broker refuses when it refuses them.
+impl std::fmt::Display for Attempts<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the transaction of {}", self.transactions.settings.id)
+    }
+}
+
+fn without_error<R>(response: R::Response) -> Result<R::Response, RequestError>
+where
+    R: Request<Response: FromCoordinator>,
+{
+    match response.error() {
+        ErrorCode::None => Ok(response),
+        code => Err(RequestError::Broker {
+            request: name_of(R::API),
+            code,
+            message: words(code, response.error_message()),
+        }),
+    }
+}
