@@ -90,8 +90,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) records: Option<u64>,
 
-    /// Seconds that the whole run shall take, about (3 to 3600). Default: 30. With --workload: that
-    /// each workload is measured
+    /// Seconds that the whole run shall take, about (3 to 3600). Default: 30; 120 to measure
+    /// --transactions. With --workload: that each workload is measured
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3600))]
     pub(crate) duration: Option<u64>,
 
@@ -154,6 +154,13 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["topic", "records", "consumers", "batch_size", "linger_ms", "acks", "compression"])]
     pub(crate) verify: bool,
 
+    /// Measure transactions instead, each figure in turn with the same work without them; about two
+    /// minutes. With --verify: prove that they are whole and that jobs write each output exactly
+    /// once, under kills (every 3 s), zombies and late requests; --producers (4) append, at --rate
+    /// (2,000), and --group (3) is the number of jobs
+    #[arg(long, conflicts_with_all = ["workloads", "against", "topic", "records", "consumers", "batch_size", "linger_ms", "acks", "compression", "knee", "keys", "html", "histograms"])]
+    pub(crate) transactions: bool,
+
     /// Measure a consumer group of so many members as well (1 to 100): how fast it reads, beside
     /// consumers that need no group, and what one more member costs that joins and leaves. Needs
     /// more partitions than members, and half as much time again. With --verify: members of each
@@ -169,7 +176,8 @@ pub(crate) struct Args {
     #[arg(long, requires = "verify", conflicts_with = "brokers", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) kill_every: Option<u64>,
 
-    /// Have a consumer join, leave, crash or stall, about every so many seconds
+    /// Have a consumer join, leave, crash or stall, about every so many seconds. With --transactions:
+    /// have a client crash, stall or become a zombie; every second by default
     #[arg(long, requires = "verify", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) churn_every: Option<u64>,
 
@@ -289,7 +297,7 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_refused() {
-        let refused: [&[&str]; 16] = [
+        let refused: [&[&str]; 18] = [
             &["--records", "10", "--duration", "10"],
             &["--records", "0"],
             &["--duration", "1"],
@@ -306,6 +314,8 @@ mod tests {
             &["--kill-every", "5", "--verify", "--brokers", "a:1"],
             &["--acks", "1", "--verify"],
             &["--workload", "produce", "--verify"],
+            &["--workload", "produce", "--transactions"],
+            &["--keys", "4", "--verify", "--transactions"],
         ];
         for arguments in refused {
             let error = parse(arguments).unwrap_err().to_string();

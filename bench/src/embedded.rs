@@ -24,9 +24,6 @@ pub(crate) fn is_broker_thread(name: &str) -> bool {
     name.starts_with("shard-") || name == "control"
 }
 
-/// A session time-out within which a run notices that a consumer has crashed.
-const SHORT_SESSION: Duration = Duration::from_secs(4);
-
 /// How a broker is started.
 pub(crate) struct Options {
     pub(crate) data_dir: PathBuf,
@@ -35,8 +32,10 @@ pub(crate) struct Options {
     pub(crate) port: u16,
     /// Kafka's clients can connect, too.
     pub(crate) serves_kafka: bool,
-    /// Consumers that fall silent are taken for dead soon.
-    pub(crate) short_sessions: bool,
+    /// The port that clients are told to connect to; 0: its own.
+    pub(crate) advertised_port: u16,
+    /// After which consumers that fall silent are taken for dead, if not the broker's default.
+    pub(crate) session: Option<Duration>,
 }
 
 impl Options {
@@ -46,7 +45,8 @@ impl Options {
             cores,
             port: 0,
             serves_kafka: false,
-            short_sessions: false,
+            advertised_port: 0,
+            session: None,
         }
     }
 }
@@ -64,6 +64,7 @@ impl Embedded {
         let mut config = BrokerConfig {
             data_dir: options.data_dir,
             listen: ListenAddress::new("127.0.0.1", options.port),
+            advertised_port: options.advertised_port,
             kafka_listen: options
                 .serves_kafka
                 .then(|| ListenAddress::new("127.0.0.1", 0)),
@@ -73,11 +74,11 @@ impl Embedded {
             log_segment_delete_step_bytes: ByteSize::gib(2),
             ..BrokerConfig::default()
         };
-        if options.short_sessions {
-            config.group_consumer_session_timeout = SHORT_SESSION;
-            config.group_consumer_min_session_timeout = SHORT_SESSION;
-            config.group_consumer_heartbeat_interval = SHORT_SESSION / 4;
-            config.group_consumer_min_heartbeat_interval = SHORT_SESSION / 4;
+        if let Some(session) = options.session {
+            config.group_consumer_session_timeout = session;
+            config.group_consumer_min_session_timeout = session;
+            config.group_consumer_heartbeat_interval = session / 4;
+            config.group_consumer_min_heartbeat_interval = session / 4;
         }
         let broker = Broker::start(config).context("cannot start the embedded broker")?;
         let addresses = broker.addresses();

@@ -38,12 +38,24 @@ impl Machine {
             cpu: field_of("/proc/cpuinfo", "model name"),
             kernel: line_of("/proc/sys/kernel/osrelease").unwrap_or_else(|| "unknown".into()),
             governor,
-            memory_bytes: field_of("/proc/meminfo", "MemTotal")
-                .and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok())
-                .map(|kib| kib * 1024),
+            memory_bytes: bytes_of("/proc/meminfo", "MemTotal"),
             disk: folder.and_then(disk_of),
         }
     }
+}
+
+/// The most memory that this process has had resident.
+pub(crate) fn peak_memory_bytes() -> Option<u64> {
+    bytes_of("/proc/self/status", "VmHWM")
+}
+
+/// A field in kB.
+fn bytes_of(path: &str, name: &str) -> Option<u64> {
+    let kib = field_of(path, name)?
+        .split_whitespace()
+        .next()?
+        .parse::<u64>();
+    Some(kib.ok()? * 1024)
 }
 
 /// `/dev/vda (ext4)`, from the line of `/proc/self/mountinfo` (proc_pid_mountinfo(5)) with the folder's device number.

@@ -19,9 +19,11 @@ mod servers;
 mod side_by_side;
 mod suite;
 mod timeline;
+mod transactions;
 mod verify;
 mod workload;
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -30,6 +32,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Error, Result};
 use clap::Parser;
 use mimalloc::MiMalloc;
+use serde::Serialize;
 use tracing_subscriber::EnvFilter;
 
 use args::{Args, Command, Format};
@@ -54,14 +57,12 @@ fn main() -> ExitCode {
     }
     let args = Args::parse();
     // The embedded broker and the clients log; only what needs attention is shown.
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        .with_ansi(io::stderr().is_terminal())
-        .with_target(false)
-        .without_time()
-        .init();
+    start_logging(if args.verify && args.transactions {
+        // Each of a dozen clients would tell of each kill.
+        "warn,corelog_client=error"
+    } else {
+        "warn"
+    });
     if let Some(command) = &args.command {
         let done = match command {
             Command::Compare { reports, html } => compare(reports, html.as_deref()),
@@ -69,6 +70,13 @@ fn main() -> ExitCode {
         };
         return match done {
             Ok(()) => ExitCode::SUCCESS,
+            Err(error) => failed(&error),
+        };
+    }
+    if args.transactions {
+        return match run_transactions(&args) {
+            Ok(true) => ExitCode::SUCCESS,
+            Ok(false) => ExitCode::FAILURE,
             Err(error) => failed(&error),
         };
     }
@@ -92,6 +100,18 @@ fn main() -> ExitCode {
         Ok(_) => ExitCode::FAILURE,
         Err(error) => failed(&error),
     }
+}
+
+/// To standard error; `RUST_LOG` replaces the filter.
+fn start_logging(filter: &str) {
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(filter));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr)
+        .with_ansi(io::stderr().is_terminal())
+        .with_target(false)
+        .without_time()
+        .init();
 }
 
 fn failed(error: &Error) -> ExitCode {
@@ -134,6 +154,29 @@ fn run_verification(args: &Args) -> Result<VerifyReport> {
     };
     show(args, &text)?;
     Ok(report)
+}
+
+/// Proves or measures; false if a fault was found.
+fn run_transactions(args: &Args) -> Result<bool> {
+    if args.verify {
+        let plan = VerifyPlan::new(args, &cores::available())?;
+        interrupt::watch()?;
+        let report = verify::transactions::run(plan)?;
+        show_report(args, &report)?;
+        return Ok(report.is_good());
+    }
+    let plan = transactions::Plan::new(args, &cores::available())?;
+    interrupt::watch()?;
+    show_report(args, &transactions::run(&plan)?)?;
+    Ok(true)
+}
+
+fn show_report(args: &Args, report: &(impl Display + Serialize)) -> Result<()> {
+    let text = match args.format {
+        Format::Text => report.to_string(),
+        Format::Json => serde_json::to_string_pretty(report).context("cannot write JSON")? + "\n",
+    };
+    show(args, &text)
 }
 
 fn run_against(args: &Args, against: &Against) -> Result<()> {

@@ -515,3 +515,19 @@ fn an_interrupted_run_leaves_nothing_behind() {
     assert_eq!(child.wait().unwrap().code(), Some(130), "{said}");
     assert!(is_empty(folder.path()), "files were left behind");
 }
+
+#[test]
+fn transactions_are_measured_beside_the_same_work_without_them() {
+    let folder = folder();
+    let arguments = ["--transactions", "--duration", "3", "--format", "json"];
+    let report = report_of(&mut bench(folder.path(), &arguments));
+    let rows = report["rows"].as_array().unwrap();
+    assert_eq!(rows.len(), 6);
+    for row in rows {
+        let [with, without, ratio] =
+            ["with", "without", "ratio"].map(|it| row[it].as_f64().unwrap());
+        assert!(with > 0.0 && without > 0.0, "{row}");
+        assert!((ratio * without / with - 1.0).abs() < 1e-9, "{row}");
+    }
+    assert!(is_empty(folder.path()));
+}

@@ -3,8 +3,10 @@
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -18,29 +20,37 @@ const CALL: &str = "--serve-broker";
 /// How long a broker may take to end by itself.
 const STOPPING: Duration = Duration::from_secs(30);
 
+/// What the broker is started with, each time.
+pub(super) struct Setup {
+    pub(super) folder: PathBuf,
+    pub(super) cores: Vec<usize>,
+    /// A session time-out within which a run notices that a consumer has crashed.
+    pub(super) session: Duration,
+    /// The port of a proxy that clients are to go through; 0: none.
+    pub(super) advertised_port: u16,
+}
+
 pub(super) struct BrokerProcess {
     /// Bound and never listening: while the broker is dead, no connection of anybody's may begin at its
     /// port, which would then be in use.
     _port: TcpSocket,
-    folder: PathBuf,
-    cores: Vec<usize>,
+    setup: Setup,
     child: Child,
     servers: String,
 }
 
 impl BrokerProcess {
     /// Starts a broker on a free port, which stays its own.
-    pub(super) fn start(folder: PathBuf, cores: Vec<usize>) -> Result<Self> {
+    pub(super) fn start(setup: Setup) -> Result<Self> {
         let port = TcpSocket::new_v4().context("cannot make a socket")?;
         port.set_reuseaddr(true).context("SO_REUSEADDR")?;
         let any = (Ipv4Addr::LOCALHOST, 0).into();
         port.bind(any).context("cannot reserve a port")?;
         let number = port.local_addr().context("cannot tell the port")?.port();
-        let (child, servers) = call(&folder, &cores, number)?;
+        let (child, servers) = call(&setup, number)?;
         Ok(Self {
             _port: port,
-            folder,
-            cores,
+            setup,
             child,
             servers,
         })
@@ -54,14 +64,21 @@ impl BrokerProcess {
     pub(super) fn kill_and_restart(&mut self) -> Result<()> {
         self.child.kill().context("cannot kill the broker")?;
         let status = self.child.wait().context("cannot wait for the broker")?;
-        if let Some(code) = status.code() {
-            bail!("the broker had ended by itself before it was killed, with exit code {code}");
+        if status.signal() != Some(libc::SIGKILL) {
+            bail!("the broker had ended by itself before it was killed: {status}");
         }
         let port = self.servers.rsplit(':').next();
         let port = port.and_then(|port| port.parse().ok());
         let port = port.context("the broker's address has no port")?;
-        self.child = call(&self.folder, &self.cores, port)?.0;
+        self.child = call(&self.setup, port)?.0;
         Ok(())
+    }
+
+    pub(super) fn ensure_alive(&mut self) -> Result<()> {
+        match self.child.try_wait().context("cannot look at the broker")? {
+            Some(status) => bail!("the broker has ended by itself: {status}"),
+            None => Ok(()),
+        }
     }
 
     /// Ends the broker cleanly.
@@ -92,14 +109,16 @@ impl Drop for BrokerProcess {
 }
 
 /// Starts the child, and waits until it says where it listens.
-fn call(folder: &Path, cores: &[usize], port: u16) -> Result<(Child, String)> {
+fn call(setup: &Setup, port: u16) -> Result<(Child, String)> {
     let program = std::env::current_exe().context("cannot tell this program's file")?;
-    let cores: Vec<String> = cores.iter().map(ToString::to_string).collect();
+    let cores: Vec<String> = setup.cores.iter().map(ToString::to_string).collect();
     let mut child = Command::new(program)
         .arg(CALL)
-        .arg(folder)
+        .arg(&setup.folder)
         .arg(port.to_string())
         .arg(cores.join(","))
+        .arg(setup.session.as_millis().to_string())
+        .arg(setup.advertised_port.to_string())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -123,6 +142,8 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
         return None;
     }
     let arguments: Vec<OsString> = arguments.collect();
+    // After a kill, what a start warns of is expected.
+    crate::start_logging("error");
     Some(match serve(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -132,16 +153,22 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
     })
 }
 
+fn number<T: FromStr>(argument: &OsString) -> Option<T> {
+    argument.to_str()?.parse().ok()
+}
+
 fn serve(arguments: &[OsString]) -> Result<()> {
-    let [folder, port, cores] = arguments else {
+    let [folder, port, cores, session_ms, advertised_port] = arguments else {
         bail!("{CALL} is for corelog-bench itself");
     };
-    let port = port.to_str().and_then(|port| port.parse().ok());
     let cores = cores.to_str().context("cores")?.split(',');
     let cores = cores.map(str::parse).collect::<Result<_, _>>();
     let broker = Embedded::start(Options {
-        port: port.context("port")?,
-        short_sessions: true,
+        port: number(port).context("port")?,
+        advertised_port: number(advertised_port).context("advertised port")?,
+        session: Some(Duration::from_millis(
+            number(session_ms).context("session")?,
+        )),
         ..Options::new(folder.into(), cores.context("cores")?)
     })?;
     println!("{}", broker.servers());

@@ -14,7 +14,8 @@ const TOLD_OF_EACH: u64 = 5;
 pub(crate) enum FaultKind {
     /// The producer gave a record up.
     NotAcknowledged,
-    /// A record is not in the log though it was acknowledged, or though a later one of its key is there.
+    /// A record is not in the log though it was acknowledged, or though a later one of its key is there;
+    /// a transaction is not, though it was committed.
     Lost,
     /// A record is in the log twice.
     Duplicate,
@@ -30,10 +31,29 @@ pub(crate) enum FaultKind {
     Skipped,
     /// A record was never processed.
     NotProcessed,
-    /// A record counts twice, or not at all, where offsets are stored with what they stand for.
+    /// A record counts twice, or not at all, where offsets are stored or committed with what they
+    /// stand for.
     NotExactlyOnce,
     /// A consumer failed for good.
     ConsumerFailed,
+    /// A reader at `read_committed` was given a record of a transaction that was open or aborted.
+    AbortedRead,
+    /// A transaction is in the log in part.
+    TornTransaction,
+    /// A reader was given an offset that it had already passed.
+    PollWentBack,
+    /// A reader went past a record that another one was given.
+    PollSkipped,
+    /// Two clients were told different things of one offset, or of one record's offset.
+    InconsistentOffsets,
+    /// A client went on although a successor had taken its transactional id.
+    NotFenced,
+    /// A transaction stays open although its client is gone and its time is over.
+    Hanging,
+    /// A client with a transactional id failed for good, or stood still, without a reason.
+    ProducerFailed,
+    /// Something that the run is to prove never came about.
+    NotTested,
 }
 
 impl fmt::Display for FaultKind {
@@ -50,6 +70,15 @@ impl fmt::Display for FaultKind {
             Self::NotProcessed => "not processed",
             Self::NotExactlyOnce => "not exactly once",
             Self::ConsumerFailed => "consumer failed",
+            Self::AbortedRead => "aborted read",
+            Self::TornTransaction => "torn transaction",
+            Self::PollWentBack => "poll went back",
+            Self::PollSkipped => "poll skipped",
+            Self::InconsistentOffsets => "inconsistent offsets",
+            Self::NotFenced => "not fenced",
+            Self::Hanging => "hanging transaction",
+            Self::ProducerFailed => "producer failed",
+            Self::NotTested => "not tested",
         })
     }
 }
@@ -79,6 +108,17 @@ impl Faults {
             *self.counts.entry(kind).or_default() += count;
         }
         self.told.extend(other.told);
+    }
+}
+
+/// The end of a report.
+impl fmt::Display for Faults {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(out, "FAULTS")?;
+        for (kind, count) in &self.counts {
+            writeln!(out, "  {count} x {kind}")?;
+        }
+        self.told.iter().try_for_each(|it| writeln!(out, "  {it}"))
     }
 }
 

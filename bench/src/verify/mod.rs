@@ -14,6 +14,7 @@
 //! | `members`, `churn` | consumers, and how they come and go |
 //! | `log`, `processed`, `store`, `faults` | the judgement: plain state, without clients |
 //! | `report` | the verdict |
+//! | `transactions` | the proof of `--transactions`, with clients and a judgement of its own |
 
 mod broker;
 mod churn;
@@ -25,6 +26,7 @@ mod plan;
 mod processed;
 mod report;
 mod store;
+pub(crate) mod transactions;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,7 +45,7 @@ use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
 use crate::workload::payload::{Epoch, Payloads};
-use broker::BrokerProcess;
+use broker::{BrokerProcess, Setup};
 use faults::Faults;
 use log::{LogJudge, Sent};
 use members::Group;
@@ -54,6 +56,8 @@ pub(crate) use broker::serve_if_called;
 pub(crate) use plan::VerifyPlan;
 pub(crate) use report::VerifyReport;
 
+/// After which a member that has crashed is taken for dead.
+const SESSION: Duration = Duration::from_secs(4);
 /// How long the groups may take to process what is left when the load has ended.
 const CATCHING_UP: Duration = Duration::from_secs(60);
 /// Between two looks at how far they are.
@@ -127,8 +131,12 @@ pub(crate) fn run(plan: VerifyPlan) -> Result<VerifyReport> {
         None => {
             let scratch = Scratch::create(&plan.data_dir)?;
             interrupt::remove_at_exit(scratch.path());
-            let folder = scratch.join("broker");
-            let broker = BrokerProcess::start(folder, plan.cores.broker.clone())?;
+            let broker = BrokerProcess::start(Setup {
+                folder: scratch.join("broker"),
+                cores: plan.cores.broker.clone(),
+                session: SESSION,
+                advertised_port: 0,
+            })?;
             (Some(scratch), Some(broker))
         }
     };

@@ -25,12 +25,25 @@ const OVERHEAD: u64 = 32;
 /// Both groups' tables hold a byte and less for each record.
 const MOST_RECORDS: u64 = 100_000_000;
 
+/// What is different with `--transactions`.
+mod transactions {
+    pub(super) const APPENDERS: usize = 4;
+    pub(super) const JOBS: usize = 3;
+    pub(super) const RATE: u64 = 2_000;
+    pub(super) const KILL_EVERY_S: u64 = 3;
+    pub(super) const CHURN_EVERY_S: u64 = 1;
+    /// The history holds about 20 bytes for each.
+    pub(super) const MOST_RECORDS: u64 = 20_000_000;
+    /// Each is a thread.
+    pub(super) const MOST_APPENDERS: usize = 100;
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct VerifyPlan {
     pub(crate) brokers: Option<String>,
     pub(crate) partitions: i32,
     pub(crate) producers: usize,
-    /// Members of each of the two groups.
+    /// Members of each of the two groups; with `--transactions`, jobs.
     pub(crate) group: usize,
     pub(crate) keys: usize,
     /// Records a second, of all producers together.
@@ -63,27 +76,33 @@ impl VerifyPlan {
             args.brokers.as_ref().is_none_or(Servers::are_native),
             "--verify speaks Corelog's own protocol: name the brokers without kafka://"
         );
-        let producers = args.producers.map_or(1, usize::from);
+        let (producers, group, rate, most_records) = if args.transactions {
+            use transactions::{APPENDERS, JOBS, MOST_RECORDS, RATE};
+            (APPENDERS, JOBS, RATE, MOST_RECORDS)
+        } else {
+            (1, GROUP, RATE, MOST_RECORDS)
+        };
+        let producers = args.producers.map_or(producers, usize::from);
         let keys = args.keys as usize;
         ensure!(
             keys >= producers,
             "--keys {keys}: each of {producers} producers needs a key of its own"
         );
-        let rate = args.rate.unwrap_or(RATE);
+        let rate = args.rate.unwrap_or(rate);
         let records = rate.saturating_mul(args.duration_s());
         let bytes = records.saturating_mul(record_size.0 as u64 + OVERHEAD);
         ensure!(
-            records <= MOST_RECORDS && bytes <= LARGEST_LOG,
+            records <= most_records && bytes <= LARGEST_LOG,
             "{rate} records/s of {record_size} for {} s make {} MB, which is too much to keep and \
              compare: lower --rate, --record-size or --duration",
             args.duration_s(),
             bytes / 1_000_000
         );
-        Ok(Self {
+        let plan = Self {
             brokers: args.brokers.as_ref().map(|it| it.list().to_owned()),
             partitions: args.partitions.unwrap_or(PARTITIONS),
             producers,
-            group: args.group.map_or(GROUP, usize::from),
+            group: args.group.map_or(group, usize::from),
             keys,
             rate,
             record_size: record_size.0,
@@ -94,7 +113,44 @@ impl VerifyPlan {
             seed: args.seed.unwrap_or_else(|| rand::random::<u32>().into()),
             cores,
             data_dir: args.data_dir.clone(),
-        })
+        };
+        if args.transactions {
+            return plan.with_transactions();
+        }
+        Ok(plan)
+    }
+
+    /// That proof always has kills and churn.
+    fn with_transactions(mut self) -> Result<Self> {
+        use transactions::{CHURN_EVERY_S, KILL_EVERY_S, MOST_APPENDERS};
+        ensure!(
+            self.brokers.is_none(),
+            "--verify --transactions kills a broker of its own, behind a proxy: leave out --brokers"
+        );
+        ensure!(
+            self.producers <= MOST_APPENDERS,
+            "--producers {}: at most {MOST_APPENDERS} with --verify --transactions",
+            self.producers
+        );
+        ensure!(
+            usize::try_from(self.partitions).is_ok_and(|partitions| partitions > self.group),
+            "--partitions {}: each of {} jobs (--group) and a zombie need one to read",
+            self.partitions,
+            self.group
+        );
+        for (flag, every, default) in [
+            ("--kill-every", &mut self.kill_every, KILL_EVERY_S),
+            ("--churn-every", &mut self.churn_every, CHURN_EVERY_S),
+        ] {
+            let every = *every.get_or_insert(Duration::from_secs(default));
+            ensure!(
+                every <= self.duration,
+                "{flag} {} is more than --duration {}: a run without that proves too little",
+                every.as_secs(),
+                self.duration.as_secs()
+            );
+        }
+        Ok(self)
     }
 }
 
@@ -119,6 +175,13 @@ mod tests {
     }
 
     #[test]
+    fn transactions_are_verified_under_kills_and_churn_without_being_asked() {
+        let plan = plan(&["--transactions"]).unwrap();
+        assert_eq!((plan.producers, plan.group, plan.rate), (4, 3, 2_000));
+        assert!(plan.kill_every.is_some() && plan.churn_every.is_some());
+    }
+
+    #[test]
     fn the_groups_are_as_large_as_asked_for() {
         assert_eq!(plan(&["--group", "7"]).unwrap().group, 7);
     }
@@ -130,6 +193,10 @@ mod tests {
             (&["--record-size", "8"], "--record-size 8"),
             (&["--record-size", "2MiB"], "--record-size 2 MiB"),
             (&["--rate", "1000000", "--duration", "300"], "--rate"),
+            (&["--transactions", "--brokers", "a:1"], "--brokers"),
+            (&["--transactions", "--kill-every", "60"], "--kill-every 60"),
+            (&["--transactions", "--partitions", "3"], "--partitions 3"),
+            (&["--transactions", "--producers", "101"], "--producers 101"),
         ] {
             let error = plan(arguments).unwrap_err().to_string();
             assert!(error.contains(named), "{arguments:?}: {error}");

@@ -165,13 +165,6 @@ impl VerifyReport {
                  processed at least once, and exactly once where offsets are stored with results."
             );
         }
-        writeln!(out, "\nFAULTS")?;
-        for (kind, count) in &self.faults.counts {
-            writeln!(out, "  {count} x {kind}")?;
-        }
-        for told in &self.faults.told {
-            writeln!(out, "  {told}")?;
-        }
-        Ok(())
+        write!(out, "\n{}", self.faults)
     }
 }

@@ -108,6 +108,7 @@ impl Sender<'_> {
         topic: &str,
         records: impl Iterator<Item = (Option<PartitionIndex>, &'v [u8])>,
     ) -> Result<()> {
+        #[allow(irrefutable_let_patterns, reason = "the other clients are features")]
         if let Self::Native(client) = self {
             return client.send_all(topic, records).await;
         }

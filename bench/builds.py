@@ -1,0 +1,109 @@
+#!/usr/bin/env python3
+"""Compares two builds of the broker under the same loads, in turn, and prints a table.
+
+    cargo build --release
+    bench/builds.py BEFORE/corelog-broker [target/release/corelog-broker] [--rounds 9] [--seconds 3] [--folder DIR]
+
+Every figure is taken from a broker that has just started on an empty folder inside DIR, which decides what
+disk is measured. The two builds follow each other at once, and take turns to go first. One corelog-bench is
+the client of both. The table shows medians, and the median of the rounds' ratios with the lowest and the
+highest. Naming one build twice shows how much of a difference is noise. Needs Python alone.
+"""
+
+import argparse
+import json
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+from collections import defaultdict
+from pathlib import Path
+
+RELEASE = Path(__file__).resolve().parent.parent / "target/release"
+
+# None of them uses transactions. The first is bound by the disk; in the second the broker's own work counts.
+LOADS = {
+    "1 MiB batches, `written`": "--workload produce --durability written",
+    "16 KiB batches, `written`": "--workload produce --durability written --batch-size 16KiB --record-size 100",
+    "64 KiB batches, `sync`": "--workload produce --durability sync --batch-size 64KiB",
+    "`written`": "--workload consume",
+    "one at a time, `memory`": "--workload commit-latency --durability memory --rate 5000",
+}
+
+
+def cpu_seconds(process):
+    """Of all its threads, to the nanosecond: the first field of schedstat (proc_pid_schedstat)."""
+    threads = Path(f"/proc/{process.pid}/task").glob("*/schedstat")
+    return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
+
+
+def measure(chosen, binary, flags):
+    """The figures of one load on a new broker, by name and unit."""
+    cores = sorted(os.sched_getaffinity(0))
+    with tempfile.TemporaryDirectory(prefix="corelog-builds-", dir=chosen.folder) as folder:
+        log = Path(folder) / "log"
+        ports = [f"--{name}=127.0.0.1:0" for name in ("listen", "kafka-listen", "http-listen")]
+        with log.open("w") as errors:
+            broker = subprocess.Popen(
+                [binary, "--data-dir", Path(folder) / "data", "--cores", "1", *ports],
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                text=True,
+                preexec_fn=lambda: os.sched_setaffinity(0, cores[:1]),
+            )
+        try:
+            line = broker.stdout.readline()
+            if not line:
+                sys.exit(f"{binary} did not start:\n{log.read_text()}")
+            started = cpu_seconds(broker)
+            command = [chosen.bench, "--brokers", line.split()[1], "--client-cores", f"{cores[-1]},"]
+            command += ["--format", "json", "--duration", str(chosen.seconds), *flags.split()]
+            run = subprocess.run(command, capture_output=True, text=True)
+            if run.returncode:
+                sys.exit(f"corelog-bench {flags} failed against {binary}:\n{run.stderr}{run.stdout}")
+            cpu = cpu_seconds(broker) - started
+        finally:
+            broker.kill()
+            broker.wait()
+    os.sync()
+    report = json.loads(run.stdout)
+    short = lambda figure: figure["what"].split(",")[0]
+    figures = {(short(it), "MB/s"): it["mb_per_s"] for it in report["throughput"]}
+    figures |= {(short(it), "p50, µs"): it["p50_us"] for it in report["latency"]}
+    if "consume" not in flags:
+        figures["broker's CPU for a record", "ns"] = 1e9 * cpu / report["verdict"]["sent"]
+    return figures
+
+
+def main():
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    arguments.add_argument("before", type=Path)
+    arguments.add_argument("after", type=Path, nargs="?", default=RELEASE / "corelog-broker")
+    arguments.add_argument("--bench", type=Path, default=RELEASE / "corelog-bench")
+    arguments.add_argument("--rounds", type=int, default=9)
+    arguments.add_argument("--seconds", type=int, default=3, help="of one load on one build, at least 3")
+    arguments.add_argument("--folder", type=Path, default=Path("."))
+    chosen = arguments.parse_args()
+    for program in (chosen.before, chosen.after, chosen.bench):
+        if not (program.is_file() and os.access(program, os.X_OK)):
+            arguments.error(f"{program} is no program")
+    if chosen.rounds < 1:
+        arguments.error("--rounds must be at least 1")
+    builds = [chosen.before.resolve(), chosen.after.resolve()]
+    rows = defaultdict(lambda: ([], []))
+    for number in range(chosen.rounds):
+        print(f"round {number + 1} of {chosen.rounds}", file=sys.stderr)
+        for load, flags in LOADS.items():
+            for side in (number % 2, 1 - number % 2):
+                for (what, unit), value in measure(chosen, builds[side], flags).items():
+                    rows[f"{what}, {load}", unit][side].append(value)
+    print("| work | unit | before | after | after / before |\n|---|---|---|---|---|")
+    for (work, unit), (before, after) in rows.items():
+        ratios = [100 * new / old for old, new in zip(before, after)]
+        ratio = f"{statistics.median(ratios):.1f} ({min(ratios):.0f} to {max(ratios):.0f}) %"
+        print(f"| {work} | {unit} | {statistics.median(before):,.0f} | {statistics.median(after):,.0f} | {ratio} |")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,92 @@
+//! What befalls the broker and the network: kills, and late requests.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use corelog_protocol::native::ApiKey;
+use rand::Rng;
+
+use super::proxy::Trap;
+use super::{LOOK, PATIENCE, Run};
+use crate::verify::broker::BrokerProcess;
+
+/// The requests that are made late, in turn.
+pub(super) const TRAPPED: [ApiKey; 3] = [
+    ApiKey::EndTransaction,
+    ApiKey::Produce,
+    ApiKey::TransactionOffsetCommit,
+];
+/// Between two traps.
+const TRAP_EVERY: Duration = Duration::from_millis(200);
+/// With one of so many, InitTransactions is trapped as well. If it is late, it fences whoever has the id by then.
+const TRAPS_FOR_AN_ID: u32 = 50;
+/// Delays are spread evenly over the powers of two up to this one, in milliseconds: some end within the request's own
+/// transaction, some in the next, some many later.
+const LONGEST_DELAY_LOG2: f64 = 9.0;
+
+pub(super) async fn set_traps(run: Arc<Run>) {
+    let mut random = run.random("traps");
+    for api in TRAPPED.into_iter().cycle() {
+        run.sleep_unless_over(TRAP_EVERY).await;
+        if run.is_over() {
+            break;
+        }
+        let millis = random.random_range(0.0..LONGEST_DELAY_LOG2).exp2() - 1.0;
+        let trap = Trap {
+            late_bytes: if random.random() {
+                usize::MAX
+            } else {
+                random.random_range(1..=64)
+            },
+            delay: Duration::from_secs_f64(millis / 1e3),
+        };
+        run.proxy.set_trap(api, trap);
+        if random.random_ratio(1, TRAPS_FOR_AN_ID) {
+            run.proxy.set_trap(ApiKey::InitTransactions, trap);
+        }
+    }
+    run.proxy.remove_traps();
+}
+
+/// Kills the broker again and again, each time after something was committed. Gives it back at the end.
+pub(super) fn kill(run: &Run, mut broker: BrokerProcess) -> Result<BrokerProcess> {
+    let Some(every) = run.plan.kill_every else {
+        return Ok(broker);
+    };
+    let mut random = run.random("kills");
+    await_commit(run, &mut broker)?;
+    loop {
+        let due = Instant::now() + every.mul_f64(random.random_range(0.5..1.5));
+        while Instant::now() < due && !run.is_over() {
+            std::thread::sleep(LOOK);
+        }
+        if run.is_over() {
+            return Ok(broker);
+        }
+        let killed = Instant::now();
+        broker.kill_and_restart()?;
+        run.events().kills += 1;
+        if await_commit(run, &mut broker)? {
+            run.events().recoveries.push(killed.elapsed());
+        }
+    }
+}
+
+/// False if the run has ended first.
+fn await_commit(run: &Run, broker: &mut BrokerProcess) -> Result<bool> {
+    let (began, before) = (Instant::now(), run.events().commits);
+    while run.events().commits == before {
+        if run.is_over() {
+            return Ok(false);
+        }
+        broker.ensure_alive()?;
+        ensure!(
+            began.elapsed() < PATIENCE,
+            "no transaction was committed for {} s after the broker had started",
+            PATIENCE.as_secs()
+        );
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    Ok(true)
+}
