@@ -39,26 +39,38 @@ pub(crate) struct CheckedBatches {
     pub(crate) records: u64,
     /// Batches of idempotent producers are among them: their sequences are to be checked.
     pub(crate) has_sequences: bool,
+    /// Batches of a transaction are among them: their producer has to be enlisted.
+    pub(crate) has_transactional: bool,
     /// The time to stamp on each batch, when that is the leader's to do.
     pub(crate) append_time: Option<Timestamp>,
     /// See [`AppendRules::rewrite`].
     pub(crate) rewriting: Rewriting,
 }
 
+/// Who made batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writer {
+    Client,
+    /// Its batches of a transaction have no sequences.
+    Coordinator,
+}
+
 impl AppendRules {
     /// Checks every batch of `payload`. One bad batch refuses them all, so that a produce is
     /// appended whole or not at all.
-    pub(crate) fn check(&self, payload: &[u8], now: Timestamp) -> Result<CheckedBatches, Refusal> {
+    pub(crate) fn check(&self, writer: Writer, payload: &[u8], now: Timestamp) -> Result<CheckedBatches, Refusal> {
         refuse_old_formats(payload)?;
         let mut records = 0;
         let mut has_sequences = false;
+        let mut has_transactional = false;
         let mut rewriting = Rewriting::None;
         for batch in split_batches(payload) {
             let batch = batch.map_err(refuse_batch)?;
-            self.check_batch(&batch, now)?;
+            self.check_batch(writer, &batch, now)?;
             rewriting = rewriting.max(self.rewriting(&batch));
             records += u64::from(batch.record_count());
             has_sequences |= batch.producer_id().is_some();
+            has_transactional |= batch.is_transactional();
         }
         if records == 0 {
             return Err(Refusal::new(
@@ -69,6 +81,7 @@ impl AppendRules {
         Ok(CheckedBatches {
             records,
             has_sequences,
+            has_transactional,
             append_time: (self.timestamp_type == TimestampType::LogAppendTime).then_some(now),
             rewriting,
         })
@@ -88,15 +101,13 @@ impl AppendRules {
         ))
     }
 
-    fn check_batch(&self, batch: &BatchView<'_>, now: Timestamp) -> Result<(), Refusal> {
+    fn check_batch(&self, writer: Writer, batch: &BatchView<'_>, now: Timestamp) -> Result<(), Refusal> {
         // Before the CRC: the largest batches are the dearest to check.
         self.check_size(batch.size_in_bytes())?;
-        batch.validate().map_err(refuse_batch)?;
-        if batch.is_transactional() {
-            return Err(Refusal::new(
-                ErrorCode::InvalidTxnState,
-                "the batch belongs to a transaction, and no transaction is open",
-            ));
+        match batch.validate() {
+            // The producer's fields are the last that are looked at.
+            Err(BatchError::Producer { sequence: -1, .. }) if writer == Writer::Coordinator => {}
+            validated => validated.map_err(refuse_batch)?,
         }
         let checks_times = self.timestamp_type == TimestampType::CreateTime;
         if checks_times {

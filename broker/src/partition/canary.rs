@@ -1,4 +1,4 @@
-//! Bugs that the tests of retries and gaps must catch.
+//! Bugs that the tests of retries, gaps and transactions must catch.
 
 use crate::canary::canaries;
 
@@ -9,4 +9,6 @@ canaries! {
     FenceForgotten,
     /// A batch that the log holds is appended once more.
     DuplicateAppended,
+    /// A transaction's batch is appended without a question to its coordinator.
+    EnlistingSkipped,
 }

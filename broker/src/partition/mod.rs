@@ -15,6 +15,7 @@ mod batch_end;
 mod batches;
 mod canary;
 mod delete_records;
+mod enlisting;
 mod leader_epochs;
 mod mailbox;
 mod producers;
@@ -31,10 +32,16 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod transaction_request;
+mod transactions;
+mod unflushed;
 mod waiting_fetch;
 
 pub(crate) use batch_end::{batch_end, next_offset};
 pub(crate) use batches::Batches;
+#[cfg(test)]
+pub(crate) use canary::{Canary, plant};
+pub(crate) use enlisting::{Claim, Question, Questions};
+pub(crate) use mailbox::Origin;
 pub(crate) use reply::ProduceReply;
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
@@ -48,9 +55,12 @@ pub(crate) use transaction_request::{Identity, Marker, Protocol, Sender, Transac
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use corelog_protocol::OffsetQuery;
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp};
+use corelog_protocol::native::AbortedTransaction;
+use corelog_protocol::record::EndMarker;
+use corelog_protocol::{Acks, Durability, IsolationLevel, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use crate::config::TopicConfig;
 use crate::log::{
@@ -58,11 +68,12 @@ use crate::log::{
     ReadError, RetentionRules, ShardLog,
 };
 use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
-use crate::runtime::{Event, Task, now, oneshot, spawn};
+use crate::runtime::{Event, Task, now, oneshot, spawn, unix_millis};
 use leader_epochs::LeaderEpochs;
 use mailbox::{Mailbox, QueuedProduce};
 use replica::{Answers, LogMarks, ReadDecision, ReadRequest, Replica, ReplicaConfig};
 use task::TaskWaker;
+use transactions::Enlistings;
 
 type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
 type PartitionAnswers = Answers<ProduceReply, oneshot::Sender<()>>;
@@ -81,6 +92,7 @@ struct Shared {
     shard_log: ShardLog,
     retention: Cell<RetentionRules>,
     mailbox: Mailbox,
+    enlistings: RefCell<Enlistings<enlisting::Caller>>,
     /// Bytes of the produce that has left the mailbox and is not in the log yet.
     appending: Cell<usize>,
     waker: TaskWaker,
@@ -114,13 +126,14 @@ impl Partition {
     ) -> Self {
         let retention = RetentionRules::from(config);
         let config = ReplicaConfig::from(config);
-        let marks = log_marks(&log, &config);
+        let marks = log_marks(&log, config.durability);
         let shared = Rc::new(Shared {
             replica: RefCell::new(Replica::new(leader_epoch, config, marks)),
             log,
             shard_log,
             retention: Cell::new(retention),
             mailbox: Mailbox::new(mailbox_commands),
+            enlistings: RefCell::default(),
             appending: Cell::new(0),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
@@ -137,7 +150,32 @@ impl Partition {
 
     /// Puts a produce in line. Its place is settled when this returns.
     pub fn produce(&self, command: ProduceCommand) -> SubmittedProduce {
-        self.produce_batches(command.map(Batches::Received))
+        self.produce_batches(command.map(Batches::Received), Origin::Client)
+    }
+
+    /// As [`Partition::produce`], also with batches in the name of producers that are enlisted.
+    pub(crate) fn produce_as_coordinator(&self, command: ProduceCommand) -> SubmittedProduce {
+        self.produce_batches(command.map(Batches::Received), Origin::Coordinator)
+    }
+
+    /// Puts a marker in line. It is appended if its transaction is open here; the answer comes when no
+    /// crash can open that transaction again.
+    pub(crate) fn end_transaction(&self, marker: Marker) -> SubmittedProduce {
+        let record = EndMarker {
+            producer_id: marker.producer.id,
+            producer_epoch: marker.epoch_after,
+            outcome: marker.outcome,
+            coordinator_epoch: LeaderEpoch::to_sentinel(marker.coordinator_epoch),
+        };
+        let command = ProduceCommand {
+            topic_partition: self.shared.log.id(),
+            leader_epoch: None,
+            acks: Acks::All,
+            batches: record.batch(Timestamp::new(unix_millis())).into(),
+            // One that was given up on could come after the next transaction has begun.
+            deadline: now() + Duration::MAX,
+        };
+        self.produce_batches(command, Origin::Marker(Box::new(marker)))
     }
 
     /// Memory in which to receive `length` bytes for the produce that is put in line next.
@@ -148,9 +186,9 @@ impl Partition {
     }
 
     /// As [`Partition::produce`], wherever the batches lie.
-    pub(crate) fn produce_batches(&self, command: ProduceCommand<Batches>) -> SubmittedProduce {
+    pub(crate) fn produce_batches(&self, command: ProduceCommand<Batches>, origin: Origin) -> SubmittedProduce {
         let (sender, receiver) = oneshot::channel();
-        self.submit(command, ProduceReply::Local(sender));
+        self.submit(command, origin, ProduceReply::Local(sender));
         SubmittedProduce {
             shared: Rc::clone(&self.shared),
             answer: receiver,
@@ -158,7 +196,7 @@ impl Partition {
     }
 
     /// Puts a produce in line, the answer going wherever `reply` leads.
-    pub(crate) fn submit(&self, command: ProduceCommand<impl Into<Batches>>, reply: ProduceReply) {
+    pub(crate) fn submit(&self, command: ProduceCommand<impl Into<Batches>>, origin: Origin, reply: ProduceReply) {
         if self.shared.closing.get() {
             let replica = self.shared.replica.borrow();
             let refusal = replica.closed().cloned().unwrap_or_else(stopping);
@@ -166,7 +204,8 @@ impl Partition {
             return;
         }
         let command = command.map(Into::into);
-        self.shared.mailbox.push(QueuedProduce { command, reply });
+        self.shared.metrics.produce_requests.add(1);
+        self.shared.mailbox.push(QueuedProduce { command, reply, origin });
         self.shared.waker.wake();
     }
 
@@ -189,21 +228,21 @@ impl Partition {
                 });
                 (decision, replica.marks())
             };
-            let (until, readable_bytes) = match decision {
+            let (until, more) = match decision {
                 Err(refusal) => return Outcome::refused(refusal, Some(marks)),
                 Ok(ReadDecision::Diverged { epoch, end }) => {
                     let fetched = Fetched {
-                        data: FetchedData::Empty,
                         diverging_epoch: Some((epoch, end)),
+                        ..Fetched::default()
                     };
                     return Outcome::ok(fetched, marks);
                 }
                 Ok(ReadDecision::Read {
                     until,
-                    readable_bytes,
-                }) => (until, readable_bytes),
+                    more,
+                }) => (until, more),
             };
-            let read = match shared.read(&command, until).await {
+            let (read, aborted) = match shared.read(&command, until).await {
                 Ok(read) => read,
                 Err(refusal) => return Outcome::refused(refusal, Some(marks)),
             };
@@ -217,13 +256,14 @@ impl Partition {
                     Fetched {
                         data,
                         diverging_epoch: None,
+                        aborted,
                     },
                     marks,
                 );
             }
             drop(data);
             let missing = command.min_bytes.saturating_sub(bytes) as u64;
-            waiting_fetch::wait(shared, readable_bytes + missing, command.deadline).await;
+            waiting_fetch::wait(shared, more.bytes(missing), command.deadline).await;
             waited = true;
         }
     }
@@ -316,7 +356,9 @@ impl Partition {
         let describe = |producer: &Producer| ProducerDescription {
             id: producer.id(),
             epoch: producer.epoch(),
-            last_sequence: producer.last_sequence().unwrap_or_default(),
+            last_sequence: producer.last_sequence(),
+            open_since: producer.open_since(),
+            coordinator_epoch: producer.coordinator_epoch(),
             last_active_ms: producer.last_active_ms(),
         };
         let described = |producers: &mut Producers| producers.iter().map(describe).collect();
@@ -395,9 +437,9 @@ impl Shared {
         &self,
         command: &FetchCommand,
         until: Offset,
-    ) -> Result<Option<ReadBatches>, Refusal> {
+    ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), Refusal> {
         if command.fetch_offset == until || command.max_bytes == 0 {
-            return Ok(None);
+            return Ok((None, Vec::new()));
         }
         let portion = Portion {
             room: command.room,
@@ -405,14 +447,21 @@ impl Shared {
             max_bytes: command.max_bytes,
             may_exceed: command.may_exceed,
         };
-        let read = self.log.read_portion(portion, command.fetch_offset, until);
-        match read.await {
-            Ok(read) => Ok(Some(read)),
+        let from = command.fetch_offset;
+        let read = match command.isolation {
+            IsolationLevel::ReadCommitted => self.log.read_committed(portion, from, until).await,
+            IsolationLevel::ReadUncommitted => {
+                let read = self.log.read_portion(portion, from, until).await;
+                read.map(|read| (read, Vec::new()))
+            }
+        };
+        match read {
+            Ok((read, aborted)) => Ok((Some(read), aborted)),
             // The log start moved while the read was on its way.
             Err(ReadError::OutOfRange { .. }) => Err(self
                 .replica
                 .borrow()
-                .out_of_range(command.fetch_offset, command.isolation)),
+                .out_of_range(from)),
             Err(error) => Err(refuse_read(&error)),
         }
     }
@@ -426,11 +475,7 @@ impl Shared {
 
     fn advance_with(&self, answers: &mut PartitionAnswers) {
         let mut replica = self.replica.borrow_mut();
-        let marks = LogMarks {
-            log_start_offset: self.log.log_start_offset(),
-            log_end_offset: self.log.log_end_offset(),
-            durable_end_offset: self.log.end_offset_at(replica.durability()),
-        };
+        let marks = log_marks(&self.log, replica.durability());
         replica.advance(marks, answers);
         if let Some(failure) = self.shard_log.failure() {
             replica.refuse_waiting_produces(&refuse_failed(&failure), answers);
@@ -445,7 +490,7 @@ impl Shared {
             replica.marks()
         };
         send(&mut answers);
-        while let Some(produce) = self.mailbox.pop() {
+        for produce in self.mailbox.take_all() {
             produce
                 .reply
                 .send(Outcome::refused(refusal.clone(), Some(marks)));
@@ -473,11 +518,13 @@ fn send(answers: &mut PartitionAnswers) {
     }
 }
 
-fn log_marks(log: &PartitionLog, config: &ReplicaConfig) -> LogMarks {
+fn log_marks(log: &PartitionLog, durability: Durability) -> LogMarks {
     LogMarks {
         log_start_offset: log.log_start_offset(),
         log_end_offset: log.log_end_offset(),
-        durable_end_offset: log.end_offset_at(config.durability),
+        durable_end_offset: log.end_offset_at(durability),
+        flushed_end_offset: log.end_offset_at(Durability::Sync),
+        first_unstable_offset: log.first_unstable_offset(),
     }
 }
 

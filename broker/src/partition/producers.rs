@@ -89,6 +89,7 @@ struct Stamp {
     epoch: ProducerEpoch,
     base_sequence: Sequence,
     last_offset_delta: i32,
+    is_transactional: bool,
 }
 
 impl Stamp {
@@ -98,6 +99,7 @@ impl Stamp {
             epoch: batch.producer_epoch()?,
             base_sequence: batch.base_sequence()?,
             last_offset_delta: batch.last_offset_delta(),
+            is_transactional: batch.is_transactional(),
         })
     }
 
@@ -121,6 +123,16 @@ impl Stamp {
             }
         }
         self.follows(known.epoch(), known.next_sequence())?;
+        if !self.is_transactional && known.open_since().is_some() {
+            return Err(Refusal::new(
+                ErrorCode::InvalidTxnState,
+                format!(
+                    "producer {} has a transaction open in this partition, and the batch belongs \
+                     to none: commit or abort first",
+                    self.id
+                ),
+            ));
+        }
         Ok(None)
     }
 

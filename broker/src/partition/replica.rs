@@ -9,7 +9,7 @@
 //!   the last three ever moves back while the replica leads.
 //! - A produce is answered only when every offset below its end reached the topic's durability as
 //!   it is *now*. A mark of the log is "everything below", so this holds whatever level the
-//!   earlier appends were made at.
+//!   earlier appends were made at. What belongs to a transaction waits for `sync` on every topic.
 //!
 //! `P` and `F` are whom to answer and whom to wake; the replica only hands them back.
 
@@ -20,8 +20,9 @@ use corelog_protocol::{
     Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, Timestamp,
 };
 
-use super::append_rules::{AppendRules, CheckedBatches};
+use super::append_rules::{AppendRules, CheckedBatches, Writer};
 use super::request::{Marks, Outcome, ProduceOutcome, Produced, Refusal};
+use super::unflushed::Unflushed;
 use crate::runtime::Instant;
 
 /// The most fetches that wait on one partition. One more is answered at once with what there is,
@@ -48,6 +49,20 @@ pub(crate) struct LogMarks {
     pub(crate) log_end_offset: Offset,
     /// Everything below has reached the topic's durability.
     pub(crate) durable_end_offset: Offset,
+    /// Everything below has reached `sync`.
+    pub(crate) flushed_end_offset: Offset,
+    /// Where the earliest transaction begins that is open, or whose marker is not flushed.
+    pub(crate) first_unstable_offset: Option<Offset>,
+}
+
+impl LogMarks {
+    fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+        match self.first_unstable_offset {
+            // Its first records may have been deleted.
+            Some(unstable) => unstable.max(self.log_start_offset).min(high_watermark),
+            None => high_watermark,
+        }
+    }
 }
 
 /// An append that the log has taken.
@@ -55,6 +70,8 @@ pub(crate) struct LogMarks {
 pub(crate) struct Appended {
     pub(crate) produced: Produced,
     pub(crate) bytes: u64,
+    /// It holds batches of a transaction, or a marker.
+    pub(crate) is_transactional: bool,
 }
 
 /// A produce that the log holds already.
@@ -97,10 +114,35 @@ pub(crate) struct ReadRequest {
 /// What a reader may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadDecision {
-    /// Read up to `until`; `readable_bytes` is where a wait for more counts from.
-    Read { until: Offset, readable_bytes: u64 },
+    /// Read up to `until`.
+    Read { until: Offset, more: More },
     /// The reader's log parted from this one: the last epoch both have, and its end here.
     Diverged { epoch: LeaderEpoch, end: Offset },
+}
+
+/// What a reader waits for who has all there is for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct More {
+    /// The bytes below the high watermark, from which a wait counts. Absent where a transaction
+    /// holds the reader back: the bytes that it will get are there already.
+    readable_bytes: Option<u64>,
+    /// Who reads committed has nothing new before the last stable offset is beyond this one.
+    stable_beyond: Option<Offset>,
+}
+
+impl More {
+    /// The wait for so many bytes more.
+    pub(crate) fn bytes(self, missing: u64) -> Self {
+        Self {
+            readable_bytes: self.readable_bytes.map(|bytes| bytes + missing),
+            ..self
+        }
+    }
+
+    fn has_come(self, readable_bytes: u64, last_stable_offset: Offset) -> bool {
+        self.readable_bytes.is_none_or(|it| it <= readable_bytes)
+            && self.stable_beyond.is_none_or(|it| it < last_stable_offset)
+    }
 }
 
 /// Names one waiting fetch, so that a reader that goes away can take it back.
@@ -124,6 +166,10 @@ pub(crate) struct Replica<P, F> {
     unreached: VecDeque<UnreachedAppend<P>>,
     /// Retries of appends above the high watermark.
     retries: Vec<WaitingRetry<P>>,
+    unflushed: Unflushed<P>,
+    /// The last append that belonged to a transaction.
+    last_transactional: Option<Produced>,
+    flushed_end_offset: Offset,
     fetches: Vec<WaitingFetch<F>>,
     next_ticket: u64,
     /// No later than the earliest deadline of anything that waits. An answer that came in time
@@ -153,8 +199,7 @@ struct WaitingRetry<P> {
 struct WaitingFetch<F> {
     ticket: WaitTicket,
     wake: F,
-    /// Wake when this many bytes are readable.
-    readable_bytes: u64,
+    more: More,
     deadline: Instant,
 }
 
@@ -170,11 +215,14 @@ impl<P, F> Replica<P, F> {
             log_start_offset: log.log_start_offset,
             log_end_offset: log.log_end_offset,
             high_watermark: log.durable_end_offset,
-            last_stable_offset: log.durable_end_offset,
+            last_stable_offset: log.last_stable_offset(log.durable_end_offset),
             appended_bytes: 0,
             readable_bytes: 0,
             unreached: VecDeque::new(),
             retries: Vec::new(),
+            unflushed: Unflushed::default(),
+            last_transactional: None,
+            flushed_end_offset: log.flushed_end_offset,
             fetches: Vec::new(),
             next_ticket: 0,
             earliest_deadline: None,
@@ -223,12 +271,13 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn check_append(
         &self,
         leader_epoch: Option<LeaderEpoch>,
+        writer: Writer,
         batches: &[u8],
         now: Timestamp,
     ) -> Result<CheckedBatches, Refusal> {
         self.check_open()?;
         self.check_leader_epoch(leader_epoch)?;
-        self.config.rules.check(batches, now)
+        self.config.rules.check(writer, batches, now)
     }
 
     /// Notes what the log appended and answers `reply` when `acks` is satisfied.
@@ -252,6 +301,11 @@ impl<P, F> Replica<P, F> {
         let waiting = if let Some(closed) = &self.closed {
             let refused = Outcome::refused(closed.clone(), Some(self.marks()));
             answers.produces.push((reply, refused));
+            None
+        } else if append.is_transactional {
+            self.note_deadline(deadline);
+            self.last_transactional = Some(produced);
+            self.unflushed.push(produced, reply, deadline);
             None
         } else if acks == Acks::None {
             answers
@@ -297,15 +351,7 @@ impl<P, F> Replica<P, F> {
         } else if acks == Acks::None || is_durable {
             Outcome::ok(held, marks)
         } else if self.retries.len() >= MAX_WAITING_RETRIES {
-            let refusal = Refusal::new(
-                ErrorCode::RequestTimedOut,
-                format!(
-                    "the records are in the log at offset {} and {MAX_WAITING_RETRIES} retries \
-                     wait already: try again",
-                    held.base_offset
-                ),
-            );
-            Outcome::refused(refusal, Some(marks))
+            Outcome::refused(too_many_retries(held), Some(marks))
         } else {
             self.note_deadline(deadline);
             self.retries.push(WaitingRetry {
@@ -316,6 +362,41 @@ impl<P, F> Replica<P, F> {
             return;
         };
         answers.produces.push((reply, outcome));
+    }
+
+    /// Answers for batches of a transaction that are all in the log, once they are flushed.
+    pub(crate) fn retried_in_transaction(
+        &mut self,
+        held: Produced,
+        deadline: Instant,
+        reply: P,
+        answers: &mut Answers<P, F>,
+    ) {
+        let marks = self.marks();
+        let outcome = if let Some(closed) = &self.closed {
+            Outcome::refused(closed.clone(), Some(marks))
+        } else if held.last_offset < self.flushed_end_offset {
+            Outcome::ok(held, marks)
+        } else if self.unflushed.len() >= MAX_WAITING_RETRIES {
+            Outcome::refused(too_many_retries(held), Some(marks))
+        } else {
+            self.note_deadline(deadline);
+            return self.unflushed.push(held, reply, deadline);
+        };
+        answers.produces.push((reply, outcome));
+    }
+
+    /// Answers for a marker that has nothing to end. It may repeat one that is not flushed yet.
+    pub(crate) fn marker_not_needed(&mut self, deadline: Instant, reply: P, answers: &mut Answers<P, F>) {
+        if let Some(last) = self.last_transactional {
+            return self.retried_in_transaction(last, deadline, reply, answers);
+        }
+        let nothing = Produced {
+            base_offset: self.log_end_offset,
+            last_offset: self.log_end_offset,
+            log_append_time: None,
+        };
+        answers.produces.push((reply, Outcome::ok(nothing, self.marks())));
     }
 
     /// Takes the log's marks as they are now, raises the high watermark, and answers every
@@ -333,7 +414,9 @@ impl<P, F> Replica<P, F> {
         // After durability was raised, the new level's mark may lie below what readers were
         // shown at the old one. They keep it; produces wait for the new level.
         self.high_watermark = self.high_watermark.max(reached);
-        self.last_stable_offset = self.high_watermark;
+        let stable = log.last_stable_offset(self.high_watermark);
+        self.last_stable_offset = self.last_stable_offset.max(stable);
+        self.flushed_end_offset = log.flushed_end_offset.min(self.log_end_offset);
         let marks = self.marks();
         while let Some(front) = self.unreached.front() {
             if next_offset(front.produced.last_offset) > reached {
@@ -353,8 +436,11 @@ impl<P, F> Replica<P, F> {
             let is_durable = next_offset(retry.held.last_offset) <= reached;
             is_durable.then(|| Outcome::ok(retry.held, marks))
         });
-        let readable_bytes = self.readable_bytes;
-        self.wake_fetches(answers, |fetch| fetch.readable_bytes <= readable_bytes);
+        while let Some((produced, reply)) = self.unflushed.pop_flushed(self.flushed_end_offset) {
+            answers.produces.push((reply, Outcome::ok(produced, marks)));
+        }
+        let (bytes, stable) = (self.readable_bytes, self.last_stable_offset);
+        self.wake_fetches(answers, |fetch| fetch.more.has_come(bytes, stable));
     }
 
     /// What a reader may have now.
@@ -384,14 +470,19 @@ impl<P, F> Replica<P, F> {
                 return Ok(ReadDecision::Diverged { epoch, end });
             }
         }
-        let until = self.read_end(request.isolation);
-        if request.fetch_offset < self.log_start_offset || request.fetch_offset > until {
-            return Err(self.out_of_range(request.fetch_offset, request.isolation));
+        let from = request.fetch_offset;
+        // Above the last stable offset a committed reader is early, not wrong: told that it is out of
+        // range, it would give its position up.
+        if from < self.log_start_offset || from > self.high_watermark {
+            return Err(self.out_of_range(from));
         }
-        Ok(ReadDecision::Read {
-            until,
-            readable_bytes: self.readable_bytes,
-        })
+        let end = self.read_end(request.isolation);
+        let until = end.max(from);
+        let more = More {
+            readable_bytes: (end == self.high_watermark).then_some(self.readable_bytes),
+            stable_beyond: (request.isolation == IsolationLevel::ReadCommitted).then_some(until),
+        };
+        Ok(ReadDecision::Read { until, more })
     }
 
     /// Checks a question about offsets and returns where readable offsets end.
@@ -434,26 +525,25 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    pub(crate) fn out_of_range(&self, offset: Offset, isolation: IsolationLevel) -> Refusal {
+    pub(crate) fn out_of_range(&self, offset: Offset) -> Refusal {
         Refusal::new(
             ErrorCode::OffsetOutOfRange,
             format!(
                 "offset {offset} is outside the readable range {} to {}",
                 self.log_start_offset,
-                self.read_end(isolation)
+                self.high_watermark
             ),
         )
     }
 
-    /// Lets a fetch wait until `readable_bytes` are readable. `None`: they are, or as many
-    /// wait as may.
-    pub(crate) fn wait_for_bytes(
+    /// Lets a fetch wait for more. `None`: it has come, or as many wait as may.
+    pub(crate) fn wait_for(
         &mut self,
-        readable_bytes: u64,
+        more: More,
         deadline: Instant,
         wake: F,
     ) -> Option<WaitTicket> {
-        if self.readable_bytes >= readable_bytes || self.fetches.len() >= MAX_WAITING_FETCHES {
+        if more.has_come(self.readable_bytes, self.last_stable_offset) || self.fetches.len() >= MAX_WAITING_FETCHES {
             return None;
         }
         let ticket = WaitTicket(self.next_ticket);
@@ -462,7 +552,7 @@ impl<P, F> Replica<P, F> {
         self.fetches.push(WaitingFetch {
             ticket,
             wake,
-            readable_bytes,
+            more,
             deadline,
         });
         Some(ticket)
@@ -490,11 +580,15 @@ impl<P, F> Replica<P, F> {
     /// in the log and may yet become readable.
     pub(crate) fn expire(&mut self, now: Instant, answers: &mut Answers<P, F>) {
         let marks = self.marks();
-        let mut earliest: Option<Instant> = None;
+        for (produced, reply) in self.unflushed.take(|deadline| deadline <= now) {
+            let refusal = not_durable_in_time(produced, Durability::Sync);
+            answers.produces.push((reply, Outcome::refused(refusal, Some(marks))));
+        }
+        let mut earliest = self.unflushed.earliest_deadline();
         for append in &mut self.unreached {
             match append.waiting.take() {
                 Some((reply, deadline)) if deadline <= now => {
-                    let refusal = not_durable_in_time(append.produced, marks);
+                    let refusal = not_durable_in_time(append.produced, marks.durability);
                     answers
                         .produces
                         .push((reply, Outcome::refused(refusal, Some(marks))));
@@ -507,7 +601,7 @@ impl<P, F> Replica<P, F> {
             }
         }
         self.answer_retries(answers, |retry| {
-            let refusal = || not_durable_in_time(retry.held, marks);
+            let refusal = || not_durable_in_time(retry.held, marks.durability);
             (retry.deadline <= now).then(|| Outcome::refused(refusal(), Some(marks)))
         });
         for retry in &self.retries {
@@ -535,6 +629,9 @@ impl<P, F> Replica<P, F> {
                     .push((reply, Outcome::refused(refusal.clone(), Some(marks))));
             }
         }
+        for (_, reply) in self.unflushed.take(|_| true) {
+            answers.produces.push((reply, Outcome::refused(refusal.clone(), Some(marks))));
+        }
         self.answer_retries(answers, |_| {
             Some(Outcome::refused(refusal.clone(), Some(marks)))
         });
@@ -555,7 +652,7 @@ impl<P, F> Replica<P, F> {
 
     /// True while somebody waits for an append to reach the topic's durability.
     pub(crate) fn has_waiting_produces(&self) -> bool {
-        !self.retries.is_empty() || self.unreached.iter().any(|append| append.waiting.is_some())
+        !self.retries.is_empty() || self.unflushed.len() > 0 || self.unreached.iter().any(|append| append.waiting.is_some())
     }
 
     fn check_open(&self) -> Result<(), Refusal> {
@@ -645,12 +742,23 @@ impl<P, F> Replica<P, F> {
     }
 }
 
-fn not_durable_in_time(produced: Produced, marks: Marks) -> Refusal {
+fn too_many_retries(held: Produced) -> Refusal {
     Refusal::new(
         ErrorCode::RequestTimedOut,
         format!(
-            "the records were appended at offset {} but did not reach durability {} in time",
-            produced.base_offset, marks.durability
+            "the records are in the log at offset {} and {MAX_WAITING_RETRIES} retries wait \
+             already: try again",
+            held.base_offset
+        ),
+    )
+}
+
+fn not_durable_in_time(produced: Produced, durability: Durability) -> Refusal {
+    Refusal::new(
+        ErrorCode::RequestTimedOut,
+        format!(
+            "the records were appended at offset {} but did not reach durability {durability} in time",
+            produced.base_offset
         ),
     )
 }

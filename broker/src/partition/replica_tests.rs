@@ -11,9 +11,9 @@ use corelog_protocol::{
     TimestampType,
 };
 
-use super::append_rules::AppendRules;
+use super::append_rules::{AppendRules, Writer};
 use super::replica::{
-    Answers, Appended, LogMarks, MAX_WAITING_FETCHES, MAX_WAITING_RETRIES, ReadDecision,
+    Answers, Appended, LogMarks, MAX_WAITING_FETCHES, MAX_WAITING_RETRIES, More, ReadDecision,
     ReadRequest, Replica, ReplicaConfig, Retry,
 };
 use super::request::{Produced, Refusal};
@@ -39,6 +39,8 @@ impl Bench {
             log_start_offset: Offset::new(10),
             log_end_offset: Offset::new(100),
             durable_end_offset: Offset::new(100),
+            flushed_end_offset: Offset::new(100),
+            first_unstable_offset: None,
         };
         Self {
             replica: Replica::new(EPOCH, config, marks),
@@ -64,6 +66,7 @@ impl Bench {
                 log_append_time: None,
             },
             bytes: records as u64 * 100,
+            is_transactional: false,
         };
         let mut answers = Answers::default();
         let deadline = self.after(1000);
@@ -85,6 +88,8 @@ impl Bench {
                 log_start_offset: Offset::new(10),
                 log_end_offset: Offset::new(self.log_end),
                 durable_end_offset: Offset::new(durable),
+                flushed_end_offset: Offset::new(self.synced),
+                first_unstable_offset: None,
             },
             &mut answers,
         );
@@ -99,6 +104,14 @@ impl Bench {
 
     fn read(&self, offset: i64) -> Result<ReadDecision, Refusal> {
         self.replica.check_read(read_at(offset), |_| None)
+    }
+
+    /// What a reader at offset 100 waits for.
+    fn more(&self) -> More {
+        match self.read(100).unwrap() {
+            ReadDecision::Read { more, .. } => more,
+            ReadDecision::Diverged { .. } => panic!("nothing diverged"),
+        }
     }
 
     /// Where a read from 50 must stop.
@@ -159,7 +172,7 @@ fn batch() -> Vec<u8> {
 }
 
 fn refused(rules: &AppendRules, batches: &[u8]) -> ErrorCode {
-    rules.check(batches, NOW).unwrap_err().code
+    rules.check(Writer::Client, batches, NOW).unwrap_err().code
 }
 
 #[test]
@@ -268,7 +281,7 @@ fn produces_and_fetches_of_another_epoch_are_fenced() {
     let mut bench = Bench::new(Durability::Sync);
     let produce = |bench: &Bench, epoch| {
         let epoch = Some(LeaderEpoch::new(epoch));
-        bench.replica.check_append(epoch, &batch(), NOW)
+        bench.replica.check_append(epoch, Writer::Client, &batch(), NOW)
     };
     let fetch = |bench: &Bench, epoch| {
         let request = ReadRequest {
@@ -371,13 +384,10 @@ fn a_reader_whose_log_parted_learns_where() {
 #[test]
 fn a_fetch_waits_for_its_bytes_to_become_readable() {
     let mut bench = Bench::new(Durability::Sync);
-    let ReadDecision::Read { readable_bytes, .. } = bench.read(100).unwrap() else {
-        panic!("nothing diverged");
-    };
+    let more = bench.more();
     let deadline = bench.after(500);
     let mut wait = |bytes, who| {
-        let wanted = readable_bytes + bytes;
-        bench.replica.wait_for_bytes(wanted, deadline, who).unwrap()
+        bench.replica.wait_for(more.bytes(bytes), deadline, who).unwrap()
     };
     wait(1, 1);
     wait(300, 2);
@@ -396,7 +406,7 @@ fn waits_end_at_their_deadlines() {
     bench.append(1, 10, Acks::All);
     bench
         .replica
-        .wait_for_bytes(1, bench.after(500), 7)
+        .wait_for(bench.more().bytes(1), bench.after(500), 7)
         .unwrap();
     assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(500)));
     let expire = |bench: &mut Bench, milliseconds| {
@@ -425,7 +435,7 @@ fn a_failed_log_refuses_waiting_produces_and_leaves_readers_alone() {
     bench.append(1, 10, Acks::All);
     bench
         .replica
-        .wait_for_bytes(1, bench.after(500), 7)
+        .wait_for(bench.more().bytes(1), bench.after(500), 7)
         .unwrap();
     let mut answers = Answers::default();
     let refusal = Refusal::new(ErrorCode::KafkaStorageError, "sync failed");
@@ -443,7 +453,7 @@ fn deletion_refuses_all_who_wait_and_all_who_come() {
     bench.append(1, 10, Acks::All);
     bench
         .replica
-        .wait_for_bytes(1, bench.after(500), 7)
+        .wait_for(bench.more().bytes(1), bench.after(500), 7)
         .unwrap();
     let mut answers = Answers::default();
     let refusal = Refusal::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
@@ -457,7 +467,7 @@ fn deletion_refuses_all_who_wait_and_all_who_come() {
         bench.read(50).unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
     );
-    let produce = bench.replica.check_append(None, &batch(), NOW);
+    let produce = bench.replica.check_append(None, Writer::Client, &batch(), NOW);
     assert_eq!(
         produce.unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
@@ -474,16 +484,16 @@ fn a_fetch_too_many_does_not_wait() {
     let mut bench = Bench::new(Durability::Sync);
     let deadline = bench.after(500);
     for who in 0..MAX_WAITING_FETCHES {
-        let waits = bench.replica.wait_for_bytes(1, deadline, who as u32);
+        let waits = bench.replica.wait_for(bench.more().bytes(1), deadline, who as u32);
         assert!(waits.is_some());
     }
-    assert!(bench.replica.wait_for_bytes(1, deadline, 0).is_none());
+    assert!(bench.replica.wait_for(bench.more().bytes(1), deadline, 0).is_none());
 }
 
 #[test]
 fn good_batches_are_counted_and_keep_their_timestamps() {
     let two = [batch(), batch()].concat();
-    let checked = rules().check(&two, NOW).unwrap();
+    let checked = rules().check(Writer::Client, &two, NOW).unwrap();
     assert_eq!(checked.records, 4);
     assert_eq!(checked.append_time, None);
     let stamping = AppendRules {
@@ -519,7 +529,7 @@ fn bad_batches_are_refused_for_what_they_are() {
 }
 
 #[test]
-fn a_transaction_that_nobody_keeps_is_refused_and_sequences_are_told_of() {
+fn transactions_and_sequences_are_told_of() {
     let stamped = |transactional| {
         let mut builder = BatchBuilder::new(Compression::None, 256);
         builder.append(NOW, None, Some(b"value"), &[]).unwrap();
@@ -531,13 +541,11 @@ fn a_transaction_that_nobody_keeps_is_refused_and_sequences_are_told_of() {
         };
         builder.finish(Some(stamp)).to_vec()
     };
-    assert_eq!(
-        refused(&rules(), &stamped(true)),
-        ErrorCode::InvalidTxnState
-    );
-    let checked = rules().check(&stamped(false), NOW).unwrap();
+    let checked = rules().check(Writer::Client, &stamped(true), NOW).unwrap();
+    assert!(checked.has_transactional);
+    let checked = rules().check(Writer::Client, &stamped(false), NOW).unwrap();
     assert!(checked.has_sequences);
-    assert!(!rules().check(&batch(), NOW).unwrap().has_sequences);
+    assert!(!rules().check(Writer::Client, &batch(), NOW).unwrap().has_sequences);
 }
 
 #[test]
@@ -548,12 +556,12 @@ fn timestamps_outside_the_topics_range_are_refused() {
         ..rules()
     };
     let at = |milliseconds| batch_at(NOW.saturating_add(milliseconds), Some(b"key"));
-    assert!(rules.check(&at(-1000), NOW).is_ok());
-    assert!(rules.check(&at(2000), NOW).is_ok());
+    assert!(rules.check(Writer::Client, &at(-1000), NOW).is_ok());
+    assert!(rules.check(Writer::Client, &at(2000), NOW).is_ok());
     assert_eq!(refused(&rules, &at(-1001)), ErrorCode::InvalidTimestamp);
     assert_eq!(refused(&rules, &at(2001)), ErrorCode::InvalidTimestamp);
     let without = batch_at(Timestamp::NONE, Some(b"key"));
-    assert!(rules.check(&without, NOW).is_ok());
+    assert!(rules.check(Writer::Client, &without, NOW).is_ok());
 }
 
 /// A batch's header holds its first and its largest timestamp: an old record between two young ones
@@ -576,11 +584,11 @@ fn the_timestamp_of_every_record_counts() {
             builder.finish(None).to_vec()
         };
         let now = NOW.get();
-        assert!(rules.check(&batch(&[now, now - 1000, now]), NOW).is_ok());
+        assert!(rules.check(Writer::Client, &batch(&[now, now - 1000, now]), NOW).is_ok());
         let without_time = [now, Timestamp::NONE.get(), now];
-        assert!(rules.check(&batch(&without_time), NOW).is_ok());
+        assert!(rules.check(Writer::Client, &batch(&without_time), NOW).is_ok());
         let old = batch(&[now, now - 1001, now]);
-        let refusal = rules.check(&old, NOW).unwrap_err();
+        let refusal = rules.check(Writer::Client, &old, NOW).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::InvalidTimestamp);
         assert_eq!(
             refusal.message,
@@ -604,7 +612,7 @@ fn a_compacted_topic_wants_a_key_on_every_record() {
     let refusal = compacted.check(&keyless, NOW).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::InvalidRecord);
     assert_eq!(refusal.records.unwrap()[0].index, 0);
-    assert!(rules().check(&keyless, NOW).is_ok());
+    assert!(rules().check(Writer::Client, &keyless, NOW).is_ok());
 }
 
 /// Whoever reads the partition would stop there for good.
@@ -616,7 +624,7 @@ fn records_that_do_not_fill_their_batch_are_refused_under_a_right_crc() {
         let mut wrong = right.clone();
         wrong[FIRST_LENGTH] = length;
         patch_max_timestamp(&mut wrong, NOW);
-        let refusal = rules().check(&wrong, NOW).unwrap_err();
+        let refusal = rules().check(Writer::Client, &wrong, NOW).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::InvalidRecord);
         let blamed = refusal.records.unwrap();
         assert!(blamed[0].index <= 2, "{blamed:?}");
@@ -652,7 +660,7 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             stored(&rules(), &both),
             Ok([right.clone(), right.clone()].concat())
         );
-        let rewriting = |batches: &[u8]| rules().check(batches, NOW).unwrap().rewriting;
+        let rewriting = |batches: &[u8]| rules().check(Writer::Client, batches, NOW).unwrap().rewriting;
         assert_eq!(rewriting(&right), Rewriting::None);
         let is_open = compression == Compression::None;
         let expected = if is_open {
@@ -694,10 +702,10 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
             ..rules()
         };
         let same = of(compression);
-        assert_eq!(rules.check(&same, NOW).unwrap().rewriting, Rewriting::None);
+        assert_eq!(rules.check(Writer::Client, &same, NOW).unwrap().rewriting, Rewriting::None);
         for &other in Compression::ALL {
             let both = [of(other), of(compression)].concat();
-            let checked = rules.check(&both, NOW).unwrap();
+            let checked = rules.check(Writer::Client, &both, NOW).unwrap();
             assert_eq!(checked.rewriting == Rewriting::None, other == compression);
             for batch in split_batches(&stored(&rules, &both).unwrap()) {
                 let batch = batch.unwrap();

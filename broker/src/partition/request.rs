@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{
     Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
     Sequence, Timestamp,
@@ -205,6 +206,19 @@ pub struct Fetched<D = FetchedData> {
     /// Set instead of data when the reader's log parted from the leader's: the last epoch they
     /// share and where it ends.
     pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
+    /// For who reads committed: the aborted transactions that have records among the bytes.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+impl<D> Fetched<D> {
+    /// The same with its bytes in another form.
+    pub(crate) fn map<E>(self, change: impl FnOnce(D) -> E) -> Fetched<E> {
+        Fetched {
+            data: change(self.data),
+            diverging_epoch: self.diverging_epoch,
+            aborted: self.aborted,
+        }
+    }
 }
 
 pub type FetchOutcome = Outcome<Fetched>;
@@ -292,8 +306,12 @@ pub type DescribeOutcome = Outcome<PartitionSize>;
 pub struct ProducerDescription {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
-    /// That of its last record.
-    pub last_sequence: Sequence,
+    /// That of its last record; absent when it has written none in this epoch.
+    pub last_sequence: Option<Sequence>,
+    /// The first offset of its open transaction.
+    pub open_since: Option<Offset>,
+    /// That of its last marker.
+    pub coordinator_epoch: Option<i32>,
     /// When it last wrote, in ms since the epoch.
     pub last_active_ms: i64,
 }

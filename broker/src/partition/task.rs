@@ -14,13 +14,16 @@ use bytes::Bytes;
 use corelog_protocol::{ErrorCode, Offset, Timestamp};
 use futures_util::future::join;
 
+use super::append_rules::Writer;
 use super::batches::Batches;
-use super::mailbox::QueuedProduce;
+use super::enlisting::admit;
+use super::mailbox::{Origin, QueuedProduce};
 use super::producers::{Held, judge};
 use super::replica::{Appended, Retry};
 use super::reply::ProduceReply;
 use super::request::{Outcome, ProduceCommand, Produced, Refusal};
 use super::rewriting::{Rewriting, rewritten};
+use super::transaction_request::Marker;
 use super::{PartitionAnswers, Shared, refuse_failed, send, wake_readers};
 use crate::log::{AppendError, Producers};
 use crate::runtime::{
@@ -60,11 +63,16 @@ pub(super) async fn run(shared: Rc<Shared>) {
 }
 
 /// Empties the mailbox, one append after the other. Ends when the partition is closing.
-async fn append_in_order(shared: &Shared) {
+async fn append_in_order(shared: &Rc<Shared>) {
     let mut turn_bytes = 0;
     while let Some(produce) = next_produce(shared).await {
         shared.appending.set(produce.command.batches.len());
-        append(shared, produce).await;
+        match produce.origin {
+            Origin::Marker(marker) => {
+                append_marker(shared, &marker, produce.command, produce.reply).await;
+            }
+            _ => append(shared, produce).await,
+        }
         turn_bytes += shared.appending.take();
         if turn_bytes >= BYTES_PER_TURN {
             turn_bytes = 0;
@@ -87,10 +95,13 @@ fn next_produce(shared: &Shared) -> impl Future<Output = Option<QueuedProduce>> 
     })
 }
 
-async fn append(shared: &Shared, produce: QueuedProduce) {
-    let QueuedProduce { command, reply } = produce;
+async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
+    let command = &produce.command;
     let metrics = &shared.metrics;
-    metrics.produce_requests.add(1);
+    let writer = match produce.origin {
+        Origin::Coordinator => Writer::Coordinator,
+        _ => Writer::Client,
+    };
     let time = Timestamp::new(unix_millis());
     let checked = if command.deadline <= now() {
         Err(not_appended_in_time())
@@ -98,17 +109,25 @@ async fn append(shared: &Shared, produce: QueuedProduce) {
         Err(refuse_failed(&failure))
     } else {
         let replica = shared.replica.borrow();
-        replica.check_append(command.leader_epoch, &command.batches, time)
+        replica.check_append(command.leader_epoch, writer, &command.batches, time)
     };
     let checked = match checked {
         Ok(checked) => checked,
-        Err(refusal) => return refuse(shared, reply, refusal),
+        Err(refusal) => return shared.refuse(produce.reply, refusal),
+    };
+    let is_transactional = checked.has_transactional;
+    let admitted = match is_transactional {
+        true => admit(shared, produce),
+        false => Some(produce),
+    };
+    let Some(QueuedProduce { command, reply, .. }) = admitted else {
+        return;
     };
     let held = if checked.has_sequences {
         let judge = |producers: &mut Producers| judge(producers, &command.batches);
         match shared.log.with_producers(judge) {
             Ok(held) => held,
-            Err(refusal) => return refuse(shared, reply, refusal),
+            Err(refusal) => return shared.refuse(reply, refusal),
         }
     } else {
         Held::Nothing
@@ -119,7 +138,7 @@ async fn append(shared: &Shared, produce: QueuedProduce) {
             let rest = command.batches.into_bytes().slice(rest_from..);
             (rest.into(), Some(held))
         }
-        Held::All(held) => return answer_retry(shared, &command, held, reply),
+        Held::All(held) => return answer_retry(shared, &command, held, is_transactional, reply),
     };
     let _rewriting;
     if checked.rewriting != Rewriting::None {
@@ -127,7 +146,7 @@ async fn append(shared: &Shared, produce: QueuedProduce) {
         let rewritten = rewrite(shared, checked.rewriting, received, time, command.deadline);
         (_rewriting, batches) = match rewritten.await {
             Ok((permit, stored)) => (permit, Bytes::from(stored).into()),
-            Err(refusal) => return refuse(shared, reply, refusal),
+            Err(refusal) => return shared.refuse(reply, refusal),
         };
     }
     let bytes = batches.len() as u64;
@@ -159,15 +178,15 @@ async fn append(shared: &Shared, produce: QueuedProduce) {
                 },
                 None => produced,
             };
-            Appended { produced, bytes }
+            Appended { produced, bytes, is_transactional }
         }
         (Ok(_), None) => unreachable!("a checked produce holds records"),
         (Err(error), part) => {
             if let Some(produced) = part {
-                let part = Appended { produced, bytes };
+                let part = Appended { produced, bytes, is_transactional };
                 shared.replica.borrow_mut().appended_in_part(part);
             }
-            return refuse(shared, reply, refuse_append(&error));
+            return shared.refuse(reply, refuse_append(&error));
         }
     };
     metrics.produce_bytes.add(bytes);
@@ -180,6 +199,42 @@ async fn append(shared: &Shared, produce: QueuedProduce) {
         reply,
         &mut answers,
     );
+    send(&mut answers);
+}
+
+/// Appends a marker if its transaction is open. No rule of the topic applies to it.
+async fn append_marker(
+    shared: &Shared,
+    marker: &Marker,
+    command: ProduceCommand<Batches>,
+    reply: ProduceReply,
+) {
+    if let Some(failure) = shared.shard_log.failure() {
+        return shared.refuse(reply, refuse_failed(&failure));
+    }
+    let mut answers = PartitionAnswers::default();
+    if shared.marker_passes(marker) {
+        let offset = shared.log.log_end_offset();
+        let leader_epoch = shared.replica.borrow().leader_epoch();
+        let append = shared.log.append(&command.batches, offset, leader_epoch, None);
+        if let Err(error) = append.await {
+            return shared.refuse(reply, refuse_append(&error));
+        }
+        let appended = Appended {
+            produced: Produced {
+                base_offset: offset,
+                last_offset: offset,
+                log_append_time: None,
+            },
+            bytes: command.batches.len() as u64,
+            is_transactional: true,
+        };
+        let mut replica = shared.replica.borrow_mut();
+        replica.appended(appended, command.acks, command.deadline, reply, &mut answers);
+    } else {
+        let mut replica = shared.replica.borrow_mut();
+        replica.marker_not_needed(command.deadline, reply, &mut answers);
+    }
     send(&mut answers);
 }
 
@@ -217,11 +272,15 @@ fn answer_retry(
     shared: &Shared,
     command: &ProduceCommand<Batches>,
     held: Produced,
+    is_transactional: bool,
     reply: ProduceReply,
 ) {
     shared.metrics.produce_retries.add(1);
     let mut answers = PartitionAnswers::default();
-    {
+    if is_transactional {
+        let mut replica = shared.replica.borrow_mut();
+        replica.retried_in_transaction(held, command.deadline, reply, &mut answers);
+    } else {
         let mut replica = shared.replica.borrow_mut();
         let durable_end = shared.log.end_offset_at(replica.durability());
         let retry = Retry {
@@ -235,11 +294,6 @@ fn answer_retry(
     send(&mut answers);
     // The answering side of the task minds the deadline.
     shared.waker.wake();
-}
-
-fn refuse(shared: &Shared, reply: ProduceReply, refusal: Refusal) {
-    let marks = shared.replica.borrow().marks();
-    reply.send(Outcome::refused(refusal, Some(marks)));
 }
 
 /// Answers produces and wakes fetches as the log gets on, and when their time is over. Ends when
@@ -297,6 +351,11 @@ enum Event {
 }
 
 impl Shared {
+    pub(super) fn refuse(&self, reply: ProduceReply, refusal: Refusal) {
+        let marks = self.replica.borrow().marks();
+        reply.send(Outcome::refused(refusal, Some(marks)));
+    }
+
     fn earliest_deadline(&self) -> Option<Instant> {
         let waiting = self.replica.borrow().earliest_deadline();
         match (waiting, self.mailbox.earliest_deadline()) {
@@ -328,7 +387,8 @@ impl Shared {
 fn not_appended_in_time() -> Refusal {
     Refusal::new(
         ErrorCode::RequestTimedOut,
-        "the records were not appended: those before them took until the deadline",
+        "the records were not appended: those before them, or the coordinator of their \
+         transaction, took until the deadline",
     )
 }
 

@@ -26,6 +26,7 @@ use crate::runtime::{
 };
 
 mod retries;
+mod transactions;
 
 const ID: TopicPartition = TopicPartition {
     topic_id: TopicId::from_bytes([7; 16]),

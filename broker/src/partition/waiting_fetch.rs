@@ -1,17 +1,17 @@
 //! The wait of one fetch for more to read.
 
 use super::Shared;
-use super::replica::WaitTicket;
+use super::replica::{More, WaitTicket};
 use crate::runtime::{Instant, oneshot};
 
-/// Returns when `readable_bytes` are readable, at the deadline, when the partition goes away, or
+/// Returns when `more` has come, at the deadline, when the partition goes away, or
 /// at once when as many fetches wait as may. Dropped, it leaves nothing behind.
-pub(super) async fn wait(shared: &Shared, readable_bytes: u64, deadline: Instant) {
+pub(super) async fn wait(shared: &Shared, more: More, deadline: Instant) {
     let (wake, woken) = oneshot::channel();
     let (ticket, timer_is_late) = {
         let mut replica = shared.replica.borrow_mut();
         let timer_set_to = replica.earliest_deadline();
-        let ticket = replica.wait_for_bytes(readable_bytes, deadline, wake);
+        let ticket = replica.wait_for(more, deadline, wake);
         (ticket, timer_set_to.is_none_or(|set_to| deadline < set_to))
     };
     let Some(ticket) = ticket else {

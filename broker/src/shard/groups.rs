@@ -8,7 +8,6 @@ use std::time::Duration;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
 
 use super::coordinator::GroupCoordinator;
-use super::coordinator::awaited::Awaited;
 use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
 use super::message::ShardMessage;
 use super::partitions::Slot;

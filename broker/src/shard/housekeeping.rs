@@ -1,5 +1,5 @@
 //! What a shard does on its own, time and again: old segments go, idle ones are closed, producers
-//! that were idle for too long are forgotten.
+//! that were idle for too long are forgotten, hanging transactions are aborted.
 //!
 //! Each partition is looked at once in every `log.retention.check.interval.ms`, one after the other
 //! and evenly spread over that time, so that ten thousand partitions cost no burst and an append
@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 
 use super::partitions::Slot;
+use super::router::Router;
 use super::state::ShardState;
 use crate::runtime::{ShutdownSignal, random_u64, sleep};
 
@@ -21,11 +22,13 @@ pub(super) async fn keep_house(shard: Rc<ShardState>, interval: Duration, stop: 
     if !pause(interval.mul_f64(phase), &stop).await {
         return;
     }
-    while round(&shard, interval, &stop).await {}
+    let router = Router { shard };
+    while round(&router, interval, &stop).await {}
 }
 
 /// Looks at every partition once. False when it is time to stop.
-async fn round(shard: &ShardState, interval: Duration, stop: &ShutdownSignal) -> bool {
+async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bool {
+    let shard = &router.shard;
     // Ids: a topic that is deleted meanwhile is not kept alive.
     let ids = shard.partitions.ids();
     let between = interval / u32::try_from(ids.len().max(1)).unwrap_or(u32::MAX);
@@ -43,6 +46,10 @@ async fn round(shard: &ShardState, interval: Duration, stop: &ShutdownSignal) ->
             }
             shard.metrics.retention_checks.increment();
             partition.forget_idle_producers();
+            if let Err(refusal) = router.abort_hanging_transactions(*id, &partition).await {
+                let reason = &refusal.message;
+                tracing::warn!(partition = %id, "transactions that may be hanging stay: {reason}");
+            }
         }
         if !pause(between, stop).await {
             return false;

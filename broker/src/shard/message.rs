@@ -13,7 +13,7 @@ use crate::metrics::{ShardFigures, ShardSnapshot};
 use crate::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
     FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
-    ProduceOutcome, Refusal,
+    ProduceOutcome, Refusal, Sender, Marker,
 };
 use crate::runtime::{AcceptedSocket, remote};
 
@@ -24,6 +24,7 @@ pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 pub(crate) enum ShardMessage {
     Produce {
         command: ProduceCommand,
+        sender: Option<Sender>,
         reply: remote::ReplySender<ProduceOutcome>,
     },
     Fetch {
@@ -45,6 +46,11 @@ pub(crate) enum ShardMessage {
         /// Apart, because queues have room for the largest message at each of their places.
         command: Box<group::coordinator::Command>,
         reply: remote::ReplySender<Result<group::coordinator::Answer, Refusal>>,
+    },
+    /// Markers for partitions of the receiver; the answers come in their order.
+    EndTransactions {
+        markers: Vec<(TopicPartition, Marker)>,
+        reply: remote::ReplySender<Vec<Result<(), Refusal>>>,
     },
     ListGroups {
         reply: remote::ReplySender<Result<Vec<group::coordinator::ListedGroup>, Refusal>>,

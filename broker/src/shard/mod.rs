@@ -121,6 +121,7 @@ impl Shard {
     pub(crate) fn serve(&self) -> queue::Receiver<StopRequest> {
         let (stops, stop_requests) = queue::bounded(1);
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
+        spawn(transactions::answer_questions(self.router())).detach();
         stop_requests
     }
 

@@ -18,7 +18,7 @@ use crate::metrics::ShardMetrics;
 use crate::partition::{
     Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
-    ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal,
+    ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
 };
 use crate::runtime::{FreeSpace, now};
 
@@ -80,6 +80,11 @@ impl Router {
     /// returns, and the future only waits for the answer. See [`PendingProduce::crowded`] for
     /// what the caller owes in return.
     pub(crate) fn produce(&self, command: ProduceCommand<impl Into<Batches>>) -> PendingProduce {
+        self.produce_in(command, None)
+    }
+
+    /// As [`Router::produce`], of a request that may name a transactional id.
+    pub(crate) fn produce_in(&self, command: ProduceCommand<impl Into<Batches>>, sender: Option<Sender>) -> PendingProduce {
         let command = command.map(Into::into);
         if self
             .shard
@@ -92,11 +97,11 @@ impl Router {
             ));
         }
         match self.find(command.topic_partition) {
-            Place::Here(partition) => PendingProduce::here(partition.produce_batches(command)),
+            Place::Here(partition) => PendingProduce::here(partition.produce_batches(command, self.shard.origin(sender))),
             Place::Elsewhere(owner) => {
                 let command = command.map(Batches::into_bytes);
                 let answer = self.forward(self.shard.request_forwarder(owner), |reply| {
-                    ShardMessage::Produce { command, reply }
+                    ShardMessage::Produce { command, sender, reply }
                 });
                 PendingProduce::forwarded(answer, self.hint(owner))
             }
@@ -127,10 +132,8 @@ impl Router {
                     0 => None,
                     bytes => log.charge(bytes).await,
                 };
-                return outcome.map(|fetched| Fetched {
-                    data: FetchedData::Forwarded(CopiedData::new(fetched.data, loan, charge)),
-                    diverging_epoch: fetched.diverging_epoch,
-                });
+                let counted = |bytes| FetchedData::Forwarded(CopiedData::new(bytes, loan, charge));
+                return outcome.map(|fetched| fetched.map(counted));
             }
             if command.room == Room::IfFree {
                 return outcome.map(|_| Fetched::default());

@@ -12,7 +12,7 @@ use super::partitions::Slot;
 use super::state::ShardState;
 use crate::log::TopicPartition;
 use crate::partition::{
-    FetchCommand, Fetched, FetchedData, Outcome, Partition, ProduceReply, Refusal,
+    FetchCommand, FetchedData, Outcome, Partition, ProduceReply, Refusal,
 };
 use crate::runtime::{queue, spawn};
 
@@ -32,10 +32,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
     loop {
         let (from, message) = shard.mesh.recv().await;
         match message {
-            ShardMessage::Produce { command, reply } => {
+            ShardMessage::Produce { command, sender, reply } => {
                 let reply = ProduceReply::Forwarded(reply);
                 match local(&shard, command.topic_partition) {
-                    Ok(partition) => partition.submit(command, reply),
+                    Ok(partition) => partition.submit(command, shard.origin(sender), reply),
                     Err(refusal) => reply.send(Outcome::refused(refusal, None)),
                 }
             }
@@ -79,6 +79,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                     let _ = reply.send(answer.await);
                 })
                 .detach();
+            }
+            ShardMessage::EndTransactions { markers, reply } => {
+                let shard = Rc::clone(&shard);
+                spawn(async move { drop(reply.send(shard.write_markers(markers).await)) }).detach();
             }
             ShardMessage::ListGroups { reply } => {
                 let shard = Rc::clone(&shard);
@@ -132,7 +136,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
 }
 
 /// A partition that another shard takes to be here.
-fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, Refusal> {
+pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, Refusal> {
     match shard.partitions.get(id) {
         Some(Slot::Open(partition)) => Ok(partition),
         Some(Slot::Unusable(refusal)) => Err(refusal),
@@ -146,10 +150,7 @@ fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, Refusa
 async fn fetch_copy(shard: &ShardState, mut command: FetchCommand) -> CopiedFetchOutcome {
     command.max_bytes = command.max_bytes.min(MAX_COPIED_FETCH_BYTES);
     match local(shard, command.topic_partition) {
-        Ok(partition) => partition.fetch(command).await.map(|fetched| Fetched {
-            data: copy(&fetched.data),
-            diverging_epoch: fetched.diverging_epoch,
-        }),
+        Ok(partition) => partition.fetch(command).await.map(|fetched| fetched.map(|data| copy(&data))),
         Err(refusal) => Outcome::refused(refusal, None),
     }
 }

@@ -29,7 +29,7 @@ use crate::log::{
 };
 use crate::metadata::{BrokerDefaults, MetadataImage};
 use crate::metrics::ShardMetrics;
-use crate::partition::{Partition, Refusal};
+use crate::partition::{Partition, Questions, Refusal};
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{BufferPool, MeshPort, Progress, Semaphore, ShutdownSignal, Task, spawn};
 
@@ -77,6 +77,8 @@ pub(crate) struct ShardState {
     controller: OnceCell<ControllerHandle>,
     pub(super) hand_offs: HandOffs,
     pub(super) producer_ids: ProducerIds,
+    /// What its partitions want to know of the coordinators of transactions.
+    pub(super) questions: Rc<Questions>,
     housekeeping: RefCell<Option<Task<()>>>,
     housekeeping_ends: ShutdownSignal,
 }
@@ -131,6 +133,7 @@ impl ShardState {
             controller: OnceCell::new(),
             hand_offs: HandOffs::default(),
             producer_ids: ProducerIds::default(),
+            questions: Rc::default(),
             housekeeping: RefCell::default(),
             housekeeping_ends: ShutdownSignal::new(),
         })

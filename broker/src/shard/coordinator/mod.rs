@@ -14,7 +14,6 @@
 //! | `parked` | heartbeats that wait for something to be told |
 //! | `counts` | what metrics tell of it |
 
-pub(super) mod awaited;
 mod counts;
 mod late;
 mod load;

@@ -14,7 +14,6 @@ use corelog_protocol::record::coordinator_batch;
 use corelog_protocol::{ErrorCode, ProducerId};
 
 use super::Environment;
-use super::awaited::Awaited;
 use super::request::Reply;
 use crate::group::coordinator::{Answer, Coordinator};
 use crate::partition::{Identity, Marker, Protocol, Refusal, Sender, SubmittedProduce};

@@ -1,5 +1,11 @@
 //! The coordinators of transactions on a shard, and the way from a transactional id to its own.
 
+mod end;
+mod enlist;
+mod hanging;
+
+pub(super) use enlist::answer_questions;
+
 use corelog_protocol::{ErrorCode, RouteHint};
 
 use super::ledger::CoordinatorPlace;

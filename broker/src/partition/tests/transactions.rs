@@ -1,0 +1,268 @@
+//! Transactions in one partition. The tests stand for the shard and for the coordinator.
+
+use corelog_protocol::native::AbortedTransaction;
+use corelog_protocol::record::{ProducerStamp, coordinator_batch};
+use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
+
+use super::*;
+use crate::partition::{
+    Batches, Claim, Identity, Marker, Origin, Protocol, Question, Questions, Refusal, Sender,
+    SubmittedProduce, TransactionalId, next_offset,
+};
+
+const LONG: Duration = Duration::from_secs(10);
+
+fn producer(id: i64, epoch: i16) -> Identity {
+    Identity {
+        id: ProducerId::new(id),
+        epoch: ProducerEpoch::new(epoch),
+    }
+}
+
+fn one_record(producer: Identity, sequence: i32, transactional: bool) -> Bytes {
+    let mut builder = BatchBuilder::new(Compression::None, 128);
+    let timestamp = Timestamp::new(crate::runtime::unix_millis());
+    builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
+    builder.finish(Some(ProducerStamp {
+        id: producer.id,
+        epoch: producer.epoch,
+        base_sequence: Sequence::new(sequence),
+        transactional,
+    }))
+}
+
+/// A partition, and the questions that it asks.
+struct Asking {
+    rig: Rig,
+    questions: Rc<Questions>,
+}
+
+impl Asking {
+    fn submit(&self, command: ProduceCommand) -> SubmittedProduce {
+        let claim = Claim {
+            sender: Sender {
+                transactional_id: TransactionalId::try_from("id").unwrap(),
+                protocol: Protocol::V2,
+                connected: now(),
+            },
+            questions: Rc::clone(&self.questions),
+        };
+        let origin = Origin::Transaction(Box::new(claim));
+        (self.rig.partition).produce_batches(command.map(Batches::from), origin)
+    }
+
+    fn send(&self, producer: Identity, sequence: i32) -> SubmittedProduce {
+        self.submit(produce_bytes(one_record(producer, sequence, true)))
+    }
+
+    async fn question(&self) -> Question {
+        let mut asked = self.questions.take().await;
+        assert_eq!(asked.len(), 1);
+        asked.remove(0)
+    }
+
+    /// Opens a transaction with one record, whose offset comes out.
+    async fn open(&self, producer: Identity) -> i64 {
+        let sent = self.send(producer, 0);
+        self.question().await.answer(&Ok(()));
+        offset(sent).await
+    }
+
+    fn end(&self, producer: Identity, outcome: TransactionOutcome) -> SubmittedProduce {
+        self.rig.partition.end_transaction(Marker {
+            producer,
+            epoch_after: ProducerEpoch::new(producer.epoch.get() + 1),
+            outcome,
+            coordinator_epoch: Some(LeaderEpoch::ZERO),
+        })
+    }
+
+    fn last_stable_offset(&self) -> i64 {
+        self.rig.partition.marks().last_stable_offset.get()
+    }
+
+    fn read_committed(&self, from: i64, wait: Duration) -> crate::runtime::Task<FetchOutcome> {
+        let partition = Rc::clone(&self.rig.partition);
+        let command = FetchCommand {
+            isolation: IsolationLevel::ReadCommitted,
+            ..fetch(from, wait)
+        };
+        spawn(async move { partition.fetch(command).await })
+    }
+}
+
+async fn offset(sent: SubmittedProduce) -> i64 {
+    sent.await.result.unwrap().base_offset.get()
+}
+
+/// On topics of every durability.
+fn simulate_asking<Fut: Future<Output = ()>>(test: impl Fn(Asking) -> Fut) {
+    for durability in ["memory", "written", "sync"] {
+        simulate(durability, |rig| {
+            let questions = Rc::default();
+            test(Asking { rig, questions })
+        });
+    }
+}
+
+#[test]
+fn batches_wait_for_their_enlisting_in_order_and_others_pass() {
+    simulate_asking(|it| async move {
+        let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
+        let question = it.question().await;
+        assert_eq!(offset(it.rig.partition.produce(produce(1))).await, 0);
+        question.answer(&Ok(()));
+        let later = it.send(producer(1, 0), 2);
+        for (sent, expected) in waiting.into_iter().chain([later]).zip(1..) {
+            assert_eq!(offset(sent).await, expected);
+        }
+        assert!(timeout(LONG, it.questions.take()).await.is_err(), "one question is enough");
+    });
+}
+
+#[test]
+fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
+    simulate_asking(|it| async move {
+        let waiting: Vec<_> = (0..MAILBOX as i32).map(|n| it.send(producer(1, 0), n)).collect();
+        let _unanswered = it.question().await;
+        sleep(LONG).await;
+        let crowded = waiting[0].crowded().unwrap();
+        for sent in waiting {
+            assert_eq!(sent.await.error_code(), ErrorCode::RequestTimedOut);
+        }
+        crowded.room().await;
+        assert_eq!(it.rig.high_watermark(), 0);
+    });
+}
+
+#[test]
+fn a_coordinator_s_refusal_reaches_all_that_waited_as_clients_expect_it() {
+    simulate_asking(|it| async move {
+        for (said, told) in [
+            (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
+            (ErrorCode::CoordinatorNotAvailable, ErrorCode::NotEnoughReplicas),
+            (ErrorCode::InvalidTxnState, ErrorCode::InvalidTxnState),
+        ] {
+            let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
+            it.question().await.answer(&Err(Refusal::new(said, "no")));
+            for sent in waiting {
+                assert_eq!(sent.await.error_code(), told);
+            }
+        }
+        assert_eq!(it.rig.high_watermark(), 0);
+    });
+}
+
+/// The coordinator says yes, aborts, and its marker overtakes the yes. The batch would open a transaction for ever.
+#[test]
+fn an_answer_from_before_the_marker_admits_no_batch() {
+    simulate_asking(|it| async move {
+        let sent = it.send(producer(1, 0), 0);
+        let before = it.question().await;
+        it.end(producer(1, 0), TransactionOutcome::Abort).await.result.unwrap();
+        before.answer(&Ok(()));
+        let fenced = Refusal::new(ErrorCode::ProducerFenced, "over");
+        it.question().await.answer(&Err(fenced));
+        assert_eq!(sent.await.error_code(), ErrorCode::InvalidProducerEpoch);
+        assert_eq!(it.rig.high_watermark(), 0);
+    });
+}
+
+#[test]
+fn a_marker_sent_twice_ends_only_its_own_transaction() {
+    simulate_asking(|it| async move {
+        let (first, second) = (producer(1, 0), producer(1, 1));
+        it.open(first).await;
+        let written = it.end(first, TransactionOutcome::Commit);
+        // It appends nothing, and still is not answered before the first is flushed.
+        it.end(first, TransactionOutcome::Commit).await.result.unwrap();
+        assert_eq!(it.last_stable_offset(), 2);
+        assert_eq!(offset(written).await, 1);
+        assert_eq!(it.open(second).await, 2);
+        it.end(first, TransactionOutcome::Commit).await.result.unwrap();
+        assert_eq!((it.last_stable_offset(), it.rig.high_watermark()), (2, 3));
+        assert_eq!(it.send(first, 1).await.error_code(), ErrorCode::InvalidProducerEpoch);
+    });
+}
+
+#[test]
+fn what_belongs_to_a_transaction_is_acknowledged_when_it_is_flushed() {
+    simulate_asking(|it| async move {
+        let flushed = || it.rig.partition.shared.log.end_offset_at(Durability::Sync).get();
+        let sent = it.send(producer(1, 0), 0);
+        let retry = it.send(producer(1, 0), 0);
+        it.question().await.answer(&Ok(()));
+        assert_eq!((offset(retry).await, flushed()), (0, 1));
+        assert_eq!(offset(sent).await, 0);
+        let marker = it.end(producer(1, 0), TransactionOutcome::Commit);
+        assert_eq!((offset(marker).await, flushed()), (1, 2));
+    });
+}
+
+#[test]
+fn committed_readers_wait_for_the_end_and_are_told_what_was_aborted() {
+    simulate_asking(|it| async move {
+        let (aborted, committed) = (producer(1, 0), producer(2, 0));
+        it.open(aborted).await;
+        it.open(committed).await;
+        let began = now();
+        let (reader, early) = (it.read_committed(0, LONG), it.read_committed(1, LONG));
+        it.end(committed, TransactionOutcome::Commit).await.result.unwrap();
+        let nothing = it.read_committed(2, Duration::ZERO).await;
+        assert!(nothing.result.unwrap().data.is_empty());
+        assert_eq!(it.last_stable_offset(), 0);
+        it.end(aborted, TransactionOutcome::Abort).await.result.unwrap();
+        let expected = [AbortedTransaction {
+            producer_id: aborted.id,
+            first_offset: Offset::ZERO,
+        }];
+        for reader in [reader, early] {
+            let fetched = reader.await.result.unwrap();
+            assert_eq!(next_offset(&fetched.data), Some(Offset::new(4)));
+            assert_eq!(fetched.aborted, expected);
+        }
+        assert!(now() - began < LONG, "they were woken");
+        let uncommitted = it.rig.partition.fetch(fetch(0, Duration::ZERO)).await;
+        assert_eq!(uncommitted.result.unwrap().aborted, []);
+    });
+}
+
+#[test]
+fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
+    simulate_asking(|it| async move {
+        let (one, partition) = (producer(1, 0), &it.rig.partition);
+        let unnamed = partition.produce(produce_bytes(one_record(one, 0, true)));
+        assert_eq!(unnamed.await.error_code(), ErrorCode::InvalidTxnState);
+        let unacknowledged = it.submit(ProduceCommand {
+            acks: Acks::None,
+            ..produce_bytes(one_record(one, 0, true))
+        });
+        assert_eq!(unacknowledged.await.error_code(), ErrorCode::InvalidRequiredAcks);
+        let mixed = [one_record(one, 0, true), batch(1, 1)].concat();
+        let mixed = it.submit(produce_bytes(mixed.into()));
+        assert_eq!(mixed.await.error_code(), ErrorCode::InvalidRecord);
+        assert_eq!(it.send(one, 1).await.error_code(), ErrorCode::OutOfOrderSequenceNumber);
+
+        it.open(one).await;
+        let outside = partition.produce(produce_bytes(one_record(one, 1, false)));
+        assert_eq!(outside.await.error_code(), ErrorCode::InvalidTxnState);
+        // No marker has ended the epoch before.
+        let behind_a_hanging_one = it.send(producer(1, 1), 0);
+        it.question().await.answer(&Ok(()));
+        assert_eq!(behind_a_hanging_one.await.error_code(), ErrorCode::InvalidTxnState);
+        assert_eq!(it.rig.high_watermark(), 1);
+    });
+}
+
+#[test]
+fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_enlisted() {
+    simulate_asking(|it| async move {
+        let (one, partition) = (producer(1, 0), &it.rig.partition);
+        let offsets = || produce_bytes(coordinator_batch(&batch(1, 1), one.id, one.epoch));
+        let early = partition.produce_as_coordinator(offsets());
+        assert_eq!(early.await.error_code(), ErrorCode::InvalidTxnState);
+        it.open(one).await;
+        assert_eq!(it.submit(offsets()).await.error_code(), ErrorCode::InvalidRecord);
+        assert_eq!(offset(partition.produce_as_coordinator(offsets())).await, 1);
+    });
+}

@@ -1,0 +1,150 @@
+//! Who may write a transaction's batches to a partition: no I/O.
+//!
+//! A transactional batch is appended only if its producer's transaction is open in the log, or was
+//! enlisted here since the last marker. Otherwise a batch that comes late would open a transaction
+//! which no coordinator knows, and nobody ends (KIP-890). The coordinator is asked once for each
+//! transaction. A marker voids the question if it is still under way: the answer may be from
+//! before the marker (KAFKA-18575).
+//!
+//! Nothing here outlives the process: after a start the coordinator is asked again.
+
+use std::collections::BTreeMap;
+
+use corelog_protocol::ProducerEpoch;
+
+use super::transaction_request::Identity;
+
+/// The producers that are enlisted, or about whom the coordinator is asked. `W` is who waits.
+///
+/// Every question is answered, and every enlisted producer gets a marker: both end an entry.
+#[derive(Debug)]
+pub(super) struct Enlistings<W> {
+    producers: BTreeMap<Identity, Enlisting<W>>,
+    questions: u64,
+}
+
+#[derive(Debug)]
+enum Enlisting<W> {
+    Asked { question: u64, waiting: Vec<W> },
+    Enlisted,
+}
+
+impl<W> Default for Enlistings<W> {
+    fn default() -> Self {
+        Self {
+            producers: BTreeMap::new(),
+            questions: 0,
+        }
+    }
+}
+
+impl<W> Enlistings<W> {
+    pub(super) fn is_enlisted(&self, producer: Identity) -> bool {
+        matches!(self.producers.get(&producer), Some(Enlisting::Enlisted))
+    }
+
+    pub(super) fn is_asked(&self, producer: Identity) -> bool {
+        matches!(self.producers.get(&producer), Some(Enlisting::Asked { .. }))
+    }
+
+    /// Notes that a producer has to be enlisted. The number of a question comes out if there is
+    /// none under way already.
+    pub(super) fn ask(&mut self, producer: Identity, who: Option<W>) -> Option<u64> {
+        if let Some(Enlisting::Asked { waiting, .. }) = self.producers.get_mut(&producer) {
+            waiting.extend(who);
+            return None;
+        }
+        self.questions += 1;
+        let asked = Enlisting::Asked {
+            question: self.questions,
+            waiting: who.into_iter().collect(),
+        };
+        self.producers.insert(producer, asked);
+        Some(self.questions)
+    }
+
+    /// Takes the coordinator's answer. Who waited for it comes out; `None` if the question is void.
+    pub(super) fn answered(
+        &mut self,
+        producer: Identity,
+        number: u64,
+        is_enlisted: bool,
+    ) -> Option<Vec<W>> {
+        let waiting = match self.producers.get_mut(&producer)? {
+            Enlisting::Asked { question, waiting } if *question == number => {
+                std::mem::take(waiting)
+            }
+            _ => return None,
+        };
+        match is_enlisted {
+            true => self.producers.insert(producer, Enlisting::Enlisted),
+            false => self.producers.remove(&producer),
+        };
+        Some(waiting)
+    }
+
+    /// A marker passes that ends the transaction of `ended`. Those whose questions it voids come
+    /// out. It says nothing of later epochs, whose first batch may have overtaken it.
+    pub(super) fn marker_passes(&mut self, ended: Identity) -> Vec<Identity> {
+        let first = Identity {
+            epoch: ProducerEpoch::ZERO,
+            ..ended
+        };
+        let over = self.producers.range(first..=ended).map(|(it, _)| *it);
+        let mut over: Vec<Identity> = over.collect();
+        over.retain(|it| matches!(self.producers.remove(it), Some(Enlisting::Asked { .. })));
+        over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use corelog_protocol::ProducerId;
+
+    use super::*;
+
+    fn producer(id: i64, epoch: i16) -> Identity {
+        Identity {
+            id: ProducerId::new(id),
+            epoch: ProducerEpoch::new(epoch),
+        }
+    }
+
+    #[test]
+    fn one_question_serves_all_who_wait() {
+        let mut enlistings = Enlistings::default();
+        let question = enlistings.ask(producer(1, 0), Some('a')).unwrap();
+        assert_eq!(enlistings.ask(producer(1, 0), Some('b')), None);
+        assert!(!enlistings.is_enlisted(producer(1, 0)));
+        let waited = enlistings.answered(producer(1, 0), question, true);
+        assert_eq!(waited, Some(vec!['a', 'b']));
+        assert!(enlistings.is_enlisted(producer(1, 0)));
+        assert!(!enlistings.is_enlisted(producer(1, 1)));
+    }
+
+    #[test]
+    fn an_answer_from_before_the_marker_enlists_nobody() {
+        let mut enlistings = Enlistings::<()>::default();
+        let before = enlistings.ask(producer(1, 0), None).unwrap();
+        assert_eq!(enlistings.marker_passes(producer(1, 0)), [producer(1, 0)]);
+        let after = enlistings.ask(producer(1, 0), None).unwrap();
+        assert_eq!(enlistings.answered(producer(1, 0), before, true), None);
+        assert!(enlistings.is_asked(producer(1, 0)));
+        assert!(enlistings.answered(producer(1, 0), after, false).is_some());
+        assert!(enlistings.producers.is_empty());
+    }
+
+    #[test]
+    fn a_marker_leaves_later_epochs_and_other_producers_alone() {
+        let mut enlistings = Enlistings::<()>::default();
+        for it in [producer(0, 9), producer(1, 4), producer(1, 5), producer(2, 0)] {
+            let question = enlistings.ask(it, None).unwrap();
+            enlistings.answered(it, question, true);
+        }
+        assert_eq!(enlistings.marker_passes(producer(1, 4)), []);
+        let left: Vec<_> = enlistings.producers.keys().copied().collect();
+        assert_eq!(left, [producer(0, 9), producer(1, 5), producer(2, 0)]);
+    }
+}

@@ -1,0 +1,64 @@
+//! Takes markers to the partitions whose transactions they end.
+
+use corelog_protocol::{ErrorCode, ShardId};
+use futures_util::future::join_all;
+
+use crate::log::TopicPartition;
+use crate::partition::{Marker, Refusal};
+use crate::shard::message::ShardMessage;
+use crate::shard::router::Router;
+use crate::shard::serve::local;
+use crate::shard::state::ShardState;
+
+impl Router {
+    /// Has one shard write markers, with one message. The answers come in their order: `Ok` when no crash
+    /// can open the transaction in that partition again.
+    pub(crate) async fn end_transactions(
+        &self,
+        shard: ShardId,
+        markers: Vec<(TopicPartition, Marker)>,
+    ) -> Vec<Result<(), Refusal>> {
+        if shard == self.shard_id() {
+            return self.shard.write_markers(markers).await;
+        }
+        let count = markers.len();
+        // The places of other requests may all be held by produces that wait for these markers.
+        let forwarder = self.shard.waiting_forwarder(shard);
+        let answer = forwarder.send(|reply| ShardMessage::EndTransactions { markers, reply });
+        answer.await.unwrap_or_else(|| {
+            let gone = "the shard that owns the partition is stopping";
+            vec![Err(Refusal::new(ErrorCode::NotLeaderOrFollower, gone)); count]
+        })
+    }
+}
+
+impl ShardState {
+    /// All are in line before the first is waited for, so they share a flush.
+    pub(in crate::shard) async fn write_markers(
+        &self,
+        markers: Vec<(TopicPartition, Marker)>,
+    ) -> Vec<Result<(), Refusal>> {
+        let write = |(partition, marker)| self.write_marker(partition, marker);
+        join_all(markers.into_iter().map(write)).await
+    }
+
+    async fn write_marker(&self, id: TopicPartition, marker: Marker) -> Result<(), Refusal> {
+        let written = match local(self, id) {
+            // Their coordinator has to learn of it in its place among the commits.
+            Ok(_) if self.groups.is_offsets_topic(id.topic_id) => match self.groups.get(id) {
+                Some(coordinator) => coordinator.end_transaction(marker).await,
+                None => Err(Refusal::new(
+                    ErrorCode::CoordinatorNotAvailable,
+                    "the coordinator of the partition's groups is starting",
+                )),
+            },
+            Ok(partition) => partition.end_transaction(marker).await.result.map(drop),
+            Err(refusal) => Err(refusal),
+        };
+        match written {
+            // Its transactions went with it. A topic that this shard has not heard of yet has none.
+            Err(_) if self.image().topic_by_id(id.topic_id).is_none() => Ok(()),
+            written => written,
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Asks the coordinators what this shard's partitions want to know before a transaction's first batch.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::log::TopicPartition;
+use crate::partition::{
+    Claim, Identity, Origin, Protocol, Question, Refusal, Sender, TransactionalId,
+};
+use crate::runtime::spawn;
+use crate::shard::router::Router;
+use crate::shard::serve::local;
+use crate::shard::state::ShardState;
+use crate::transaction::Command;
+
+/// Runs for ever. The partitions that one request brings into a transaction are enlisted together,
+/// with one record.
+pub(in crate::shard) async fn answer_questions(router: Router) {
+    loop {
+        let mut together: BTreeMap<(TransactionalId, Identity), Vec<Question>> = BTreeMap::new();
+        for question in router.shard.questions.take().await {
+            match question.sender.protocol {
+                Protocol::V1 => spawn(verify(router.clone(), question)).detach(),
+                Protocol::V2 => {
+                    let id = question.sender.transactional_id.clone();
+                    let questions = together.entry((id, question.producer)).or_default();
+                    questions.push(question);
+                }
+            }
+        }
+        for ((id, producer), questions) in together {
+            spawn(enlist(router.clone(), id, producer, questions)).detach();
+        }
+    }
+}
+
+/// The producer says that it has enlisted the partition itself.
+async fn verify(router: Router, question: Question) {
+    let command = Command::Verify {
+        producer: question.producer,
+        partition: question.topic_partition,
+    };
+    let id = question.sender.transactional_id.clone();
+    let reply = router.transaction(id, command).await;
+    question.answer(&reply.result.map(drop));
+}
+
+async fn enlist(router: Router, id: TransactionalId, producer: Identity, questions: Vec<Question>) {
+    let command = Command::Enlist {
+        producer,
+        partitions: questions.iter().map(|it| it.topic_partition).collect(),
+        protocol: Protocol::V2,
+        connected: questions[0].sender.connected,
+    };
+    let answer = router.transaction(id, command).await.result.map(drop);
+    for question in questions {
+        question.answer(&answer);
+    }
+}
+
+impl ShardState {
+    /// Who brought a produce, as its partition has to know.
+    pub(in crate::shard) fn origin(&self, sender: Option<Sender>) -> Origin {
+        sender.map_or(Origin::Client, |sender| {
+            Origin::Transaction(Box::new(self.claim(sender)))
+        })
+    }
+
+    /// Returns once a partition of this shard is a part of the producer's transaction.
+    pub(in crate::shard) async fn enlist(
+        &self,
+        partition: TopicPartition,
+        producer: Identity,
+        sender: Sender,
+    ) -> Result<(), Refusal> {
+        let partition = local(self, partition)?;
+        partition.enlist(producer, &self.claim(sender)).await
+    }
+
+    fn claim(&self, sender: Sender) -> Claim {
+        Claim {
+            sender,
+            questions: Rc::clone(&self.questions),
+        }
+    }
+}

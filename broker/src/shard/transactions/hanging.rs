@@ -1,0 +1,141 @@
+//! Transactions that are open in a partition and that no coordinator will end.
+//!
+//! Enlisting keeps them from arising. They are left where a coordinator's records were lost, or a
+//! partition was put back from a backup. Each one holds all committed readers of its partition up.
+
+use std::time::Duration;
+
+use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
+
+use crate::log::TopicPartition;
+use crate::metadata::shard_of;
+use crate::partition::{Identity, Marker, Partition, Refusal};
+use crate::runtime::unix_millis;
+use crate::shard::router::Router;
+use crate::transaction::{Command, Description};
+
+/// How long beyond the longest time-out a transaction is left alone, as Kafka's late transactions are.
+const PATIENCE: Duration = Duration::from_secs(5 * 60);
+
+impl Router {
+    /// An operator aborts the transaction that a producer has open in a partition. Where its coordinator
+    /// knows it, all of it is aborted, so that nothing is torn.
+    pub(crate) async fn abort_transaction(
+        &self,
+        partition: TopicPartition,
+        producer: Identity,
+    ) -> Result<(), Refusal> {
+        let since = self.open_since(partition, producer).await?;
+        let known = self.list_transactions().await?;
+        match owner(&known, partition, producer) {
+            None => self.abort_hanging(partition, producer, since).await,
+            Some(owner) if owner.state == TransactionState::Ongoing => {
+                let id = owner.transactional_id.clone();
+                let reply = self.transaction(id, Command::Abort { producer }).await;
+                reply.result.map(drop)
+            }
+            Some(owner) => Err(Refusal::new(
+                ErrorCode::ConcurrentTransactions,
+                format!(
+                    "the transaction of {} is decided ({}), and its coordinator is writing the \
+                     markers: there is nothing to abort",
+                    owner.transactional_id, owner.state
+                ),
+            )),
+        }
+    }
+
+    /// Aborts those transactions of a partition that are older than any time-out, and that no
+    /// coordinator knows.
+    pub(in crate::shard) async fn abort_hanging_transactions(
+        &self,
+        id: TopicPartition,
+        partition: &Partition,
+    ) -> Result<(), Refusal> {
+        let age = self.shard.longest_transaction() + PATIENCE;
+        let before_ms = unix_millis().saturating_sub_unsigned(age.as_millis() as u64);
+        let idle = partition.transactions_idle_since(before_ms);
+        if idle.is_empty() {
+            return Ok(());
+        }
+        let known = self.list_transactions().await?;
+        for (producer, since) in idle {
+            if owner(&known, id, producer).is_none() {
+                self.abort_hanging(id, producer, since).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The transaction was open at `since` before the coordinators were asked, and none of them knew it.
+    async fn abort_hanging(
+        &self,
+        partition: TopicPartition,
+        producer: Identity,
+        since: Offset,
+    ) -> Result<(), Refusal> {
+        // They do not know one that has ended meanwhile either, and the next may have its epoch.
+        if self.open_since(partition, producer).await? != since {
+            return Err(not_open(producer));
+        }
+        let marker = Marker {
+            producer,
+            epoch_after: producer.epoch,
+            outcome: TransactionOutcome::Abort,
+            coordinator_epoch: None,
+        };
+        let shard = shard_of(partition.topic_id, partition.partition, self.shards());
+        let written = self.end_transactions(shard, vec![(partition, marker)]);
+        written.await.into_iter().collect::<Result<(), _>>()?;
+        self.metrics().transactions_hanging_aborted.increment();
+        let image = self.image();
+        let topic = image.topic_by_id(partition.topic_id);
+        tracing::warn!(
+            partition = topic.map(|topic| topic.partition_folder(partition.partition)),
+            "the transaction of {producer}, open since offset {since}, was hanging and is aborted"
+        );
+        Ok(())
+    }
+
+    async fn open_since(
+        &self,
+        partition: TopicPartition,
+        producer: Identity,
+    ) -> Result<Offset, Refusal> {
+        let producers = self.describe_producers(partition).await.result?;
+        let known = producers.iter().find(|known| known.id == producer.id);
+        match known.and_then(|known| Some((known.epoch, known.open_since?))) {
+            Some((epoch, since)) if epoch == producer.epoch => Ok(since),
+            Some((epoch, _)) => Err(Refusal::new(
+                ErrorCode::InvalidProducerEpoch,
+                format!(
+                    "the open transaction of producer {} has epoch {epoch}, not {}",
+                    producer.id, producer.epoch
+                ),
+            )),
+            None => Err(not_open(producer)),
+        }
+    }
+}
+
+/// The transactional id whose coordinator will end what the producer has open in the partition.
+fn owner(known: &[Description], partition: TopicPartition, producer: Identity) -> Option<&Description> {
+    known.iter().find(|it| {
+        let is_its = match it.state {
+            TransactionState::Ongoing => it.producer == producer,
+            // The decision may have raised the epoch.
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+                it.producer.id == producer.id
+            }
+            _ => false,
+        };
+        is_its && it.partitions.contains(&partition)
+    })
+}
+
+fn not_open(producer: Identity) -> Refusal {
+    Refusal::new(
+        ErrorCode::InvalidTxnState,
+        format!("{producer} has no such transaction open in the partition: it has ended, or never was"),
+    )
+}
