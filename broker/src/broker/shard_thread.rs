@@ -172,6 +172,7 @@ pub(super) async fn run(setup: ShardSetup) {
             mesh_messages: config.shard_mesh_messages,
             coordinators: CoordinatorConfig::from(&*config),
             offsets_topic: OffsetsTopicOptions::from(&*config),
+            transactions: (&*config).into(),
         });
         let image = Arc::clone(&found.image);
         shard

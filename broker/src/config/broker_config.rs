@@ -427,6 +427,34 @@ config_table! {
             group_coordinator_pending_offsets_max: u32 = 100_000,
             Allowed::integer(1, 10_000_000);
 
+        /// Partitions of `__transaction_state`, when the first transactional producer makes it; at most
+        /// `topic.partitions.max`. They share the transactional ids out among the cores.
+        "transaction.state.log.num.partitions" =>
+            transaction_state_log_num_partitions: u32 = 50,
+            Allowed::integer(1, 10_000);
+
+        /// `segment.bytes` of `__transaction_state`, when the first transactional producer makes it.
+        "transaction.state.log.segment.bytes" =>
+            transaction_state_log_segment_bytes: ByteSize = ByteSize::mib(100),
+            Allowed::bytes(ByteSize::mib(32), ByteSize::gib(1));
+
+        /// The longest `transaction.timeout.ms` that a producer may ask for. So long can one that has died keep
+        /// readers at `read_committed` waiting.
+        "transaction.max.timeout.ms" =>
+            transaction_max_timeout: Duration = Duration::from_secs(15 * 60),
+            Allowed::millis(1, i32::MAX as u64);
+
+        /// A transactional id that has had no transaction for so long is forgotten. Its producer, if it still
+        /// runs, is refused.
+        "transactional.id.expiration.ms" =>
+            transactional_id_expiration: Duration = Duration::from_secs(7 * 24 * 60 * 60),
+            Allowed::millis(1, i32::MAX as u64);
+
+        /// Transactional ids of one partition of `__transaction_state`. One more is refused.
+        "transaction.coordinator.ids.max" =>
+            transaction_coordinator_ids_max: u32 = 20_000,
+            Allowed::integer(1, 10_000_000);
+
         /// The metadata log is replaced by a snapshot when it has grown by this much.
         "metadata.log.max.record.bytes.between.snapshots" =>
             metadata_snapshot_interval_bytes: ByteSize = ByteSize::mib(20),

@@ -16,7 +16,7 @@ use super::command::{
 use super::topic_name::{check_name, collision_key, may_collide};
 use crate::config::{BrokerConfig, GroupConfig, TopicConfig, TopicConfigError};
 use crate::metadata::{
-    MetadataImage, MetadataRecord, OFFSETS_TOPIC, PartitionImage, TopicImage, is_internal,
+    MetadataImage, MetadataRecord, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC, TopicImage, is_internal,
 };
 
 /// The bounds that the broker's configuration sets.
@@ -335,14 +335,14 @@ fn delete_topics(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision
         .map(|selector| {
             let topic = find(image, selector)?;
             if topic.internal {
+                let instead = match &*topic.name {
+                    OFFSETS_TOPIC => "delete groups or their offsets instead",
+                    _ => "what it holds expires by transactional.id.expiration.ms",
+                };
                 return Err(TopicError::named(
                     &topic.name,
                     ErrorCode::InvalidTopicException,
-                    format!(
-                        "topic `{}` is the cluster's own and stays: delete groups or their offsets \
-                         instead",
-                        topic.name
-                    ),
+                    format!("topic `{}` is the cluster's own and stays: {instead}", topic.name),
                 ));
             }
             if !chosen.insert(topic.id) {
@@ -395,8 +395,10 @@ fn alter_topic_configs(
 /// What the cluster itself keeps in a topic goes by keys, and must fit.
 fn check_internal(topic: &TopicImage, alter: &AlterTopic) -> Result<(), TopicError> {
     const FIXED: [&str; 2] = ["cleanup.policy", "max.message.bytes"];
+    // A decision that a power cut takes back would tear its transaction.
+    let holds_decisions = &*topic.name == TRANSACTIONS_TOPIC;
     let mut names = alter.changes.iter().map(|change| change.name.as_str());
-    match names.find(|name| FIXED.contains(name)) {
+    match names.find(|name| FIXED.contains(name) || (holds_decisions && *name == "durability")) {
         Some(name) if topic.internal => Err(TopicError::named(
             &topic.name,
             ErrorCode::InvalidTopicException,

@@ -29,7 +29,10 @@ pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The topic where groups keep their offsets and members. Only coordinators write to it.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
+/// The topic where the state of transactional ids is kept. Only coordinators write to it.
+pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
 /// True for the names of topics that the cluster keeps for itself.
 pub(crate) fn is_internal(topic: &str) -> bool {
-    topic == OFFSETS_TOPIC
+    topic == OFFSETS_TOPIC || topic == TRANSACTIONS_TOPIC
 }

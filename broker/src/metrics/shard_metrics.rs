@@ -89,6 +89,18 @@ shard_metrics! {
         offsets_expired;
         /// Times that the groups of a partition were read from its log.
         group_loads;
+        /// Transactions committed.
+        transactions_committed;
+        /// Transactions that their coordinator aborted, at their producer's wish or not.
+        transactions_aborted;
+        /// Transactions aborted because they were open for longer than transaction.timeout.ms.
+        transactions_timed_out;
+        /// Transactions aborted because another producer took their transactional id over.
+        transactions_fenced;
+        /// Transactions that were open in a partition and that no coordinator knew, and were aborted.
+        transactions_hanging_aborted;
+        /// Times that the transactional ids of a partition were read from its log.
+        transaction_loads;
         /// Connections accepted.
         connections_accepted;
         /// Connections handed to the shard that their Hello asked for.

@@ -13,9 +13,10 @@ use crate::metrics::{ShardFigures, ShardSnapshot};
 use crate::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
     FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
-    ProduceOutcome, Refusal, Sender, Marker,
+    ProduceOutcome, Refusal, TransactionalId, Sender, Marker,
 };
 use crate::runtime::{AcceptedSocket, remote};
+use crate::transaction;
 
 /// A fetch's answer on the mesh: a copy, because the log's buffers never leave their core.
 pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
@@ -54,6 +55,16 @@ pub(crate) enum ShardMessage {
     },
     ListGroups {
         reply: remote::ReplySender<Result<Vec<group::coordinator::ListedGroup>, Refusal>>,
+    },
+    /// A command about a transactional id that the receiver coordinates.
+    Transaction {
+        ledger: TopicPartition,
+        id: TransactionalId,
+        command: Box<transaction::Command>,
+        reply: remote::ReplySender<Result<transaction::Answer, Refusal>>,
+    },
+    ListTransactions {
+        reply: remote::ReplySender<Result<Vec<transaction::Description>, Refusal>>,
     },
     Describe {
         topic_partition: TopicPartition,

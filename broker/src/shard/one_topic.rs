@@ -8,7 +8,7 @@ use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 
 use crate::log::{KnownTopics, TopicPartition};
 use crate::metadata::{
-    BrokerDefaults, MetadataImage, MetadataRecord, OFFSETS_TOPIC, PartitionImage,
+    BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage, is_internal,
 };
 
 pub(crate) const BROKER: BrokerId = BrokerId::new(1);
@@ -46,7 +46,7 @@ impl OneTopic {
         let created = MetadataRecord::TopicCreated {
             id: self.id,
             name: self.name.to_owned(),
-            internal: self.name == OFFSETS_TOPIC,
+            internal: is_internal(self.name),
             configs: configs
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect::<BTreeMap<_, _>>(),

@@ -78,7 +78,7 @@ impl Owner {
     }
 
     /// The partitions of `topic` that are this shard's.
-    fn partitions(self, topic: &Arc<TopicImage>) -> impl Iterator<Item = OwnedPartition> + '_ {
+    pub(super) fn partitions(self, topic: &Arc<TopicImage>) -> impl Iterator<Item = OwnedPartition> + '_ {
         topic
             .indexed_partitions()
             .filter_map(move |(index, _)| self.owned(topic, index))

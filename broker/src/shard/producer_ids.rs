@@ -34,7 +34,8 @@ impl Default for ProducerIds {
 }
 
 impl ProducerIds {
-    fn take(&self) -> Option<ProducerId> {
+    /// An id of the present block, if one is left.
+    pub(super) fn take(&self) -> Option<ProducerId> {
         let mut block = self.block.get();
         let id = block.take();
         self.block.set(block);
@@ -43,7 +44,7 @@ impl ProducerIds {
 }
 
 impl ShardState {
-    async fn next_producer_id(&self) -> Result<ProducerId, Refusal> {
+    pub(super) async fn next_producer_id(&self) -> Result<ProducerId, Refusal> {
         let ids = &self.producer_ids;
         if let Some(id) = ids.take() {
             return Ok(id);

@@ -86,11 +86,8 @@ impl Router {
     /// As [`Router::produce`], of a request that may name a transactional id.
     pub(crate) fn produce_in(&self, command: ProduceCommand<impl Into<Batches>>, sender: Option<Sender>) -> PendingProduce {
         let command = command.map(Into::into);
-        if self
-            .shard
-            .groups
-            .is_offsets_topic(command.topic_partition.topic_id)
-        {
+        let topic = command.topic_partition.topic_id;
+        if self.shard.groups.is_offsets_topic(topic) || self.shard.transactions.is_their_topic(topic) {
             return PendingProduce::refused(Refusal::new(
                 ErrorCode::InvalidTopicException,
                 "the topic is the cluster's own: nobody else writes to it",

@@ -88,6 +88,22 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.list_groups().await)) }).detach();
             }
+            ShardMessage::Transaction {
+                ledger,
+                id,
+                command,
+                reply,
+            } => {
+                let shard = Rc::clone(&shard);
+                spawn(async move {
+                    let _ = reply.send(shard.coordinate_transaction(ledger, id, *command).await);
+                })
+                .detach();
+            }
+            ShardMessage::ListTransactions { reply } => {
+                let shard = Rc::clone(&shard);
+                spawn(async move { drop(reply.send(shard.list_transactions().await)) }).detach();
+            }
             ShardMessage::Describe {
                 topic_partition,
                 reply,

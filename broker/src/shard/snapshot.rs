@@ -202,6 +202,25 @@ impl ShardState {
                 log.uncleanable_partitions,
             ),
         ]);
+        let transactions = self.transactions.present();
+        let ending_for = transactions.ending_since.map(|since| since.elapsed());
+        snapshot.gauges.extend([
+            (
+                "transactional_ids",
+                "Transactional ids that are coordinated here.",
+                transactions.ids,
+            ),
+            (
+                "transactions_open",
+                "Transactions that have begun and are neither committed nor aborted.",
+                transactions.open,
+            ),
+            (
+                "transaction_ending_max_seconds",
+                "For how long the oldest committed or aborted transaction has lacked a marker.",
+                ending_for.unwrap_or_default().as_secs(),
+            ),
+        ]);
         // All shards write to the same file system: one of them tells, and a sum is right.
         if self.id == ShardId::new(0)
             && let Some(free) = self.log.free_space()

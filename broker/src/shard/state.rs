@@ -21,6 +21,7 @@ use super::partitions::{Partitions, Slot};
 use super::postponed::Postponed;
 use super::producer_ids::ProducerIds;
 use super::sent::SentElsewhere;
+use super::transactions::Transactions;
 use crate::controller::{self, ControllerError, ControllerHandle};
 use crate::group::coordinator::CoordinatorConfig;
 use crate::log::{
@@ -32,6 +33,7 @@ use crate::metrics::ShardMetrics;
 use crate::partition::{Partition, Questions, Refusal};
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{BufferPool, MeshPort, Progress, Semaphore, ShutdownSignal, Task, spawn};
+use crate::transaction::TransactionConfig;
 
 /// Fetches that may be under way to another shard for each other request that may: most of them
 /// wait for records.
@@ -66,6 +68,7 @@ pub(crate) struct ShardState {
     /// Held by who opens partitions, or deletes them.
     pub(super) changing: Semaphore,
     pub(super) groups: Groups,
+    pub(super) transactions: Transactions,
     image: RefCell<Arc<MetadataImage>>,
     pub(super) log: ShardLog,
     pub(super) pool: BufferPool,
@@ -100,6 +103,7 @@ pub(crate) struct ShardParts {
     pub(crate) mesh_messages: usize,
     pub(crate) coordinators: CoordinatorConfig,
     pub(crate) offsets_topic: OffsetsTopicOptions,
+    pub(crate) transactions: TransactionConfig,
 }
 
 impl ShardState {
@@ -123,6 +127,7 @@ impl ShardState {
             foreign_epochs: ForeignEpochs::default(),
             changing: Semaphore::new(1),
             groups: Groups::new(parts.coordinators, parts.offsets_topic),
+            transactions: Transactions::new(parts.transactions),
             image: RefCell::new(Arc::new(MetadataImage::empty(parts.defaults))),
             log: parts.log,
             pool: parts.pool,
@@ -262,6 +267,7 @@ impl ShardState {
         self.metrics.partitions.set(self.partitions.len() as u64);
         self.image.replace(Arc::clone(&new));
         self.start_coordinators();
+        self.start_transaction_coordinators();
         self.look_after_postponed();
     }
 
@@ -372,6 +378,7 @@ impl ShardState {
         let Some(slot) = self.partitions.remove(id) else {
             return;
         };
+        self.transactions.end(id).await;
         self.groups.end(id).await;
         let deleted = match slot {
             Slot::Open(partition) => {
@@ -409,6 +416,7 @@ impl ShardState {
         if let Some(housekeeping) = housekeeping {
             housekeeping.await;
         }
+        self.transactions.close().await;
         self.groups.close().await;
         stream::iter(self.partitions.open())
             .for_each_concurrent(None, |partition| async move { partition.close().await })

@@ -54,11 +54,12 @@ pub(crate) enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Description {
     pub transactional_id: TransactionalId,
+    /// While a transaction is being ended: the producer as its markers leave it.
     pub producer: Identity,
     pub state: TransactionState,
     pub timeout_ms: i32,
     /// When its latest transaction began, in ms since the epoch.
     pub started_ms: Option<i64>,
-    /// Those of the transaction that is open or being ended.
+    /// Those of the transaction that is open; of one that is being ended, those that lack their marker.
     pub partitions: Vec<TopicPartition>,
 }

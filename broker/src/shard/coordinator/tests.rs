@@ -68,6 +68,7 @@ impl Broker {
             mesh_messages: 16,
             coordinators: CoordinatorConfig::default(),
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
+            transactions: Default::default(),
         });
         let progress = Progress::default();
         shard

@@ -1,17 +1,53 @@
 //! The coordinators of transactions on a shard, and the way from a transactional id to its own.
+//!
+//! Each partition of `__transaction_state` has one, on the core that owns the partition: a task that decides
+//! with the pure machine of [`crate::transaction`], and keeps what it decides in a [ledger](super::ledger).
+//! Neither an answer nor a marker leaves before the record that it rests on is durable.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `load` | the machine out of the log |
+//! | `serve` | commands in; batches, answers and markers out |
+//! | `markers` | a coordinator's markers, until each is written |
+//! | `end` | markers on the core that owns their partitions |
+//! | `enlist` | what partitions ask the coordinators |
+//! | `hanging` | open transactions that no coordinator knows |
 
 mod end;
 mod enlist;
 mod hanging;
+mod load;
+mod markers;
+mod serve;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+
+use corelog_protocol::{RouteHint, ShardId, TopicId};
 
 pub(super) use enlist::answer_questions;
 
-use corelog_protocol::{ErrorCode, RouteHint};
-
-use super::ledger::CoordinatorPlace;
+use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, unavailable};
+use super::message::ShardMessage;
+use super::partitions::Slot;
 use super::router::Router;
-use crate::partition::{Refusal, TransactionalId};
-use crate::transaction::{Answer, Command, Description};
+use super::state::ShardState;
+use crate::controller::NewTopic;
+use crate::log::TopicPartition;
+use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
+use crate::partition::{Partition, Refusal, TransactionalId};
+use crate::runtime::{Instant, now, unix_millis};
+use crate::transaction::{Answer, Command, Description, Moment, TransactionConfig};
+use serve::Request;
+
+/// The coordinators of one shard.
+pub(super) struct Transactions {
+    pub(super) config: TransactionConfig,
+    /// The topic where the coordinators write, once it is there.
+    topic: Cell<Option<TopicId>>,
+    coordinators: RefCell<BTreeMap<TopicPartition, Rc<TransactionCoordinator>>>,
+}
 
 /// The answer about one transactional id.
 #[derive(Debug)]
@@ -21,36 +57,218 @@ pub(crate) struct TransactionReply {
     pub hint: Option<RouteHint>,
 }
 
+/// What there is now, for metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Present {
+    pub(super) ids: u64,
+    pub(super) open: u64,
+    /// Since when the oldest of the decided transactions lacks a marker.
+    pub(super) ending_since: Option<Instant>,
+}
+
+/// A coordinator, for those who ask it.
+struct TransactionCoordinator {
+    line: Line<Request>,
+    present: Rc<Cell<Present>>,
+}
+
+/// What its task works with.
+struct Environment {
+    /// The task is the shard's, not the other way round.
+    shard: Weak<ShardState>,
+    id: TopicPartition,
+    partition: Rc<Partition>,
+    present: Rc<Cell<Present>>,
+}
+
+impl Transactions {
+    pub(super) fn new(config: TransactionConfig) -> Self {
+        Self {
+            config,
+            topic: Cell::new(None),
+            coordinators: RefCell::default(),
+        }
+    }
+
+    /// Only coordinators write to the topic.
+    pub(super) fn is_their_topic(&self, topic: TopicId) -> bool {
+        self.topic.get() == Some(topic)
+    }
+
+    pub(super) fn present(&self) -> Present {
+        let coordinators = self.coordinators.borrow();
+        let each = coordinators.values().map(|it| it.present.get());
+        each.fold(Present::default(), |all, one| Present {
+            ids: all.ids + one.ids,
+            open: all.open + one.open,
+            ending_since: all.ending_since.into_iter().chain(one.ending_since).min(),
+        })
+    }
+
+    /// Ends the coordinator of a partition that is not this shard's any more.
+    pub(super) async fn end(&self, id: TopicPartition) {
+        let coordinator = self.coordinators.borrow_mut().remove(&id);
+        if let Some(coordinator) = coordinator {
+            coordinator.line.close().await;
+        }
+    }
+
+    /// Ends all of them: the partitions are about to close.
+    pub(super) async fn close(&self) {
+        let all: Vec<_> = self.coordinators.borrow().values().cloned().collect();
+        futures_util::future::join_all(all.iter().map(|it| it.line.close())).await;
+    }
+
+    fn new_topic(&self) -> NewTopic {
+        let (partitions, segment_bytes) = (self.config.topic_partitions, self.config.topic_segment_bytes);
+        let mut topic = compacted_topic(TRANSACTIONS_TOPIC, partitions, segment_bytes);
+        // A decision that a power cut takes back would tear its transaction.
+        let durability = ("durability".to_owned(), "sync".to_owned());
+        topic.configs.push(durability);
+        topic
+    }
+}
+
+impl ShardState {
+    /// Starts the coordinators of those partitions of their topic that are open here.
+    pub(super) fn start_transaction_coordinators(self: &Rc<Self>) {
+        let image = self.image();
+        let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
+        self.transactions.topic.set(topic.map(|topic| topic.id));
+        for id in self.transaction_ledgers(&image) {
+            let Some(Slot::Open(partition)) = self.partitions.get(id) else {
+                continue;
+            };
+            let mut coordinators = self.transactions.coordinators.borrow_mut();
+            coordinators.entry(id).or_insert_with(|| {
+                let present = Rc::default();
+                let environment = Environment {
+                    shard: Rc::downgrade(self),
+                    id,
+                    partition,
+                    present: Rc::clone(&present),
+                };
+                let line = Line::start(|requests| serve::run(environment, requests));
+                Rc::new(TransactionCoordinator { line, present })
+            });
+        }
+    }
+
+    /// Carries out a command about a transactional id that is coordinated here.
+    pub(super) async fn coordinate_transaction(
+        &self,
+        ledger: TopicPartition,
+        id: TransactionalId,
+        command: Command,
+    ) -> Result<Answer, Refusal> {
+        let coordinator = self.transaction_coordinator(ledger)?;
+        let request = |reply| Request::Command(id, command, reply);
+        coordinator.line.ask(request).await
+    }
+
+    /// Every transactional id that is coordinated on this shard, or why some are not known.
+    pub(super) async fn list_transactions(&self) -> Result<Vec<Description>, Refusal> {
+        let mut ids = Vec::new();
+        for ledger in self.transaction_ledgers(&self.image()) {
+            let coordinator = self.transaction_coordinator(ledger)?;
+            ids.extend(coordinator.line.ask(Request::List).await?);
+        }
+        Ok(ids)
+    }
+
+    /// This shard's partitions of the coordinators' topic, whether they are served or not.
+    fn transaction_ledgers(&self, image: &MetadataImage) -> Vec<TopicPartition> {
+        let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
+        let owned = topic.into_iter().flat_map(|it| self.owner().partitions(it));
+        owned.map(|owned| owned.id).collect()
+    }
+
+    fn transaction_coordinator(
+        &self,
+        ledger: TopicPartition,
+    ) -> Result<Rc<TransactionCoordinator>, Refusal> {
+        let found = self.transactions.coordinators.borrow().get(&ledger).cloned();
+        found.ok_or_else(|| self.no_coordinator(ledger))
+    }
+}
+
 impl Router {
     /// Has a command carried out. Answers when the outcome is durable.
     pub(crate) async fn transaction(
         &self,
-        _id: TransactionalId,
-        _command: Command,
+        id: TransactionalId,
+        command: Command,
     ) -> TransactionReply {
+        let here = |result| TransactionReply { result, hint: None };
+        let place = match self.transaction_coordinator(&id).await {
+            Ok(place) => place,
+            Err(refusal) => return here(Err(refusal)),
+        };
+        let ledger = place.partition;
+        if place.shard == self.shard_id() {
+            return here(self.shard.coordinate_transaction(ledger, id, command).await);
+        }
+        // The places of other requests may all be held by produces that wait for this answer.
+        let forwarder = self.shard.waiting_forwarder(place.shard);
+        let answer = self.forward(forwarder, |reply| ShardMessage::Transaction {
+            ledger,
+            id,
+            command: Box::new(command),
+            reply,
+        });
         TransactionReply {
-            result: Err(not_yet()),
-            hint: None,
+            result: answer.await.unwrap_or_else(|| Err(stopping())),
+            hint: Some(self.hint(place.shard)),
         }
     }
 
     /// Finds the coordinator of a transactional id. The first who asks has its topic made.
     pub(crate) async fn transaction_coordinator(
         &self,
-        _id: &TransactionalId,
+        id: &TransactionalId,
     ) -> Result<CoordinatorPlace, Refusal> {
-        Err(not_yet())
+        let transactions = &self.shard.transactions;
+        if transactions.topic.get().is_none() {
+            // Apart, or every command would carry the memory of this future.
+            Box::pin(self.make_ledgers(TRANSACTIONS_TOPIC, || transactions.new_topic())).await?;
+            let image = self.image();
+            if image.topic(TRANSACTIONS_TOPIC).is_some_and(|it| !it.internal) {
+                return Err(unavailable(&format!(
+                    "transactions need the name of topic {TRANSACTIONS_TOPIC}, which a client has \
+                     made: delete that topic"
+                )));
+            }
+        }
+        let key = id.as_str();
+        self.shard.ledger_of(TRANSACTIONS_TOPIC, key, Spread::AsInKafka)
     }
 
-    /// Every transactional id of this broker, in order of its name.
+    /// Every transactional id of this broker, in order of its name. All of them, or an error.
     pub(crate) async fn list_transactions(&self) -> Result<Vec<Description>, Refusal> {
-        Ok(Vec::new())
+        let mut ids = Vec::new();
+        for shard in (0..self.shards()).map(ShardId::new) {
+            if shard == self.shard_id() {
+                ids.extend(self.shard.list_transactions().await?);
+                continue;
+            }
+            let forwarder = self.shard.request_forwarder(shard);
+            forwarder.room().await;
+            let answer = forwarder.send(|reply| ShardMessage::ListTransactions { reply });
+            ids.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
+        }
+        ids.sort_unstable_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        Ok(ids)
     }
 }
 
-fn not_yet() -> Refusal {
-    Refusal::new(
-        ErrorCode::CoordinatorNotAvailable,
-        "there is no coordinator of transactions",
-    )
+fn moment(image: &MetadataImage) -> Moment<'_> {
+    Moment {
+        now: now(),
+        unix_millis: unix_millis(),
+        image,
+    }
+}
+
+fn stopping() -> Refusal {
+    unavailable("the broker is stopping")
 }

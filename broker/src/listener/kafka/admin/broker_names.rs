@@ -66,6 +66,8 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
         always("remote.log.storage.system.enable", "false"),
         always("sasl.enabled.mechanisms", ""),
         always("security.inter.broker.protocol", "PLAINTEXT"),
+        always("transaction.state.log.min.isr", "1"),
+        always("transaction.state.log.replication.factor", "1"),
     ]
 }
 

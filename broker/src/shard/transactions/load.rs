@@ -1,0 +1,69 @@
+//! Builds the machine out of the records of its partition.
+
+use std::collections::BTreeMap;
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
+
+use super::serve::Machine;
+use super::{Environment, moment};
+use crate::partition::{Refusal, TransactionalId};
+use crate::runtime::now;
+use crate::shard::ledger::{Entry, LoadError, read_back};
+use crate::transaction::Load;
+
+/// `is_reload` where another machine has served since the start.
+pub(super) async fn load(environment: &Environment, is_reload: bool) -> Result<Machine, LoadError> {
+    let started = now();
+    let id = environment.id;
+    let mut values = BTreeMap::new();
+    let records = read_back(id, &environment.partition, |entry| apply(entry, &mut values)).await?;
+
+    let gone = || Refusal::new(ErrorCode::NotCoordinator, "the partition is gone");
+    let shard = environment.shard.upgrade();
+    let shard = shard.ok_or_else(|| LoadError::Read(gone()))?;
+    let image = shard.image();
+    let topic = image.topic_by_id(id.topic_id);
+    let partition = topic.and_then(|topic| topic.partition(id.partition));
+    let partition = partition.ok_or_else(|| LoadError::Read(gone()))?;
+    let load = Load {
+        config: shard.transactions.config.clone(),
+        epoch: partition.leader_epoch,
+        values,
+        is_reload,
+    };
+    let machine = Machine::new(load, moment(&image));
+    shard.metrics.transaction_loads.increment();
+    // Those of a new topic have none.
+    if records > 0 {
+        tracing::info!(
+            partition = %id,
+            "loaded {} transactional ids, {} with an open transaction, from {records} records in {:?}",
+            machine.ids(),
+            machine.open_transactions(),
+            started.elapsed()
+        );
+    }
+    Ok(machine)
+}
+
+/// The last record of an id says all about it.
+fn apply(
+    entry: Entry<'_>,
+    values: &mut BTreeMap<TransactionalId, TransactionValue>,
+) -> Result<(), String> {
+    let Entry::Record { key, value, .. } = entry else {
+        return Ok(());
+    };
+    let record = TransactionRecord::decode(key, value).map_err(|error| error.to_string())?;
+    let Some(record) = record else {
+        return Ok(());
+    };
+    let id = TransactionalId::try_from(record.transactional_id.as_str());
+    let id = id.map_err(|refusal| refusal.message)?;
+    match record.value {
+        Some(value) => values.insert(id, value),
+        None => values.remove(&id),
+    };
+    Ok(())
+}

@@ -1,0 +1,281 @@
+//! Commands in; batches, answers and markers out.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use corelog_protocol::ProducerId;
+use corelog_protocol::kafka::TransactionRecord;
+use futures_util::future::{Either, select};
+
+use super::load::load;
+use super::markers::Markers;
+use super::{Environment, Present, moment};
+use crate::partition::{Refusal, TransactionalId};
+use crate::runtime::{Alarm, Task, now, oneshot, sleep, spawn};
+use crate::shard::Router;
+use crate::shard::ledger::{End, HeldAnswer, Ledger, Refusable, Requests, unwritable};
+use crate::shard::state::ShardState;
+use crate::transaction::canary::{Canary, is_planted};
+use crate::transaction::{
+    Answer, Command, Coordinator, Description, Moment, Tally, TransactionError,
+};
+
+/// After the controller had no producer ids to give, and before it is asked again.
+const PRODUCER_ID_BACKOFF: Duration = Duration::from_secs(1);
+
+type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
+
+pub(super) type Machine = Coordinator<Reply<Answer>>;
+
+/// What the task is told.
+pub(super) enum Request {
+    Command(TransactionalId, Command, Reply<Answer>),
+    List(Reply<Vec<Description>>),
+}
+
+/// An answer that waits for the disk.
+enum Held {
+    Command(Reply<Answer>, Result<Answer, TransactionError>),
+    List(Reply<Vec<Description>>, Vec<Description>),
+}
+
+/// What begins a turn.
+enum Event {
+    Request(Request),
+    /// Markers are written, or something is due.
+    Progress,
+    /// The controller has answered.
+    ProducerId(Option<ProducerId>),
+    Closed,
+}
+
+struct Serving<'a> {
+    environment: &'a Environment,
+    machine: Machine,
+    ledger: Ledger<Held>,
+    markers: Markers,
+    /// The shard's block of producer ids was used up, and the controller is asked for the next.
+    asking_for_id: Option<Task<Option<ProducerId>>>,
+    alarm: Alarm,
+}
+
+/// Runs until the coordinator is closed.
+pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
+    let has_served = std::cell::Cell::new(false);
+    let load = async || load(&environment, has_served.get()).await;
+    let serve = async |machine, requests: &mut Requests<Request>| {
+        has_served.set(true);
+        let serving = Serving {
+            environment: &environment,
+            machine,
+            ledger: Ledger::new(environment.id, Rc::clone(&environment.partition)),
+            markers: Markers::default(),
+            asking_for_id: None,
+            alarm: Alarm::default(),
+        };
+        serving.serve(requests).await
+    };
+    let what = "transactional ids";
+    requests.serve(environment.id, what, load, serve).await;
+}
+
+impl Serving<'_> {
+    async fn serve(mut self, requests: &mut Requests<Request>) -> End {
+        // The first turn sends the markers of what the load found decided.
+        let mut event = Event::Progress;
+        loop {
+            let Some(shard) = self.environment.shard.upgrade() else {
+                return End::Closed;
+            };
+            if matches!(event, Event::Closed) {
+                self.close().await;
+                return End::Closed;
+            }
+            if let Err(refusal) = self.turn(event, requests, Router { shard }).await {
+                return self.give_up(&refusal, requests).await;
+            }
+            event = self.next(requests).await;
+        }
+    }
+
+    async fn next(&mut self, requests: &mut Requests<Request>) -> Event {
+        let mut request = pin!(requests.next());
+        poll_fn(|context| {
+            // Whatever begins the turn, it takes these along.
+            let written = self.markers.poll_written(context);
+            if let Some(asking) = &mut self.asking_for_id
+                && let Poll::Ready(id) = Pin::new(asking).poll(context)
+            {
+                self.asking_for_id = None;
+                return Poll::Ready(Event::ProducerId(id));
+            }
+            if let Poll::Ready(request) = request.as_mut().poll(context) {
+                return Poll::Ready(request.map_or(Event::Closed, Event::Request));
+            }
+            if written.is_ready() {
+                return Poll::Ready(Event::Progress);
+            }
+            let deadlines = [self.machine.next_deadline(), self.markers.next_retry()];
+            let deadline = deadlines.into_iter().flatten().min();
+            let alarm = self.alarm.poll_until(context, deadline);
+            alarm.map(|()| Event::Progress)
+        })
+        .await
+    }
+
+    /// Decides about all that has come, and returns when that is durable and answered.
+    async fn turn(
+        &mut self,
+        event: Event,
+        requests: &mut Requests<Request>,
+        router: Router,
+    ) -> Result<(), Refusal> {
+        self.decide(event, requests, &router.shard);
+        for (reply, result) in self.machine.take_answers() {
+            self.ledger.hold(Held::Command(reply, result));
+        }
+        let records = self.machine.take_records(now());
+        self.write(&records)?;
+        if is_planted(Canary::MarkersBeforePrepareIsDurable) {
+            self.markers.send(self.machine.take_endings(), &router);
+            // Lets them get ahead, as they would of a disk that is slow.
+            sleep(Duration::from_millis(1)).await;
+        }
+        self.ledger.submit().await?;
+        self.markers.send(self.machine.take_endings(), &router);
+        self.count(&router.shard);
+        Ok(())
+    }
+
+    fn decide(&mut self, event: Event, requests: &mut Requests<Request>, shard: &Rc<ShardState>) {
+        let image = shard.image();
+        let moment = moment(&image);
+        // Markers first: those who wait for them go before those who have just come.
+        while !self.machine.is_full()
+            && let Some((id, partition)) = self.markers.take_written()
+        {
+            self.machine.marked(&id, partition, moment);
+        }
+        self.machine.tick(moment);
+        match event {
+            Event::Request(request) => self.take(request, moment),
+            Event::ProducerId(Some(id)) => self.machine.supply(id, moment),
+            Event::ProducerId(None) | Event::Progress | Event::Closed => {}
+        }
+        while !self.machine.is_full() {
+            if self.machine.wants_producer_id()
+                && let Some(id) = shard.producer_ids.take()
+            {
+                self.machine.supply(id, moment);
+            } else if let Some(request) = requests.try_next() {
+                self.take(request, moment);
+            } else {
+                break;
+            }
+        }
+        if self.machine.wants_producer_id() && self.asking_for_id.is_none() {
+            self.asking_for_id = Some(spawn(ask_for_producer_id(Rc::clone(shard))));
+        }
+    }
+
+    fn take(&mut self, request: Request, moment: Moment<'_>) {
+        match request {
+            Request::Command(id, command, reply) => self.machine.handle(id, command, reply, moment),
+            Request::List(reply) => self.ledger.hold(Held::List(reply, self.machine.list())),
+        }
+    }
+
+    fn write(&mut self, records: &[TransactionRecord]) -> Result<(), Refusal> {
+        records.iter().try_for_each(|record| {
+            let (key, value) = record.encode().map_err(unwritable)?;
+            self.ledger.write(&key, value.as_deref())
+        })
+    }
+
+    fn count(&mut self, shard: &ShardState) {
+        let Tally {
+            commits,
+            aborts,
+            timeouts,
+            fenced,
+        } = self.machine.take_tally();
+        let metrics = &shard.metrics;
+        metrics.transactions_committed.add(commits);
+        metrics.transactions_aborted.add(aborts);
+        metrics.transactions_timed_out.add(timeouts);
+        metrics.transactions_fenced.add(fenced);
+        self.environment.present.set(Present {
+            ids: self.machine.ids() as u64,
+            open: self.machine.open_transactions() as u64,
+            ending_since: self.machine.ending_since(),
+        });
+    }
+
+    /// Records what is complete, so that the next start need not send its markers again.
+    async fn close(mut self) {
+        let records = self.machine.take_last_records(now());
+        if self.write(&records).is_ok() {
+            // Nobody waits for it, and without it nothing is lost.
+            let _ = self.ledger.submit().await;
+        }
+    }
+
+    /// Sends everybody away. The next machine begins when no marker of this one is under way any more.
+    async fn give_up(self, cause: &Refusal, requests: &mut Requests<Request>) -> End {
+        let refusal = self.ledger.give_up(cause);
+        for reply in self.machine.into_replies() {
+            let _ = reply.send(Err(refusal.clone()));
+        }
+        let refuse_all = async {
+            while let Some(request) = requests.next().await {
+                request.refuse(&refusal);
+            }
+        };
+        match select(pin!(self.markers.settle()), pin!(refuse_all)).await {
+            Either::Left(_) => End::Broken,
+            Either::Right(_) => End::Closed,
+        }
+    }
+}
+
+async fn ask_for_producer_id(shard: Rc<ShardState>) -> Option<ProducerId> {
+    match shard.next_producer_id().await {
+        Ok(id) => Some(id),
+        Err(refusal) => {
+            let reason = refusal.message;
+            tracing::warn!("a transactional id waits for a new producer id: {reason}");
+            sleep(PRODUCER_ID_BACKOFF).await;
+            None
+        }
+    }
+}
+
+impl HeldAnswer for Held {
+    fn release(self) {
+        match self {
+            Self::Command(reply, result) => drop(reply.send(result.map_err(Refusal::from))),
+            Self::List(reply, ids) => drop(reply.send(Ok(ids))),
+        }
+    }
+}
+
+impl Refusable for Held {
+    fn refuse(self, refusal: &Refusal) {
+        match self {
+            Self::Command(reply, _) => drop(reply.send(Err(refusal.clone()))),
+            Self::List(reply, _) => drop(reply.send(Err(refusal.clone()))),
+        }
+    }
+}
+
+impl Refusable for Request {
+    fn refuse(self, refusal: &Refusal) {
+        match self {
+            Self::Command(.., reply) => drop(reply.send(Err(refusal.clone()))),
+            Self::List(reply) => drop(reply.send(Err(refusal.clone()))),
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Bugs that the tests of transactions in random runs must catch.
+
+use crate::canary::canaries;
+
+canaries! {
+    /// Markers leave while the record of their decision is still on its way to the disk.
+    MarkersBeforePrepareIsDurable,
+    /// An End of the first protocol counts, whatever connection brought it.
+    LateEndTaken,
+    /// A fence, or an End of the second protocol, leaves the epoch as it is.
+    EpochNotRaised,
+}

@@ -1,0 +1,43 @@
+use std::time::Duration;
+
+use corelog_protocol::ProducerEpoch;
+
+use crate::config::BrokerConfig;
+
+/// The settings of coordinators of transactions, under Kafka's keys where Kafka has them.
+#[derive(Clone, Debug)]
+pub(crate) struct TransactionConfig {
+    /// `transaction.state.log.num.partitions`
+    pub topic_partitions: u32,
+    /// `transaction.state.log.segment.bytes`
+    pub topic_segment_bytes: u64,
+    /// `transaction.max.timeout.ms`
+    pub max_timeout: Duration,
+    /// `transactional.id.expiration.ms`
+    pub id_expiration: Duration,
+    /// `transaction.coordinator.ids.max`: ids of one partition of `__transaction_state`.
+    pub ids_max: usize,
+    /// The epoch with which a producer id begins. No setting changes it: it is there for tests, which begin
+    /// near the last one.
+    pub first_epoch: ProducerEpoch,
+}
+
+impl From<&BrokerConfig> for TransactionConfig {
+    fn from(config: &BrokerConfig) -> Self {
+        let partitions = config.transaction_state_log_num_partitions;
+        Self {
+            topic_partitions: partitions.min(config.topic_partitions_max),
+            topic_segment_bytes: config.transaction_state_log_segment_bytes.get(),
+            max_timeout: config.transaction_max_timeout,
+            id_expiration: config.transactional_id_expiration,
+            ids_max: config.transaction_coordinator_ids_max as usize,
+            first_epoch: ProducerEpoch::ZERO,
+        }
+    }
+}
+
+impl Default for TransactionConfig {
+    fn default() -> Self {
+        Self::from(&BrokerConfig::default())
+    }
+}

@@ -1,0 +1,229 @@
+//! One transactional id, and its ways from phase to phase. Who may go which way is for `rules` to say.
+
+use std::time::Duration;
+
+use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome, TransactionState};
+
+use super::TransactionConfig;
+use super::canary::{Canary, is_planted};
+use super::partitions::Partitions;
+use crate::metadata::MetadataImage;
+use crate::partition::{Identity, Protocol};
+use crate::runtime::Instant;
+
+/// The last epoch that a producer is given. The one behind it belongs to its last marker.
+pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    /// Who has the id, or will have it once the markers are written.
+    pub current: Identity,
+    /// Who `current` was before, if that is the same producer: it may not have heard of the change.
+    pub last: Option<Identity>,
+    pub timeout_ms: i32,
+    pub phase: Phase,
+    /// Of an open transaction; from Prepare on, the second if its end raised the epoch.
+    pub protocol: Protocol,
+    /// Those that are enlisted; in Prepare, those that lack their marker.
+    pub partitions: Partitions,
+    pub started_ms: Option<i64>,
+    pub updated_ms: i64,
+    /// When an open transaction times out, or an idle id expires; in Prepare, when that began.
+    pub due: Instant,
+    /// When the newest connection was accepted that `current` has used for the first protocol.
+    pub newest_connection: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Empty,
+    Ongoing,
+    Prepare {
+        outcome: TransactionOutcome,
+        /// Whose transaction it is.
+        ended: Identity,
+    },
+    Complete(TransactionOutcome),
+}
+
+/// The world around a decision.
+#[derive(Clone, Copy)]
+pub(crate) struct Moment<'a> {
+    pub now: Instant,
+    pub unix_millis: i64,
+    pub image: &'a MetadataImage,
+}
+
+/// What has happened, for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tally {
+    pub commits: u64,
+    /// For whatever reason: the next two are among them.
+    pub aborts: u64,
+    pub timeouts: u64,
+    /// Transactions that were open when another producer took their id over.
+    pub fenced: u64,
+}
+
+/// What one decision works with.
+pub(super) struct Step<'a> {
+    pub moment: Moment<'a>,
+    pub config: &'a TransactionConfig,
+    pub spare_id: &'a mut Option<ProducerId>,
+    pub tally: &'a mut Tally,
+    /// The entry has to be recorded.
+    pub is_changed: bool,
+}
+
+/// A producer id is needed, and none is at hand. Nothing was changed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NoSpareId;
+
+impl Step<'_> {
+    fn new_producer(&mut self) -> Result<Identity, NoSpareId> {
+        Ok(Identity {
+            id: self.spare_id.take().ok_or(NoSpareId)?,
+            epoch: self.config.first_epoch,
+        })
+    }
+
+    fn successor_of(&mut self, producer: Identity) -> Result<Identity, NoSpareId> {
+        match producer.epoch < LAST_EPOCH {
+            true => Ok(raised(producer)),
+            false => self.new_producer(),
+        }
+    }
+}
+
+impl Entry {
+    pub(super) fn new(timeout_ms: i32, step: &mut Step<'_>) -> Result<Self, NoSpareId> {
+        let mut entry = Self {
+            current: step.new_producer()?,
+            last: None,
+            timeout_ms,
+            phase: Phase::Empty,
+            protocol: Protocol::V1,
+            partitions: Partitions::default(),
+            started_ms: None,
+            updated_ms: step.moment.unix_millis,
+            due: step.moment.now,
+            newest_connection: None,
+        };
+        entry.enter(Phase::Empty, step);
+        Ok(entry)
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms.try_into().unwrap_or(0))
+    }
+
+    pub(super) fn is_ending(&self) -> bool {
+        matches!(self.phase, Phase::Prepare { .. })
+    }
+
+    pub(super) fn state(&self) -> TransactionState {
+        use TransactionOutcome::{Abort, Commit};
+        match self.phase {
+            Phase::Empty => TransactionState::Empty,
+            Phase::Ongoing => TransactionState::Ongoing,
+            Phase::Prepare { outcome, .. } => match outcome {
+                Commit => TransactionState::PrepareCommit,
+                Abort => TransactionState::PrepareAbort,
+            },
+            Phase::Complete(Commit) => TransactionState::CompleteCommit,
+            Phase::Complete(Abort) => TransactionState::CompleteAbort,
+        }
+    }
+
+    /// How the latest transaction ended, if it has.
+    pub(super) fn outcome(&self) -> Option<TransactionOutcome> {
+        match self.phase {
+            Phase::Empty | Phase::Ongoing => None,
+            Phase::Prepare { outcome, .. } | Phase::Complete(outcome) => Some(outcome),
+        }
+    }
+
+    /// The producer that records and descriptions name: in Prepare, that of the markers.
+    pub(super) fn named(&self) -> Identity {
+        match self.phase {
+            Phase::Prepare { ended, .. } if ended != self.current => raised(ended),
+            _ => self.current,
+        }
+    }
+
+    /// Passes the id on to the next epoch, or to a new producer id. Whoever had it remains `last`.
+    pub(super) fn raise(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
+        let successor = step.successor_of(self.current)?;
+        self.last = Some(std::mem::replace(&mut self.current, successor));
+        // No request of the new epoch can be late yet.
+        self.newest_connection = None;
+        Ok(())
+    }
+
+    /// The id is as a producer that has written nothing finds it.
+    pub(super) fn clear(&mut self, step: &mut Step<'_>) {
+        self.started_ms = None;
+        self.protocol = Protocol::V1;
+        self.enter(Phase::Empty, step);
+    }
+
+    pub(super) fn begin(&mut self, protocol: Protocol, step: &mut Step<'_>) {
+        self.started_ms = Some(step.moment.unix_millis);
+        self.protocol = protocol;
+        self.enter(Phase::Ongoing, step);
+    }
+
+    /// Decides the transaction. By the second protocol that raises the epoch.
+    pub(super) fn end(
+        &mut self,
+        outcome: TransactionOutcome,
+        protocol: Protocol,
+        step: &mut Step<'_>,
+    ) -> Result<(), NoSpareId> {
+        let ended = self.current;
+        self.protocol = match protocol {
+            Protocol::V2 if !is_planted(Canary::EpochNotRaised) => {
+                self.raise(step)?;
+                Protocol::V2
+            }
+            _ => Protocol::V1,
+        };
+        match outcome {
+            TransactionOutcome::Commit => step.tally.commits += 1,
+            TransactionOutcome::Abort => step.tally.aborts += 1,
+        }
+        match self.partitions.is_empty() {
+            true => self.enter(Phase::Complete(outcome), step),
+            false => self.enter(Phase::Prepare { outcome, ended }, step),
+        }
+        Ok(())
+    }
+
+    /// Aborts the transaction without its producer, whose further batches and requests then do not count.
+    pub(super) fn fence(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
+        self.end(TransactionOutcome::Abort, Protocol::V2, step)
+    }
+
+    pub(super) fn enter(&mut self, phase: Phase, step: &mut Step<'_>) {
+        self.phase = phase;
+        self.due = step.moment.now
+            + match phase {
+                Phase::Ongoing => self.timeout(),
+                Phase::Prepare { .. } => Duration::ZERO,
+                Phase::Empty | Phase::Complete(_) => step.config.id_expiration,
+            };
+        self.touch(step);
+    }
+
+    pub(super) fn touch(&mut self, step: &mut Step<'_>) {
+        self.updated_ms = step.moment.unix_millis;
+        step.is_changed = true;
+    }
+}
+
+fn raised(producer: Identity) -> Identity {
+    Identity {
+        id: producer.id,
+        epoch: ProducerEpoch::new(producer.epoch.get().saturating_add(1)),
+    }
+}

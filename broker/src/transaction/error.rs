@@ -1,0 +1,83 @@
+use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome, TransactionState};
+
+use crate::log::TopicPartition;
+use crate::partition::{Identity, Refusal};
+
+/// Why a command about a transactional id was not carried out.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TransactionError {
+    #[error("no producer has used the transactional id, or it has expired")]
+    NotFound,
+    #[error(
+        "the transactional id does not belong to producer {0}: it has expired \
+         (transactional.id.expiration.ms), or another producer has it now; make a new producer"
+    )]
+    WrongProducer(ProducerId),
+    #[error(
+        "{0} is fenced: another producer has taken the transactional id over, or its transaction \
+         was open for longer than transaction.timeout.ms"
+    )]
+    Fenced(Identity),
+    #[error(
+        "the transaction of {0} was aborted, by an operator or because it was open for longer than \
+         transaction.timeout.ms: abort it, and begin the next"
+    )]
+    Aborted(Identity),
+    #[error("there is no transaction to {outcome}: the transactional id is in state {state}")]
+    NothingToEnd {
+        outcome: TransactionOutcome,
+        state: TransactionState,
+    },
+    #[error("the partition is no part of an open transaction of {0}: add it to one first")]
+    NotEnlisted(Identity),
+    #[error("there is no partition {0}")]
+    UnknownPartition(TopicPartition),
+    #[error(
+        "the request came over a connection that is older than one which its producer has used \
+         since: connect again"
+    )]
+    Late,
+    #[error("the markers of the transaction before are still being written: try again")]
+    StillEnding,
+    #[error("the coordinator has not got a new producer id yet: try again")]
+    NoProducerId,
+    #[error(
+        "transaction.timeout.ms is {timeout_ms}: it must be from 1 to the broker's \
+         transaction.max.timeout.ms, {max_ms}"
+    )]
+    Timeout { timeout_ms: i32, max_ms: u128 },
+    #[error(
+        "this coordinator has its {max} transactional ids: use the same ones again, lower \
+         transactional.id.expiration.ms, or raise transaction.coordinator.ids.max"
+    )]
+    TooManyIds { max: usize },
+    #[error(
+        "the names and numbers of a transaction's partitions may take {max_bytes} bytes: write to \
+         fewer in one transaction"
+    )]
+    TooManyPartitions { max_bytes: usize },
+}
+
+impl TransactionError {
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotFound => ErrorCode::TransactionalIdNotFound,
+            Self::WrongProducer(_) => ErrorCode::InvalidProducerIdMapping,
+            Self::Fenced(_) => ErrorCode::ProducerFenced,
+            Self::Aborted(_) | Self::NotEnlisted(_) => ErrorCode::TransactionAbortable,
+            Self::NothingToEnd { .. } => ErrorCode::InvalidTxnState,
+            Self::UnknownPartition(_) => ErrorCode::UnknownTopicOrPartition,
+            Self::Late => ErrorCode::NotCoordinator,
+            Self::StillEnding => ErrorCode::ConcurrentTransactions,
+            Self::NoProducerId => ErrorCode::CoordinatorNotAvailable,
+            Self::Timeout { .. } => ErrorCode::InvalidTransactionTimeout,
+            Self::TooManyIds { .. } | Self::TooManyPartitions { .. } => ErrorCode::PolicyViolation,
+        }
+    }
+}
+
+impl From<TransactionError> for Refusal {
+    fn from(error: TransactionError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
+}

@@ -1,0 +1,111 @@
+//! A transactional id as a record of Kafka's, and back (`protocol/docs/transaction_state.md`).
+//!
+//! The record of Kafka 4.4 has no field for the epoch of `last`, and none for the epoch of the transaction
+//! that is being ended. Both follow from the rest, because an epoch only ever rises by one.
+
+use std::time::Duration;
+
+use corelog_protocol::kafka::TransactionValue;
+use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, TransactionState};
+
+use super::TransactionConfig;
+use super::entry::{Entry, LAST_EPOCH, Moment, Phase};
+use super::partitions::Partitions;
+use crate::partition::{Identity, Protocol};
+
+/// What is left to a transaction that a load finds open, at least: its producer could do nothing while the
+/// broker was away.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
+/// Kafka's `transaction.version` from which on an end raises the epoch.
+const RAISING_VERSION: i16 = 2;
+
+impl Entry {
+    pub(super) fn to_record(&self) -> TransactionValue {
+        let named = self.named();
+        TransactionValue {
+            producer_id: named.id,
+            producer_epoch: named.epoch,
+            previous_producer_id: self.last.map(|last| last.id),
+            next_producer_id: Some(self.current.id).filter(|&id| id != named.id),
+            timeout_ms: self.timeout_ms,
+            state: self.state(),
+            topics: self.partitions.to_record(),
+            updated: Timestamp::new(self.updated_ms),
+            started: self.started_ms.map(Timestamp::new),
+            client_version: match self.protocol {
+                Protocol::V1 => 0,
+                Protocol::V2 => RAISING_VERSION,
+            },
+        }
+    }
+
+    pub(super) fn from_record(
+        value: &TransactionValue,
+        config: &TransactionConfig,
+        moment: Moment<'_>,
+    ) -> Self {
+        let named = Identity {
+            id: value.producer_id,
+            epoch: value.producer_epoch,
+        };
+        let epoch = config.first_epoch;
+        let next = value.next_producer_id.map(|id| Identity { id, epoch });
+        let current = next.unwrap_or(named);
+        let last = value.previous_producer_id.map(|id| match id == current.id {
+            true => lowered(current),
+            false => Identity {
+                id,
+                epoch: LAST_EPOCH,
+            },
+        });
+        let (protocol, ended) = match value.client_version {
+            RAISING_VERSION.. => (Protocol::V2, lowered(named)),
+            _ => (Protocol::V1, named),
+        };
+        let prepare = |outcome| Phase::Prepare { outcome, ended };
+        let phase = match value.state {
+            TransactionState::Empty => Phase::Empty,
+            TransactionState::Ongoing => Phase::Ongoing,
+            TransactionState::PrepareCommit => prepare(TransactionOutcome::Commit),
+            TransactionState::PrepareAbort => prepare(TransactionOutcome::Abort),
+            TransactionState::CompleteCommit => Phase::Complete(TransactionOutcome::Commit),
+            TransactionState::CompleteAbort => Phase::Complete(TransactionOutcome::Abort),
+        };
+        let mut entry = Self {
+            current,
+            last,
+            timeout_ms: value.timeout_ms,
+            phase,
+            protocol,
+            partitions: Partitions::from_record(&value.topics, moment.image),
+            started_ms: value.started.map(Timestamp::get),
+            updated_ms: value.updated.get(),
+            due: moment.now,
+            newest_connection: None,
+        };
+        entry.due += entry.time_left(config, moment.unix_millis);
+        entry
+    }
+
+    fn time_left(&self, config: &TransactionConfig, unix_millis: i64) -> Duration {
+        // A clock that was set back makes nothing last longer than it would from now.
+        let left = |all: Duration, since_ms: i64| {
+            let passed = unix_millis.saturating_sub(since_ms).try_into();
+            all.saturating_sub(Duration::from_millis(passed.unwrap_or(0)))
+        };
+        match self.phase {
+            Phase::Ongoing => {
+                left(self.timeout(), self.started_ms.unwrap_or(self.updated_ms)).max(GRACE)
+            }
+            Phase::Prepare { .. } => Duration::ZERO,
+            Phase::Empty | Phase::Complete(_) => left(config.id_expiration, self.updated_ms),
+        }
+    }
+}
+
+fn lowered(producer: Identity) -> Identity {
+    Identity {
+        id: producer.id,
+        epoch: ProducerEpoch::new((producer.epoch.get() - 1).max(0)),
+    }
+}

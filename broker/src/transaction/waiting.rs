@@ -1,0 +1,106 @@
+//! Commands that wait for markers, or for a producer id (decision 19).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::rules::Wait;
+use super::{Command, TransactionError};
+use crate::partition::TransactionalId;
+use crate::runtime::Instant;
+
+/// How long a command waits before its client is told to try again.
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
+/// Commands that wait at one coordinator. One more is told to try again at once.
+pub(super) const WAITERS_MAX: usize = 4096;
+
+/// A command that has no answer yet.
+pub(super) struct Waiter<R> {
+    pub id: TransactionalId,
+    pub command: Command,
+    pub reply: R,
+    pub turn: Turn,
+}
+
+/// A command's place in the order of arrival, and so the end of its patience.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Turn {
+    until: Instant,
+    number: u64,
+}
+
+pub(super) struct Waiting<R> {
+    waiters: BTreeMap<Turn, (Waiter<R>, Wait)>,
+    by_id: BTreeMap<TransactionalId, BTreeSet<Turn>>,
+    arrivals: u64,
+}
+
+impl<R> Waiting<R> {
+    pub(super) fn new() -> Self {
+        Self {
+            waiters: BTreeMap::new(),
+            by_id: BTreeMap::new(),
+            arrivals: 0,
+        }
+    }
+
+    /// The turn of a command that arrives now.
+    pub(super) fn next_turn(&mut self, now: Instant) -> Turn {
+        self.arrivals += 1;
+        Turn {
+            until: now + PATIENCE,
+            number: self.arrivals,
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.waiters.len() >= WAITERS_MAX
+    }
+
+    pub(super) fn add(&mut self, waiter: Waiter<R>, wait: Wait) {
+        let turns = self.by_id.entry(waiter.id.clone()).or_default();
+        turns.insert(waiter.turn);
+        self.waiters.insert(waiter.turn, (waiter, wait));
+    }
+
+    /// All that wait at this id, in the order of their arrival.
+    pub(super) fn take_of(&mut self, id: &TransactionalId) -> Vec<(Waiter<R>, Wait)> {
+        let turns = self.by_id.remove(id).into_iter().flatten();
+        let waiters = turns.filter_map(|turn| self.waiters.remove(&turn));
+        waiters.collect()
+    }
+
+    pub(super) fn has_some_of(&self, id: &TransactionalId) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.waiters.first_key_value().map(|(turn, _)| turn.until)
+    }
+
+    /// One whose patience is over.
+    pub(super) fn take_due(&mut self, now: Instant) -> Option<(Waiter<R>, Wait)> {
+        let first = self.waiters.first_entry();
+        let (waiter, wait) = first.filter(|first| first.key().until <= now)?.remove();
+        if let Some(turns) = self.by_id.get_mut(&waiter.id) {
+            turns.remove(&waiter.turn);
+            if turns.is_empty() {
+                self.by_id.remove(&waiter.id);
+            }
+        }
+        Some((waiter, wait))
+    }
+
+    pub(super) fn into_replies(self) -> impl Iterator<Item = R> {
+        self.waiters.into_values().map(|(waiter, _)| waiter.reply)
+    }
+}
+
+impl Wait {
+    /// What a command is told that waits no longer.
+    pub(super) fn in_vain(self) -> TransactionError {
+        match self {
+            Self::ProducerId => TransactionError::NoProducerId,
+            Self::Markers | Self::Takeover(_) | Self::Abort => TransactionError::StillEnding,
+        }
+    }
+}
