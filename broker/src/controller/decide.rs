@@ -16,7 +16,8 @@ use super::command::{
 use super::topic_name::{check_name, collision_key, may_collide};
 use crate::config::{BrokerConfig, GroupConfig, TopicConfig, TopicConfigError};
 use crate::metadata::{
-    MetadataImage, MetadataRecord, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC, TopicImage, is_internal,
+    MetadataImage, MetadataRecord, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC, TopicImage,
+    is_internal,
 };
 
 /// The bounds that the broker's configuration sets.
@@ -342,7 +343,10 @@ fn delete_topics(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision
                 return Err(TopicError::named(
                     &topic.name,
                     ErrorCode::InvalidTopicException,
-                    format!("topic `{}` is the cluster's own and stays: {instead}", topic.name),
+                    format!(
+                        "topic `{}` is the cluster's own and stays: {instead}",
+                        topic.name
+                    ),
                 ));
             }
             if !chosen.insert(topic.id) {

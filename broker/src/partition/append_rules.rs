@@ -58,7 +58,12 @@ pub(crate) enum Writer {
 impl AppendRules {
     /// Checks every batch of `payload`. One bad batch refuses them all, so that a produce is
     /// appended whole or not at all.
-    pub(crate) fn check(&self, writer: Writer, payload: &[u8], now: Timestamp) -> Result<CheckedBatches, Refusal> {
+    pub(crate) fn check(
+        &self,
+        writer: Writer,
+        payload: &[u8],
+        now: Timestamp,
+    ) -> Result<CheckedBatches, Refusal> {
         refuse_old_formats(payload)?;
         let mut records = 0;
         let mut has_sequences = false;
@@ -101,7 +106,12 @@ impl AppendRules {
         ))
     }
 
-    fn check_batch(&self, writer: Writer, batch: &BatchView<'_>, now: Timestamp) -> Result<(), Refusal> {
+    fn check_batch(
+        &self,
+        writer: Writer,
+        batch: &BatchView<'_>,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
         // Before the CRC: the largest batches are the dearest to check.
         self.check_size(batch.size_in_bytes())?;
         match batch.validate() {

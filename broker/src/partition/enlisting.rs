@@ -97,7 +97,9 @@ impl Partition {
             return Vec::new();
         }
         log.with_producers(|producers| {
-            let idle = producers.iter().filter(|it| it.last_active_ms() < before_ms);
+            let idle = producers
+                .iter()
+                .filter(|it| it.last_active_ms() < before_ms);
             idle.filter_map(open_transaction).collect()
         })
     }
@@ -122,7 +124,9 @@ impl Partition {
 impl Shared {
     /// Who of this producer id has a transaction open in the log.
     fn open_transaction(&self, producer: Identity) -> Option<Identity> {
-        let open = self.log.with_producers(|all| open_transaction(all.get(producer.id)?));
+        let open = self
+            .log
+            .with_producers(|all| open_transaction(all.get(producer.id)?));
         open.map(|(open, _)| open)
     }
 

@@ -155,7 +155,8 @@ impl Mailbox {
             *aside = keep(std::mem::take(aside));
             !aside.is_empty()
         });
-        self.produces.replace(keep(self.produces.take().into()).into());
+        self.produces
+            .replace(keep(self.produces.take().into()).into());
         self.earliest_deadline.set(earliest);
         taken.iter().for_each(|produce| self.count_out(produce));
         taken

@@ -60,7 +60,9 @@ use std::time::Duration;
 use corelog_protocol::OffsetQuery;
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::EndMarker;
-use corelog_protocol::{Acks, Durability, IsolationLevel, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp};
+use corelog_protocol::{
+    Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp,
+};
 
 use crate::config::TopicConfig;
 use crate::log::{
@@ -186,7 +188,11 @@ impl Partition {
     }
 
     /// As [`Partition::produce`], wherever the batches lie.
-    pub(crate) fn produce_batches(&self, command: ProduceCommand<Batches>, origin: Origin) -> SubmittedProduce {
+    pub(crate) fn produce_batches(
+        &self,
+        command: ProduceCommand<Batches>,
+        origin: Origin,
+    ) -> SubmittedProduce {
         let (sender, receiver) = oneshot::channel();
         self.submit(command, origin, ProduceReply::Local(sender));
         SubmittedProduce {
@@ -196,7 +202,12 @@ impl Partition {
     }
 
     /// Puts a produce in line, the answer going wherever `reply` leads.
-    pub(crate) fn submit(&self, command: ProduceCommand<impl Into<Batches>>, origin: Origin, reply: ProduceReply) {
+    pub(crate) fn submit(
+        &self,
+        command: ProduceCommand<impl Into<Batches>>,
+        origin: Origin,
+        reply: ProduceReply,
+    ) {
         if self.shared.closing.get() {
             let replica = self.shared.replica.borrow();
             let refusal = replica.closed().cloned().unwrap_or_else(stopping);
@@ -205,7 +216,11 @@ impl Partition {
         }
         let command = command.map(Into::into);
         self.shared.metrics.produce_requests.add(1);
-        self.shared.mailbox.push(QueuedProduce { command, reply, origin });
+        self.shared.mailbox.push(QueuedProduce {
+            command,
+            reply,
+            origin,
+        });
         self.shared.waker.wake();
     }
 
@@ -237,10 +252,7 @@ impl Partition {
                     };
                     return Outcome::ok(fetched, marks);
                 }
-                Ok(ReadDecision::Read {
-                    until,
-                    more,
-                }) => (until, more),
+                Ok(ReadDecision::Read { until, more }) => (until, more),
             };
             let (read, aborted) = match shared.read(&command, until).await {
                 Ok(read) => read,
@@ -458,10 +470,7 @@ impl Shared {
         match read {
             Ok((read, aborted)) => Ok((Some(read), aborted)),
             // The log start moved while the read was on its way.
-            Err(ReadError::OutOfRange { .. }) => Err(self
-                .replica
-                .borrow()
-                .out_of_range(from)),
+            Err(ReadError::OutOfRange { .. }) => Err(self.replica.borrow().out_of_range(from)),
             Err(error) => Err(refuse_read(&error)),
         }
     }

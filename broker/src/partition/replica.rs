@@ -387,7 +387,12 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Answers for a marker that has nothing to end. It may repeat one that is not flushed yet.
-    pub(crate) fn marker_not_needed(&mut self, deadline: Instant, reply: P, answers: &mut Answers<P, F>) {
+    pub(crate) fn marker_not_needed(
+        &mut self,
+        deadline: Instant,
+        reply: P,
+        answers: &mut Answers<P, F>,
+    ) {
         if let Some(last) = self.last_transactional {
             return self.retried_in_transaction(last, deadline, reply, answers);
         }
@@ -396,7 +401,9 @@ impl<P, F> Replica<P, F> {
             last_offset: self.log_end_offset,
             log_append_time: None,
         };
-        answers.produces.push((reply, Outcome::ok(nothing, self.marks())));
+        answers
+            .produces
+            .push((reply, Outcome::ok(nothing, self.marks())));
     }
 
     /// Takes the log's marks as they are now, raises the high watermark, and answers every
@@ -530,8 +537,7 @@ impl<P, F> Replica<P, F> {
             ErrorCode::OffsetOutOfRange,
             format!(
                 "offset {offset} is outside the readable range {} to {}",
-                self.log_start_offset,
-                self.high_watermark
+                self.log_start_offset, self.high_watermark
             ),
         )
     }
@@ -543,7 +549,9 @@ impl<P, F> Replica<P, F> {
         deadline: Instant,
         wake: F,
     ) -> Option<WaitTicket> {
-        if more.has_come(self.readable_bytes, self.last_stable_offset) || self.fetches.len() >= MAX_WAITING_FETCHES {
+        if more.has_come(self.readable_bytes, self.last_stable_offset)
+            || self.fetches.len() >= MAX_WAITING_FETCHES
+        {
             return None;
         }
         let ticket = WaitTicket(self.next_ticket);
@@ -582,7 +590,9 @@ impl<P, F> Replica<P, F> {
         let marks = self.marks();
         for (produced, reply) in self.unflushed.take(|deadline| deadline <= now) {
             let refusal = not_durable_in_time(produced, Durability::Sync);
-            answers.produces.push((reply, Outcome::refused(refusal, Some(marks))));
+            answers
+                .produces
+                .push((reply, Outcome::refused(refusal, Some(marks))));
         }
         let mut earliest = self.unflushed.earliest_deadline();
         for append in &mut self.unreached {
@@ -630,7 +640,9 @@ impl<P, F> Replica<P, F> {
             }
         }
         for (_, reply) in self.unflushed.take(|_| true) {
-            answers.produces.push((reply, Outcome::refused(refusal.clone(), Some(marks))));
+            answers
+                .produces
+                .push((reply, Outcome::refused(refusal.clone(), Some(marks))));
         }
         self.answer_retries(answers, |_| {
             Some(Outcome::refused(refusal.clone(), Some(marks)))
@@ -652,7 +664,9 @@ impl<P, F> Replica<P, F> {
 
     /// True while somebody waits for an append to reach the topic's durability.
     pub(crate) fn has_waiting_produces(&self) -> bool {
-        !self.retries.is_empty() || self.unflushed.len() > 0 || self.unreached.iter().any(|append| append.waiting.is_some())
+        !self.retries.is_empty()
+            || self.unflushed.len() > 0
+            || self.unreached.iter().any(|append| append.waiting.is_some())
     }
 
     fn check_open(&self) -> Result<(), Refusal> {

@@ -281,7 +281,9 @@ fn produces_and_fetches_of_another_epoch_are_fenced() {
     let mut bench = Bench::new(Durability::Sync);
     let produce = |bench: &Bench, epoch| {
         let epoch = Some(LeaderEpoch::new(epoch));
-        bench.replica.check_append(epoch, Writer::Client, &batch(), NOW)
+        bench
+            .replica
+            .check_append(epoch, Writer::Client, &batch(), NOW)
     };
     let fetch = |bench: &Bench, epoch| {
         let request = ReadRequest {
@@ -387,7 +389,10 @@ fn a_fetch_waits_for_its_bytes_to_become_readable() {
     let more = bench.more();
     let deadline = bench.after(500);
     let mut wait = |bytes, who| {
-        bench.replica.wait_for(more.bytes(bytes), deadline, who).unwrap()
+        bench
+            .replica
+            .wait_for(more.bytes(bytes), deadline, who)
+            .unwrap()
     };
     wait(1, 1);
     wait(300, 2);
@@ -467,7 +472,9 @@ fn deletion_refuses_all_who_wait_and_all_who_come() {
         bench.read(50).unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
     );
-    let produce = bench.replica.check_append(None, Writer::Client, &batch(), NOW);
+    let produce = bench
+        .replica
+        .check_append(None, Writer::Client, &batch(), NOW);
     assert_eq!(
         produce.unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
@@ -484,10 +491,17 @@ fn a_fetch_too_many_does_not_wait() {
     let mut bench = Bench::new(Durability::Sync);
     let deadline = bench.after(500);
     for who in 0..MAX_WAITING_FETCHES {
-        let waits = bench.replica.wait_for(bench.more().bytes(1), deadline, who as u32);
+        let waits = bench
+            .replica
+            .wait_for(bench.more().bytes(1), deadline, who as u32);
         assert!(waits.is_some());
     }
-    assert!(bench.replica.wait_for(bench.more().bytes(1), deadline, 0).is_none());
+    assert!(
+        bench
+            .replica
+            .wait_for(bench.more().bytes(1), deadline, 0)
+            .is_none()
+    );
 }
 
 #[test]
@@ -501,7 +515,7 @@ fn good_batches_are_counted_and_keep_their_timestamps() {
         ..rules()
     };
     let future = batch_at(NOW.saturating_add(i64::MAX / 2), Some(b"key"));
-    let checked = stamping.check(&future, NOW).unwrap();
+    let checked = stamping.check(Writer::Client, &future, NOW).unwrap();
     assert_eq!(checked.append_time, Some(NOW));
 }
 
@@ -525,7 +539,7 @@ fn bad_batches_are_refused_for_what_they_are() {
         max_batch_bytes: batch().len(),
         ..rules
     };
-    assert!(exact.check(&batch(), NOW).is_ok());
+    assert!(exact.check(Writer::Client, &batch(), NOW).is_ok());
 }
 
 #[test]
@@ -545,7 +559,12 @@ fn transactions_and_sequences_are_told_of() {
     assert!(checked.has_transactional);
     let checked = rules().check(Writer::Client, &stamped(false), NOW).unwrap();
     assert!(checked.has_sequences);
-    assert!(!rules().check(Writer::Client, &batch(), NOW).unwrap().has_sequences);
+    assert!(
+        !rules()
+            .check(Writer::Client, &batch(), NOW)
+            .unwrap()
+            .has_sequences
+    );
 }
 
 #[test]
@@ -584,9 +603,17 @@ fn the_timestamp_of_every_record_counts() {
             builder.finish(None).to_vec()
         };
         let now = NOW.get();
-        assert!(rules.check(Writer::Client, &batch(&[now, now - 1000, now]), NOW).is_ok());
+        assert!(
+            rules
+                .check(Writer::Client, &batch(&[now, now - 1000, now]), NOW)
+                .is_ok()
+        );
         let without_time = [now, Timestamp::NONE.get(), now];
-        assert!(rules.check(Writer::Client, &batch(&without_time), NOW).is_ok());
+        assert!(
+            rules
+                .check(Writer::Client, &batch(&without_time), NOW)
+                .is_ok()
+        );
         let old = batch(&[now, now - 1001, now]);
         let refusal = rules.check(Writer::Client, &old, NOW).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::InvalidTimestamp);
@@ -607,9 +634,9 @@ fn a_compacted_topic_wants_a_key_on_every_record() {
         compacted: true,
         ..rules()
     };
-    assert!(compacted.check(&batch(), NOW).is_ok());
+    assert!(compacted.check(Writer::Client, &batch(), NOW).is_ok());
     let keyless = batch_at(NOW, None);
-    let refusal = compacted.check(&keyless, NOW).unwrap_err();
+    let refusal = compacted.check(Writer::Client, &keyless, NOW).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::InvalidRecord);
     assert_eq!(refusal.records.unwrap()[0].index, 0);
     assert!(rules().check(Writer::Client, &keyless, NOW).is_ok());
@@ -660,7 +687,12 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             stored(&rules(), &both),
             Ok([right.clone(), right.clone()].concat())
         );
-        let rewriting = |batches: &[u8]| rules().check(Writer::Client, batches, NOW).unwrap().rewriting;
+        let rewriting = |batches: &[u8]| {
+            rules()
+                .check(Writer::Client, batches, NOW)
+                .unwrap()
+                .rewriting
+        };
         assert_eq!(rewriting(&right), Rewriting::None);
         let is_open = compression == Compression::None;
         let expected = if is_open {
@@ -682,7 +714,10 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             ..rules()
         };
         assert_eq!(
-            stamping.check(&wrong, NOW).unwrap().rewriting,
+            stamping
+                .check(Writer::Client, &wrong, NOW)
+                .unwrap()
+                .rewriting,
             Rewriting::None
         );
     }
@@ -702,7 +737,10 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
             ..rules()
         };
         let same = of(compression);
-        assert_eq!(rules.check(Writer::Client, &same, NOW).unwrap().rewriting, Rewriting::None);
+        assert_eq!(
+            rules.check(Writer::Client, &same, NOW).unwrap().rewriting,
+            Rewriting::None
+        );
         for &other in Compression::ALL {
             let both = [of(other), of(compression)].concat();
             let checked = rules.check(Writer::Client, &both, NOW).unwrap();

@@ -178,12 +178,20 @@ async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
                 },
                 None => produced,
             };
-            Appended { produced, bytes, is_transactional }
+            Appended {
+                produced,
+                bytes,
+                is_transactional,
+            }
         }
         (Ok(_), None) => unreachable!("a checked produce holds records"),
         (Err(error), part) => {
             if let Some(produced) = part {
-                let part = Appended { produced, bytes, is_transactional };
+                let part = Appended {
+                    produced,
+                    bytes,
+                    is_transactional,
+                };
                 shared.replica.borrow_mut().appended_in_part(part);
             }
             return shared.refuse(reply, refuse_append(&error));
@@ -216,7 +224,9 @@ async fn append_marker(
     if shared.marker_passes(marker) {
         let offset = shared.log.log_end_offset();
         let leader_epoch = shared.replica.borrow().leader_epoch();
-        let append = shared.log.append(&command.batches, offset, leader_epoch, None);
+        let append = shared
+            .log
+            .append(&command.batches, offset, leader_epoch, None);
         if let Err(error) = append.await {
             return shared.refuse(reply, refuse_append(&error));
         }
@@ -230,7 +240,13 @@ async fn append_marker(
             is_transactional: true,
         };
         let mut replica = shared.replica.borrow_mut();
-        replica.appended(appended, command.acks, command.deadline, reply, &mut answers);
+        replica.appended(
+            appended,
+            command.acks,
+            command.deadline,
+            reply,
+            &mut answers,
+        );
     } else {
         let mut replica = shared.replica.borrow_mut();
         replica.marker_not_needed(command.deadline, reply, &mut answers);

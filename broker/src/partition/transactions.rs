@@ -139,7 +139,12 @@ mod tests {
     #[test]
     fn a_marker_leaves_later_epochs_and_other_producers_alone() {
         let mut enlistings = Enlistings::<()>::default();
-        for it in [producer(0, 9), producer(1, 4), producer(1, 5), producer(2, 0)] {
+        for it in [
+            producer(0, 9),
+            producer(1, 4),
+            producer(1, 5),
+            producer(2, 0),
+        ] {
             let question = enlistings.ask(it, None).unwrap();
             enlistings.answered(it, question, true);
         }

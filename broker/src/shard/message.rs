@@ -12,8 +12,8 @@ use crate::log::TopicPartition;
 use crate::metrics::{ShardFigures, ShardSnapshot};
 use crate::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
-    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
-    ProduceOutcome, Refusal, TransactionalId, Sender, Marker,
+    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Marker, Outcome, ProduceCommand,
+    ProduceOutcome, Refusal, Sender, TransactionalId,
 };
 use crate::runtime::{AcceptedSocket, remote};
 use crate::transaction;

@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 
 use crate::log::{KnownTopics, TopicPartition};
-use crate::metadata::{
-    BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage, is_internal,
-};
+use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage, is_internal};
 
 pub(crate) const BROKER: BrokerId = BrokerId::new(1);
 

@@ -78,7 +78,10 @@ impl Owner {
     }
 
     /// The partitions of `topic` that are this shard's.
-    pub(super) fn partitions(self, topic: &Arc<TopicImage>) -> impl Iterator<Item = OwnedPartition> + '_ {
+    pub(super) fn partitions(
+        self,
+        topic: &Arc<TopicImage>,
+    ) -> impl Iterator<Item = OwnedPartition> + '_ {
         topic
             .indexed_partitions()
             .filter_map(move |(index, _)| self.owned(topic, index))

@@ -84,21 +84,33 @@ impl Router {
     }
 
     /// As [`Router::produce`], of a request that may name a transactional id.
-    pub(crate) fn produce_in(&self, command: ProduceCommand<impl Into<Batches>>, sender: Option<Sender>) -> PendingProduce {
+    pub(crate) fn produce_in(
+        &self,
+        command: ProduceCommand<impl Into<Batches>>,
+        sender: Option<Sender>,
+    ) -> PendingProduce {
         let command = command.map(Into::into);
         let topic = command.topic_partition.topic_id;
-        if self.shard.groups.is_offsets_topic(topic) || self.shard.transactions.is_their_topic(topic) {
+        if self.shard.groups.is_offsets_topic(topic)
+            || self.shard.transactions.is_their_topic(topic)
+        {
             return PendingProduce::refused(Refusal::new(
                 ErrorCode::InvalidTopicException,
                 "the topic is the cluster's own: nobody else writes to it",
             ));
         }
         match self.find(command.topic_partition) {
-            Place::Here(partition) => PendingProduce::here(partition.produce_batches(command, self.shard.origin(sender))),
+            Place::Here(partition) => {
+                PendingProduce::here(partition.produce_batches(command, self.shard.origin(sender)))
+            }
             Place::Elsewhere(owner) => {
                 let command = command.map(Batches::into_bytes);
                 let answer = self.forward(self.shard.request_forwarder(owner), |reply| {
-                    ShardMessage::Produce { command, sender, reply }
+                    ShardMessage::Produce {
+                        command,
+                        sender,
+                        reply,
+                    }
                 });
                 PendingProduce::forwarded(answer, self.hint(owner))
             }

@@ -11,9 +11,7 @@ use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReport};
 use super::partitions::Slot;
 use super::state::ShardState;
 use crate::log::TopicPartition;
-use crate::partition::{
-    FetchCommand, FetchedData, Outcome, Partition, ProduceReply, Refusal,
-};
+use crate::partition::{FetchCommand, FetchedData, Outcome, Partition, ProduceReply, Refusal};
 use crate::runtime::{queue, spawn};
 
 /// The most one forwarded fetch copies, whatever it asks for: the copy is memory outside of both
@@ -32,7 +30,11 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
     loop {
         let (from, message) = shard.mesh.recv().await;
         match message {
-            ShardMessage::Produce { command, sender, reply } => {
+            ShardMessage::Produce {
+                command,
+                sender,
+                reply,
+            } => {
                 let reply = ProduceReply::Forwarded(reply);
                 match local(&shard, command.topic_partition) {
                     Ok(partition) => partition.submit(command, shard.origin(sender), reply),
@@ -166,7 +168,10 @@ pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partiti
 async fn fetch_copy(shard: &ShardState, mut command: FetchCommand) -> CopiedFetchOutcome {
     command.max_bytes = command.max_bytes.min(MAX_COPIED_FETCH_BYTES);
     match local(shard, command.topic_partition) {
-        Ok(partition) => partition.fetch(command).await.map(|fetched| fetched.map(|data| copy(&data))),
+        Ok(partition) => partition
+            .fetch(command)
+            .await
+            .map(|fetched| fetched.map(|data| copy(&data))),
         Err(refusal) => Outcome::refused(refusal, None),
     }
 }

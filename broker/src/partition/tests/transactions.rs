@@ -116,14 +116,19 @@ fn batches_wait_for_their_enlisting_in_order_and_others_pass() {
         for (sent, expected) in waiting.into_iter().chain([later]).zip(1..) {
             assert_eq!(offset(sent).await, expected);
         }
-        assert!(timeout(LONG, it.questions.take()).await.is_err(), "one question is enough");
+        assert!(
+            timeout(LONG, it.questions.take()).await.is_err(),
+            "one question is enough"
+        );
     });
 }
 
 #[test]
 fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
     simulate_asking(|it| async move {
-        let waiting: Vec<_> = (0..MAILBOX as i32).map(|n| it.send(producer(1, 0), n)).collect();
+        let waiting: Vec<_> = (0..MAILBOX as i32)
+            .map(|n| it.send(producer(1, 0), n))
+            .collect();
         let _unanswered = it.question().await;
         sleep(LONG).await;
         let crowded = waiting[0].crowded().unwrap();
@@ -140,7 +145,10 @@ fn a_coordinator_s_refusal_reaches_all_that_waited_as_clients_expect_it() {
     simulate_asking(|it| async move {
         for (said, told) in [
             (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
-            (ErrorCode::CoordinatorNotAvailable, ErrorCode::NotEnoughReplicas),
+            (
+                ErrorCode::CoordinatorNotAvailable,
+                ErrorCode::NotEnoughReplicas,
+            ),
             (ErrorCode::InvalidTxnState, ErrorCode::InvalidTxnState),
         ] {
             let waiting = [0, 1].map(|sequence| it.send(producer(1, 0), sequence));
@@ -159,7 +167,10 @@ fn an_answer_from_before_the_marker_admits_no_batch() {
     simulate_asking(|it| async move {
         let sent = it.send(producer(1, 0), 0);
         let before = it.question().await;
-        it.end(producer(1, 0), TransactionOutcome::Abort).await.result.unwrap();
+        it.end(producer(1, 0), TransactionOutcome::Abort)
+            .await
+            .result
+            .unwrap();
         before.answer(&Ok(()));
         let fenced = Refusal::new(ErrorCode::ProducerFenced, "over");
         it.question().await.answer(&Err(fenced));
@@ -175,20 +186,36 @@ fn a_marker_sent_twice_ends_only_its_own_transaction() {
         it.open(first).await;
         let written = it.end(first, TransactionOutcome::Commit);
         // It appends nothing, and still is not answered before the first is flushed.
-        it.end(first, TransactionOutcome::Commit).await.result.unwrap();
+        it.end(first, TransactionOutcome::Commit)
+            .await
+            .result
+            .unwrap();
         assert_eq!(it.last_stable_offset(), 2);
         assert_eq!(offset(written).await, 1);
         assert_eq!(it.open(second).await, 2);
-        it.end(first, TransactionOutcome::Commit).await.result.unwrap();
+        it.end(first, TransactionOutcome::Commit)
+            .await
+            .result
+            .unwrap();
         assert_eq!((it.last_stable_offset(), it.rig.high_watermark()), (2, 3));
-        assert_eq!(it.send(first, 1).await.error_code(), ErrorCode::InvalidProducerEpoch);
+        assert_eq!(
+            it.send(first, 1).await.error_code(),
+            ErrorCode::InvalidProducerEpoch
+        );
     });
 }
 
 #[test]
 fn what_belongs_to_a_transaction_is_acknowledged_when_it_is_flushed() {
     simulate_asking(|it| async move {
-        let flushed = || it.rig.partition.shared.log.end_offset_at(Durability::Sync).get();
+        let flushed = || {
+            it.rig
+                .partition
+                .shared
+                .log
+                .end_offset_at(Durability::Sync)
+                .get()
+        };
         let sent = it.send(producer(1, 0), 0);
         let retry = it.send(producer(1, 0), 0);
         it.question().await.answer(&Ok(()));
@@ -207,11 +234,17 @@ fn committed_readers_wait_for_the_end_and_are_told_what_was_aborted() {
         it.open(committed).await;
         let began = now();
         let (reader, early) = (it.read_committed(0, LONG), it.read_committed(1, LONG));
-        it.end(committed, TransactionOutcome::Commit).await.result.unwrap();
+        it.end(committed, TransactionOutcome::Commit)
+            .await
+            .result
+            .unwrap();
         let nothing = it.read_committed(2, Duration::ZERO).await;
         assert!(nothing.result.unwrap().data.is_empty());
         assert_eq!(it.last_stable_offset(), 0);
-        it.end(aborted, TransactionOutcome::Abort).await.result.unwrap();
+        it.end(aborted, TransactionOutcome::Abort)
+            .await
+            .result
+            .unwrap();
         let expected = [AbortedTransaction {
             producer_id: aborted.id,
             first_offset: Offset::ZERO,
@@ -237,11 +270,17 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
             acks: Acks::None,
             ..produce_bytes(one_record(one, 0, true))
         });
-        assert_eq!(unacknowledged.await.error_code(), ErrorCode::InvalidRequiredAcks);
+        assert_eq!(
+            unacknowledged.await.error_code(),
+            ErrorCode::InvalidRequiredAcks
+        );
         let mixed = [one_record(one, 0, true), batch(1, 1)].concat();
         let mixed = it.submit(produce_bytes(mixed.into()));
         assert_eq!(mixed.await.error_code(), ErrorCode::InvalidRecord);
-        assert_eq!(it.send(one, 1).await.error_code(), ErrorCode::OutOfOrderSequenceNumber);
+        assert_eq!(
+            it.send(one, 1).await.error_code(),
+            ErrorCode::OutOfOrderSequenceNumber
+        );
 
         it.open(one).await;
         let outside = partition.produce(produce_bytes(one_record(one, 1, false)));
@@ -249,7 +288,10 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
         // No marker has ended the epoch before.
         let behind_a_hanging_one = it.send(producer(1, 1), 0);
         it.question().await.answer(&Ok(()));
-        assert_eq!(behind_a_hanging_one.await.error_code(), ErrorCode::InvalidTxnState);
+        assert_eq!(
+            behind_a_hanging_one.await.error_code(),
+            ErrorCode::InvalidTxnState
+        );
         assert_eq!(it.rig.high_watermark(), 1);
     });
 }
@@ -262,7 +304,10 @@ fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_enlisted() {
         let early = partition.produce_as_coordinator(offsets());
         assert_eq!(early.await.error_code(), ErrorCode::InvalidTxnState);
         it.open(one).await;
-        assert_eq!(it.submit(offsets()).await.error_code(), ErrorCode::InvalidRecord);
+        assert_eq!(
+            it.submit(offsets()).await.error_code(),
+            ErrorCode::InvalidRecord
+        );
         assert_eq!(offset(partition.produce_as_coordinator(offsets())).await, 1);
     });
 }

@@ -52,7 +52,7 @@ impl Router {
         id: TopicPartition,
         partition: &Partition,
     ) -> Result<(), Refusal> {
-        let age = self.shard.longest_transaction() + PATIENCE;
+        let age = self.shard.transactions.config.max_timeout + PATIENCE;
         let before_ms = unix_millis().saturating_sub_unsigned(age.as_millis() as u64);
         let idle = partition.transactions_idle_since(before_ms);
         if idle.is_empty() {
@@ -119,7 +119,11 @@ impl Router {
 }
 
 /// The transactional id whose coordinator will end what the producer has open in the partition.
-fn owner(known: &[Description], partition: TopicPartition, producer: Identity) -> Option<&Description> {
+fn owner(
+    known: &[Description],
+    partition: TopicPartition,
+    producer: Identity,
+) -> Option<&Description> {
     known.iter().find(|it| {
         let is_its = match it.state {
             TransactionState::Ongoing => it.producer == producer,
@@ -136,6 +140,8 @@ fn owner(known: &[Description], partition: TopicPartition, producer: Identity) -
 fn not_open(producer: Identity) -> Refusal {
     Refusal::new(
         ErrorCode::InvalidTxnState,
-        format!("{producer} has no such transaction open in the partition: it has ended, or never was"),
+        format!(
+            "{producer} has no such transaction open in the partition: it has ended, or never was"
+        ),
     )
 }

@@ -17,7 +17,10 @@ pub(super) async fn load(environment: &Environment, is_reload: bool) -> Result<M
     let started = now();
     let id = environment.id;
     let mut values = BTreeMap::new();
-    let records = read_back(id, &environment.partition, |entry| apply(entry, &mut values)).await?;
+    let records = read_back(id, &environment.partition, |entry| {
+        apply(entry, &mut values)
+    })
+    .await?;
 
     let gone = || Refusal::new(ErrorCode::NotCoordinator, "the partition is gone");
     let shard = environment.shard.upgrade();

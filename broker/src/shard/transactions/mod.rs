@@ -120,7 +120,10 @@ impl Transactions {
     }
 
     fn new_topic(&self) -> NewTopic {
-        let (partitions, segment_bytes) = (self.config.topic_partitions, self.config.topic_segment_bytes);
+        let (partitions, segment_bytes) = (
+            self.config.topic_partitions,
+            self.config.topic_segment_bytes,
+        );
         let mut topic = compacted_topic(TRANSACTIONS_TOPIC, partitions, segment_bytes);
         // A decision that a power cut takes back would tear its transaction.
         let durability = ("durability".to_owned(), "sync".to_owned());
@@ -187,7 +190,12 @@ impl ShardState {
         &self,
         ledger: TopicPartition,
     ) -> Result<Rc<TransactionCoordinator>, Refusal> {
-        let found = self.transactions.coordinators.borrow().get(&ledger).cloned();
+        let found = self
+            .transactions
+            .coordinators
+            .borrow()
+            .get(&ledger)
+            .cloned();
         found.ok_or_else(|| self.no_coordinator(ledger))
     }
 }
@@ -232,7 +240,10 @@ impl Router {
             // Apart, or every command would carry the memory of this future.
             Box::pin(self.make_ledgers(TRANSACTIONS_TOPIC, || transactions.new_topic())).await?;
             let image = self.image();
-            if image.topic(TRANSACTIONS_TOPIC).is_some_and(|it| !it.internal) {
+            if image
+                .topic(TRANSACTIONS_TOPIC)
+                .is_some_and(|it| !it.internal)
+            {
                 return Err(unavailable(&format!(
                     "transactions need the name of topic {TRANSACTIONS_TOPIC}, which a client has \
                      made: delete that topic"
@@ -240,7 +251,8 @@ impl Router {
             }
         }
         let key = id.as_str();
-        self.shard.ledger_of(TRANSACTIONS_TOPIC, key, Spread::AsInKafka)
+        self.shard
+            .ledger_of(TRANSACTIONS_TOPIC, key, Spread::AsInKafka)
     }
 
     /// Every transactional id of this broker, in order of its name. All of them, or an error.

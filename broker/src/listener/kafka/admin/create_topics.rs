@@ -94,7 +94,7 @@ fn new_topic(nodes: &Nodes, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refu
                 format!("{} is null: leave it out, or give it a value", config.name),
             )
         })?;
-        Ok((config.name.to_owned(), value.to_owned()))
+        Ok::<_, Refusal>((config.name.to_owned(), value.to_owned()))
     };
     Ok(NewTopic {
         name: asked.name.to_owned(),

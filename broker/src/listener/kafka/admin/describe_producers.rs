@@ -79,7 +79,7 @@ fn response<'a>(
     let active = producers.iter().map(|producer| ProducerState {
         producer_id: producer.id.get(),
         producer_epoch: producer.epoch.get().into(),
-        last_sequence: producer.last_sequence.get(),
+        last_sequence: corelog_protocol::Sequence::to_sentinel(producer.last_sequence),
         last_timestamp: producer.last_active_ms,
         coordinator_epoch: -1,
         current_txn_start_offset: -1,
