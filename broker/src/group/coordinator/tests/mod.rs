@@ -5,6 +5,8 @@ mod classic_client;
 mod expiry;
 mod groups;
 mod offsets;
+mod pending;
+mod pending_replays;
 mod replays;
 mod rig;
 mod settings;

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord};
-use corelog_protocol::{PartitionIndex, TopicId};
+use corelog_protocol::{PartitionIndex, ProducerId, TopicId, TransactionOutcome};
 
 use crate::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, Topic, Topics,
 };
 use crate::group::coordinator::*;
 use crate::group::{GroupId, MemberId};
+use crate::partition::Identity;
 use crate::runtime::{Instant, now};
 
 pub(super) const SESSION: Duration = Duration::from_secs(45);
@@ -25,6 +26,15 @@ pub(super) struct Rig {
     pub(super) unix_millis: i64,
     /// What a reader of the partition sees, in order: keys and values.
     pub(super) log: Vec<(Bytes, Option<Bytes>)>,
+    /// The same with what transactions wrote.
+    pub(super) entries: Vec<Entry>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Entry {
+    /// With the producer in whose transaction it is.
+    Record(GroupRecord, Option<Identity>),
+    Marker(ProducerId, TransactionOutcome),
 }
 
 pub(super) fn partition(index: i32) -> PartitionIndex {
@@ -110,6 +120,7 @@ impl Rig {
             now: now(),
             unix_millis: 1_000_000_000,
             log: Vec::new(),
+            entries: Vec::new(),
         }
     }
 
@@ -123,10 +134,17 @@ impl Rig {
             unix_millis: self.unix_millis,
             topics: &self.topics,
         };
+        let producer = match &command {
+            Command::CommitInTransaction { producer, .. } => Some(*producer),
+            _ => None,
+        };
         let decision = self
             .coordinator
             .handle(&GroupId::new(group), command, &moment);
         self.write(&decision.records);
+        let pending = decision.in_transaction.into_iter();
+        self.entries
+            .extend(pending.map(|record| Entry::Record(record, producer)));
         decision.result
     }
 
@@ -206,6 +224,8 @@ impl Rig {
     pub(super) fn write(&mut self, records: &[GroupRecord]) {
         let encoded = records.iter().map(|record| record.encode().unwrap());
         self.log.extend(encoded);
+        let entries = records.iter().map(|it| Entry::Record(it.clone(), None));
+        self.entries.extend(entries);
     }
 
     /// Another coordinator takes over, with what the log says.

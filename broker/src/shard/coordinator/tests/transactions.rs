@@ -1,0 +1,189 @@
+//! Offsets in transactions on their way through the log. The test stands for the coordinator of transactions.
+
+use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
+use futures_util::future::join;
+
+use super::*;
+use crate::partition::{Identity, Marker, Protocol, Sender};
+use crate::runtime::{Instant, spawn};
+
+/// A broker whose partitions hear that every producer is enlisted.
+async fn start(storage: Storage) -> Router {
+    let router = Broker::start(storage).await.unwrap().router();
+    let questions = Rc::clone(&router.shard.questions);
+    spawn(async move {
+        loop {
+            for question in questions.take().await {
+                question.answer(&Ok(()));
+            }
+        }
+    })
+    .detach();
+    router
+}
+
+fn producer(id: usize) -> Identity {
+    Identity {
+        id: ProducerId::new(id as i64),
+        epoch: ProducerEpoch::ZERO,
+    }
+}
+
+/// Commits for group 0 in the transaction of a producer of the first protocol.
+async fn send_over(
+    router: &Router,
+    connected: Instant,
+    id: usize,
+    offset: i64,
+) -> Result<(), ErrorCode> {
+    let command = Command::CommitInTransaction {
+        by: Claim::default(),
+        commits: vec![Commit {
+            topic: OFFSETS_TOPIC.to_owned(),
+            topic_id: OFFSETS,
+            partition: PartitionIndex::ZERO,
+            offset,
+            leader_epoch: None,
+            metadata: String::new(),
+        }],
+        producer: producer(id),
+        sender: Sender {
+            transactional_id: "job".try_into().unwrap(),
+            protocol: Protocol::V1,
+            connected,
+        },
+    };
+    let outcome = router.group(group(0), command, Duration::ZERO).await;
+    outcome.result.map(drop).map_err(|refusal| refusal.code)
+}
+
+async fn send(router: &Router, id: usize, offset: i64) -> Result<(), ErrorCode> {
+    send_over(router, now(), id, offset).await
+}
+
+async fn end(router: &Router, id: usize, outcome: TransactionOutcome) {
+    let marker = Marker {
+        producer: producer(id),
+        epoch_after: ProducerEpoch::ZERO,
+        outcome,
+        coordinator_epoch: None,
+    };
+    let partition = router.coordinator(&group(0)).await.unwrap().partition;
+    let written = router.end_transactions(SHARD, vec![(partition, marker)]);
+    assert_eq!(written.await, [Ok(())]);
+}
+
+/// A transaction is open when the power goes, and another group has committed behind it. A load that ended at the last
+/// stable offset would lose both.
+#[test]
+fn an_open_transaction_and_what_stands_behind_it_survive_a_power_cut() {
+    let mut simulator = Simulator::new(1);
+    let storage = Storage::simulated(simulator.disk());
+    // It shares the partition with group 0.
+    let neighbour = 2;
+    let disk = storage.clone();
+    simulator.run(async move {
+        let router = start(disk).await;
+        let place = async |number| router.coordinator(&group(number)).await.unwrap();
+        assert_eq!(place(0).await, place(neighbour).await);
+        send(&router, 1, 5).await.unwrap();
+        send(&router, 2, 6).await.unwrap();
+        commit(&router, neighbour, 7).await.unwrap();
+    });
+    simulator.crash();
+    let disk = storage.clone();
+    simulator.run(async move {
+        let router = start(disk).await;
+        assert_eq!(committed(&router, neighbour).await, Ok(7));
+        assert_eq!(committed(&router, 0).await, Ok(0));
+        end(&router, 2, TransactionOutcome::Abort).await;
+        end(&router, 1, TransactionOutcome::Commit).await;
+        assert_eq!(committed(&router, 0).await, Ok(5));
+    });
+    simulator.crash();
+    simulator.run(async move {
+        assert_eq!(committed(&start(storage).await, 0).await, Ok(5));
+    });
+}
+
+/// The two go to the log in different batches. Were those in another order than the decisions, a restart would change the
+/// group's offset.
+#[test]
+fn a_plain_commit_in_the_turn_of_a_transaction_s_is_loaded_as_it_was_decided() {
+    let mut simulator = Simulator::new(2);
+    let storage = Storage::simulated(simulator.disk());
+    let disk = storage.clone();
+    let decided = simulator.run(async move {
+        let router = start(disk).await;
+        send(&router, 1, 1).await.unwrap();
+        let (first, second) = join(send(&router, 1, 5), commit(&router, 0, 6)).await;
+        assert_eq!((first, second), (Ok(()), Ok(())));
+        end(&router, 1, TransactionOutcome::Commit).await;
+        committed(&router, 0).await.unwrap()
+    });
+    simulator.crash();
+    simulator.run(async move {
+        assert_eq!(committed(&start(storage).await, 0).await, Ok(decided));
+    });
+}
+
+#[test]
+fn offsets_that_stand_in_line_behind_the_marker_open_no_transaction() {
+    let mut simulator = Simulator::new(3);
+    let storage = Storage::simulated(simulator.disk());
+    simulator.run(async move {
+        let router = start(storage).await;
+        send(&router, 1, 5).await.unwrap();
+        let ((), late) = join(
+            end(&router, 1, TransactionOutcome::Commit),
+            send(&router, 1, 6),
+        )
+        .await;
+        assert_eq!(late, Err(ErrorCode::CoordinatorLoadInProgress));
+        end(&router, 1, TransactionOutcome::Commit).await;
+        assert_eq!(committed(&router, 0).await, Ok(5));
+        assert_eq!(router.metrics().group_loads.get(), PARTITIONS as u64);
+    });
+}
+
+/// A producer gives a connection up with a commit of offset 5 on it, repeats that, and goes on to 9 in its next
+/// transaction. Then the first one arrives.
+#[test]
+fn offsets_over_a_connection_that_was_given_up_do_not_take_the_group_back() {
+    let mut simulator = Simulator::new(4);
+    let storage = Storage::simulated(simulator.disk());
+    simulator.run(async move {
+        let router = start(storage).await;
+        let given_up = now();
+        sleep(Duration::from_millis(1)).await;
+        send(&router, 1, 5).await.unwrap();
+        end(&router, 1, TransactionOutcome::Commit).await;
+        send(&router, 1, 9).await.unwrap();
+        assert_eq!(
+            send_over(&router, given_up, 1, 5).await,
+            Err(ErrorCode::NotCoordinator)
+        );
+        end(&router, 1, TransactionOutcome::Commit).await;
+        assert_eq!(committed(&router, 0).await, Ok(9));
+    });
+}
+
+#[test]
+fn offsets_and_markers_of_many_producers_share_their_flushes() {
+    const EACH: usize = 32;
+    let mut simulator = Simulator::new(5);
+    let disk = simulator.disk();
+    let storage = Storage::simulated(disk.clone());
+    simulator.run(async move {
+        let router = start(storage).await;
+        let send_all = |ids: std::ops::Range<usize>| join_all(ids.map(|id| send(&router, id, 5)));
+        assert!(send_all(0..EACH).await.iter().all(Result::is_ok));
+        let before = disk.counters().syncs;
+        let ends = (0..EACH).map(|id| end(&router, id, TransactionOutcome::Commit));
+        let (_, sent) = join(join_all(ends), send_all(EACH..2 * EACH)).await;
+        assert!(sent.iter().all(Result::is_ok));
+        let flushes = disk.counters().syncs - before;
+        assert!((1..=4).contains(&flushes), "{flushes} flushes");
+        assert_eq!(committed(&router, 0).await, Ok(5));
+    });
+}
