@@ -1,9 +1,10 @@
-//! Manages topics, their configuration and groups, and looks at the cluster.
+//! Manages topics, their configuration, groups and transactions, and looks at the cluster.
 
 mod calls;
 mod configs;
 mod group_offsets;
 mod groups;
+mod transactions;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,9 +19,11 @@ use corelog_protocol::{BrokerId, ErrorCode, IsolationLevel, Offset};
 pub use corelog_protocol::native::{
     BrokerInfo, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind,
     ConfigSource, ConfigType, CreatedTopic, DeleteUntil, GroupKind, GroupState, ListedGroup,
-    MorePartitions, NewTopic, OffsetQuery, PartitionDescription, TopicDescription, TopicSelector,
+    ListedTransaction, MorePartitions, NewTopic, OffsetQuery, PartitionDescription,
+    ProducerDescription, TopicDescription, TopicSelector,
 };
 pub use groups::{GroupDescription, GroupMember};
+pub use transactions::{TransactionDescription, TransactionFilter};
 
 use crate::cluster::Cluster;
 use crate::config::{AdminSettings, ClientConfig};
@@ -30,7 +33,7 @@ use crate::offsets::{self, ListedOffset};
 use crate::record::TopicPartition;
 use calls::Repeat;
 
-/// Manages topics, their configuration and groups. Clones share their connections.
+/// Manages topics, their configuration, groups and transactions. Clones share their connections.
 ///
 /// Calls that name several topics return one result per topic, in the order of the question; the outer error is that of
 /// the call as a whole.

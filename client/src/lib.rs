@@ -115,8 +115,9 @@ mod troubles;
 pub use admin::{
     Admin, BrokerInfo, ClusterDescription, ConfigChange, ConfigDescription, ConfigEntry,
     ConfigResource, ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic, DeleteUntil,
-    GroupDescription, GroupKind, GroupMember, GroupState, ListedGroup, MorePartitions, NewTopic,
-    OffsetQuery, PartitionDescription, TopicDescription, TopicListing, TopicSelector,
+    GroupDescription, GroupKind, GroupMember, GroupState, ListedGroup, ListedTransaction,
+    MorePartitions, NewTopic, OffsetQuery, PartitionDescription, ProducerDescription,
+    TopicDescription, TopicListing, TopicSelector, TransactionDescription, TransactionFilter,
 };
 pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_iso_duration};
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
@@ -141,6 +142,7 @@ pub use transform::{Output, Transform};
 
 pub use corelog_protocol::{
     Acks, BrokerId, Compression, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset,
-    PartitionIndex, ShardId, Timestamp, TopicId, nearest_name,
+    PartitionIndex, ProducerEpoch, ProducerId, Sequence, ShardId, Timestamp, TopicId,
+    TransactionState, nearest_name,
     record::{Headers, Record},
 };

@@ -54,6 +54,26 @@ pub enum AdminError {
         /// The coordinator's words.
         message: String,
     },
+    /// The broker refused it for one partition.
+    #[error("{partition}: {code}: {message}")]
+    Partition {
+        /// The partition.
+        partition: TopicPartition,
+        /// Kafka's error code.
+        code: ErrorCode,
+        /// The broker's words.
+        message: String,
+    },
+    /// The broker refused it for one transactional id.
+    #[error("transactional id {transactional_id}: {code}: {message}")]
+    Transaction {
+        /// The id.
+        transactional_id: String,
+        /// Kafka's error code.
+        code: ErrorCode,
+        /// The coordinator's words.
+        message: String,
+    },
     /// No answer within `default.api.timeout.ms`.
     #[error("{action} took longer than {} ms: {reason}", .waited.as_millis())]
     Timeout {
@@ -94,6 +114,8 @@ impl AdminError {
             Self::Topic { code, .. }
             | Self::Broker { code, .. }
             | Self::Group { code, .. }
+            | Self::Partition { code, .. }
+            | Self::Transaction { code, .. }
             | Self::GroupOffset { code, .. } => code.is_retriable(),
             Self::Timeout { .. } => true,
             Self::Request(error) => error.is_retriable(),

@@ -1,0 +1,314 @@
+//! Transactions: what coordinators and partitions know of them, and aborting one (KIP-664).
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_protocol::native::{
+    AbortTransactionRequest, AbortTransactionResponse, DescribeProducersRequest,
+    DescribeProducersResponse, DescribeTransactionsRequest, DescribeTransactionsResponse,
+    ListTransactionsRequest, ListTransactionsResponse, MetadataRequest, TopicMetadata,
+    TopicPartitions, TopicSelector,
+};
+use corelog_protocol::{
+    BrokerId, ErrorCode, ProducerEpoch, ProducerId, RouteHint, Timestamp, TopicId, TransactionState,
+};
+use futures_util::future::join_all;
+
+use super::calls::Repeat;
+use super::{Admin, ListedTransaction, ProducerDescription, accept, missing};
+use crate::coordinator::{Coordinator, FromCoordinator};
+use crate::error::{AdminError, words};
+use crate::record::TopicPartition;
+
+/// Transactional ids that are asked about at the same time: their coordinators are cores of brokers.
+const IDS_AT_ONCE: usize = 32;
+/// Partitions of one request: each may remember thousands of producers.
+const PARTITIONS_AT_ONCE: usize = 64;
+
+/// Which transactional ids are listed: those that meet every condition. The default has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TransactionFilter {
+    /// In one of these states; empty: in any.
+    pub states: Vec<TransactionState>,
+    /// With one of these producer ids; empty: with any.
+    pub producer_ids: Vec<ProducerId>,
+    /// With a transaction that began longer ago than this.
+    pub open_longer_than: Option<Duration>,
+    /// Matched as a whole by this regular expression.
+    pub id_pattern: Option<String>,
+}
+
+/// A transactional id and its latest transaction, as its coordinator knows them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionDescription {
+    /// The id.
+    pub transactional_id: String,
+    /// How far the transaction has come.
+    pub state: TransactionState,
+    /// The id's producer.
+    pub producer_id: ProducerId,
+    /// Its epoch.
+    pub producer_epoch: ProducerEpoch,
+    /// How long a transaction may be open.
+    pub timeout: Duration,
+    /// When the transaction began, if it has not ended everywhere.
+    pub started: Option<Timestamp>,
+    /// The partitions in which it has not ended, in order.
+    pub partitions: Vec<TopicPartition>,
+}
+
+/// The producers of each partition, or why they are not known.
+type Producers = HashMap<TopicPartition, Result<Vec<ProducerDescription>, AdminError>>;
+
+/// Where to ask about a partition, and by which id of its topic.
+type Leader = (BrokerId, TopicId);
+
+impl Admin {
+    /// The transactional ids of the cluster, in order.
+    ///
+    /// # Errors
+    /// A pattern that is no regular expression, or no answer within `default.api.timeout.ms` of some coordinator: the
+    /// list is never short.
+    pub async fn list_transactions(
+        &self,
+        filter: &TransactionFilter,
+    ) -> Result<Vec<ListedTransaction>, AdminError> {
+        let in_ms = |age: Duration| u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        let request = ListTransactionsRequest {
+            states: filter.states.clone(),
+            producer_ids: filter.producer_ids.clone(),
+            open_longer_than_ms: filter.open_longer_than.map(in_ms),
+            id_pattern: filter.id_pattern.clone(),
+        };
+        let mut listed = BTreeMap::new();
+        for broker in self.describe_cluster().await?.brokers {
+            let response = self
+                .call_at(
+                    &broker.id,
+                    "listing transactions",
+                    &request,
+                    Repeat::Harmless,
+                )
+                .await?;
+            if response.error != ErrorCode::None {
+                return Err(AdminError::Broker {
+                    broker: broker.id.to_string(),
+                    code: response.error,
+                    message: words(response.error, response.error_message),
+                });
+            }
+            let transactions = response.transactions.into_iter();
+            listed.extend(transactions.map(|it| (it.transactional_id.clone(), it)));
+        }
+        Ok(listed.into_values().collect())
+    }
+
+    /// The latest transaction of each id, in the order of the question.
+    ///
+    /// # Errors
+    /// Per id: one that is not known, or no answer within `default.api.timeout.ms`.
+    pub async fn describe_transactions(
+        &self,
+        transactional_ids: &[&str],
+    ) -> Vec<Result<TransactionDescription, AdminError>> {
+        let mut described = Vec::with_capacity(transactional_ids.len());
+        for some in transactional_ids.chunks(IDS_AT_ONCE) {
+            let asking = some.iter().map(|id| self.describe_transaction(id));
+            described.extend(join_all(asking).await);
+        }
+        described
+    }
+
+    async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription, AdminError> {
+        const ACTION: &str = "describing a transaction";
+        let coordinator = Coordinator::of_transactions(Arc::clone(&self.cluster), id.to_owned());
+        let request = DescribeTransactionsRequest {
+            transactional_ids: vec![id.to_owned()],
+        };
+        let response = self
+            .call_at(&coordinator, ACTION, &request, Repeat::Harmless)
+            .await?;
+        let mut answers = response.transactions.into_iter();
+        let described = answers.find(|described| described.transactional_id == id);
+        let described = described.ok_or_else(|| AdminError::IncompleteAnswer {
+            action: ACTION,
+            what: format!("transactional id {id}"),
+        })?;
+        if described.error != ErrorCode::None {
+            return Err(AdminError::Transaction {
+                transactional_id: described.transactional_id,
+                code: described.error,
+                message: words(described.error, described.error_message),
+            });
+        }
+        let mut partitions = Vec::new();
+        for topic in described.topics {
+            let name: Arc<str> = topic.name.into();
+            let named = |index| TopicPartition::new(Arc::clone(&name), index);
+            partitions.extend(topic.partitions.into_iter().map(named));
+        }
+        partitions.sort();
+        Ok(TransactionDescription {
+            transactional_id: described.transactional_id,
+            state: described.state,
+            producer_id: described.producer_id,
+            producer_epoch: described.producer_epoch,
+            timeout: Duration::from_millis(described.timeout_ms.into()),
+            started: described.started,
+            partitions,
+        })
+    }
+
+    /// The idempotent and transactional producers that partitions remember, and what they have open there.
+    ///
+    /// # Errors
+    /// No answer within `default.api.timeout.ms`. Per partition: one that does not exist, or is not served.
+    pub async fn describe_producers(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Producers, AdminError> {
+        const ACTION: &str = "describing producers";
+        let mut described = Producers::with_capacity(partitions.len());
+        let mut by_leader: BTreeMap<Leader, Vec<&TopicPartition>> = BTreeMap::new();
+        let topics = self.topics_of(ACTION, partitions).await?;
+        for partition in partitions.iter().collect::<BTreeSet<_>>() {
+            match leader_of(ACTION, partition, &topics) {
+                Ok(leader) => by_leader.entry(leader).or_default().push(partition),
+                Err(error) => drop(described.insert(partition.clone(), Err(error))),
+            }
+        }
+        for ((broker, topic_id), partitions) in by_leader {
+            for some in partitions.chunks(PARTITIONS_AT_ONCE) {
+                let request = DescribeProducersRequest {
+                    topics: vec![TopicPartitions {
+                        topic_id,
+                        partitions: some.iter().map(|it| it.partition).collect(),
+                    }],
+                };
+                let response = self.call_at(&broker, ACTION, &request, Repeat::Harmless);
+                let mut answers = response.await?.partitions.into_iter();
+                for &partition in some {
+                    let answer = answers.next();
+                    let answer = answer.filter(|it| it.partition == partition.partition);
+                    let answer = answer.ok_or_else(|| AdminError::IncompleteAnswer {
+                        action: ACTION,
+                        what: partition.to_string(),
+                    })?;
+                    let producers = match answer.error {
+                        ErrorCode::None => Ok(answer.producers),
+                        code => Err(refused(partition, code, answer.error_message)),
+                    };
+                    described.insert(partition.clone(), producers);
+                }
+            }
+        }
+        Ok(described)
+    }
+
+    /// Aborts the transaction that a producer has open in a partition, as
+    /// [`describe_producers`](Self::describe_producers) tells of it. One that a coordinator knows is aborted in all its
+    /// partitions, and its producer cannot commit it any more.
+    ///
+    /// # Errors
+    /// A transaction that has ended, a partition that does not exist, no answer within `default.api.timeout.ms`;
+    /// [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    pub async fn abort_transaction(
+        &self,
+        partition: &TopicPartition,
+        producer: &ProducerDescription,
+    ) -> Result<(), AdminError> {
+        const ACTION: &str = "aborting a transaction";
+        let topics = self.topics_of(ACTION, std::slice::from_ref(partition));
+        let (broker, topic_id) = leader_of(ACTION, partition, &topics.await?)?;
+        let request = AbortTransactionRequest {
+            topic_id,
+            partition: partition.partition,
+            producer_id: producer.producer_id,
+            producer_epoch: producer.producer_epoch,
+            coordinator_epoch: producer.coordinator_epoch,
+        };
+        // The producer's next transaction may have the same epoch.
+        let response = self.call_at(&broker, ACTION, &request, Repeat::Harmful);
+        let response = response.await?;
+        match response.error {
+            ErrorCode::None => Ok(()),
+            code => Err(refused(partition, code, response.error_message)),
+        }
+    }
+
+    /// The topics of partitions, by name.
+    async fn topics_of(
+        &self,
+        action: &'static str,
+        partitions: &[TopicPartition],
+    ) -> Result<HashMap<String, TopicMetadata>, AdminError> {
+        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+        let names = names.into_iter();
+        let selectors = names.map(|name| TopicSelector::Name(name.to_owned()));
+        let request = MetadataRequest {
+            topics: Some(selectors.collect()),
+        };
+        let response = self.call(action, &request, Repeat::Harmless).await?;
+        let topics = response.topics.into_iter();
+        Ok(topics.map(|topic| (topic.name.clone(), topic)).collect())
+    }
+}
+
+fn leader_of(
+    action: &'static str,
+    partition: &TopicPartition,
+    topics: &HashMap<String, TopicMetadata>,
+) -> Result<Leader, AdminError> {
+    let topic = topics.get(&*partition.topic);
+    let topic = topic.ok_or_else(|| missing(action, &partition.topic))?;
+    accept(topic.error, &None, &topic.name)?;
+    let mut known = topic.partitions.iter();
+    let Some(found) = known.find(|it| it.index == partition.partition) else {
+        let message = format!("the topic has {} partitions", topic.partitions.len());
+        let code = ErrorCode::UnknownTopicOrPartition;
+        return Err(refused(partition, code, Some(message)));
+    };
+    let leader = found.leader.map(|broker| (broker, topic.id));
+    leader.ok_or_else(|| refused(partition, ErrorCode::LeaderNotAvailable, None))
+}
+
+fn refused(partition: &TopicPartition, code: ErrorCode, message: Option<String>) -> AdminError {
+    AdminError::Partition {
+        partition: partition.clone(),
+        code,
+        message: words(code, message),
+    }
+}
+
+/// Says which part of an answer tells whether to ask again, if any does.
+macro_rules! asked_again_by {
+    ($($response:ty: |$answer:ident| $part:expr;)*) => {
+        $(impl FromCoordinator for $response {
+            fn error(&self) -> ErrorCode {
+                let $answer = self;
+                $part.map_or(ErrorCode::None, |part| part.error)
+            }
+
+            fn error_message(&self) -> Option<&str> {
+                let $answer = self;
+                $part?.error_message.as_deref()
+            }
+
+            fn hint(&self) -> Option<RouteHint> {
+                None
+            }
+        })*
+    };
+}
+
+asked_again_by! {
+    ListTransactionsResponse: |answer| Some(answer);
+    AbortTransactionResponse: |answer| Some(answer);
+    DescribeTransactionsResponse: |answer| answer.transactions.first();
+    // A partition that is being opened is waited for; one that is out of service must not hide the others.
+    DescribeProducersResponse: |answer| {
+        let mut partitions = answer.partitions.iter();
+        partitions.find(|it| it.error == ErrorCode::NotLeaderOrFollower)
+    };
+}
