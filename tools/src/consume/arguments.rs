@@ -44,6 +44,15 @@ pub(crate) struct ConsumeArguments {
     /// --from, which is `beginning` or `end` then.
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     pub(crate) group: Option<String>,
+    /// With `read_committed`, records of aborted transactions are left out, and a partition ends where its first open
+    /// transaction begins.
+    #[arg(
+        long,
+        value_name = "LEVEL",
+        default_value = "read_uncommitted",
+        value_parser = ["read_uncommitted", "read_committed"]
+    )]
+    pub(crate) isolation_level: String,
     /// End after so many records.
     #[arg(short = 'c', long, value_name = "COUNT")]
     pub(crate) max_messages: Option<u64>,

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use corelog_client::{ClientConfig, GroupConsumer, Offset, OffsetQuery, SeekTo, TopicPartition};
+use corelog_client::{ClientConfig, Consumer, GroupConsumer, Offset, SeekTo, TopicPartition};
 
 use super::arguments::{ConsumeArguments, Place};
 use super::printer::Printer;
@@ -44,6 +44,7 @@ pub(super) async fn consume(
     let config = global.config(&[
         ("group.id", group.to_owned()),
         ("auto.offset.reset", reset.to_owned()),
+        ("isolation.level", arguments.isolation_level.clone()),
         ("max.poll.records", "10000".to_owned()),
         ("default.api.timeout.ms", "30000".to_owned()),
     ]);
@@ -91,19 +92,9 @@ async fn open(
     let admin = admin(config).await?;
     let selection = Selection::new(arguments);
     let partitions = selection.partitions(&[], &admin).await?;
-    let ends = if arguments.exit_at_end {
-        let queries: Vec<(TopicPartition, OffsetQuery)> = partitions
-            .into_iter()
-            .map(|partition| (partition, OffsetQuery::Latest))
-            .collect();
-        let listed = admin.list_offsets(&queries).await?.into_iter();
-        Some(
-            listed
-                .filter_map(|(partition, end)| Some((partition, end?.offset)))
-                .collect(),
-        )
-    } else {
-        None
+    let ends = match arguments.exit_at_end {
+        true => Some(ends(&partitions, config).await?),
+        false => None,
     };
     let mut consumer = GroupConsumer::new(config).await?;
     match selection.subscription() {
@@ -111,6 +102,23 @@ async fn open(
         Subscription::Pattern(pattern) => consumer.subscribe_pattern(pattern)?,
     }
     Ok((consumer, ends))
+}
+
+/// Where partitions end for a reader of the member's isolation level.
+async fn ends(
+    partitions: &[TopicPartition],
+    member: &ClientConfig,
+) -> anyhow::Result<HashMap<TopicPartition, Offset>> {
+    let mut config = member.of_connections();
+    for name in ["isolation.level", "default.api.timeout.ms"] {
+        if let Some(value) = member.get(name) {
+            config = config.set(name, value);
+        }
+    }
+    Ok(Consumer::new(&config)
+        .await?
+        .end_offsets(partitions)
+        .await?)
 }
 
 struct Reading {

@@ -46,6 +46,7 @@ async fn consume(
 ) -> anyhow::Result<ExitCode> {
     let config = global.config(&[
         ("auto.offset.reset", "none".to_owned()),
+        ("isolation.level", arguments.isolation_level.clone()),
         ("max.poll.records", "10000".to_owned()),
         ("default.api.timeout.ms", "30000".to_owned()),
     ]);
