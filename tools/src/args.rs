@@ -13,6 +13,7 @@ use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
 use crate::moment::Moment;
 use crate::produce::arguments::ProduceArguments;
+use crate::transaction::arguments::TransactionCommand;
 
 /// Manage a Corelog cluster, and write and read its topics.
 #[derive(Debug, Parser)]
@@ -108,6 +109,11 @@ pub(crate) enum Command {
     Group {
         #[command(subcommand)]
         command: GroupCommand,
+    },
+    /// List and describe transactions, find those that hang, and abort one.
+    Transaction {
+        #[command(subcommand)]
+        command: TransactionCommand,
     },
     /// Write the lines of stdin to a topic, one record a line.
     ///

@@ -23,6 +23,7 @@ mod output;
 mod produce;
 mod table;
 mod topic;
+mod transaction;
 
 use std::process::ExitCode;
 
@@ -78,6 +79,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             Command::Topic { command } => topic::run(command, &cli.global).await,
             Command::Config { command } => config::run(command, &cli.global).await,
             Command::Group { command } => group::run(command, &cli.global).await,
+            Command::Transaction { command } => transaction::run(command, &cli.global).await,
             Command::Produce(arguments) => produce::run(arguments, &cli.global).await,
             Command::Consume(arguments) => consume::run(arguments, &cli.global).await,
             Command::Doctor(_)

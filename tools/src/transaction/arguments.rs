@@ -1,0 +1,82 @@
+//! The command line of `corelog transaction`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use corelog_client::parse_iso_duration;
+use jiff::SpanRelativeTo;
+
+use super::STATES;
+use crate::group::arguments::Scope;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TransactionCommand {
+    /// List transactional ids, and how far their latest transactions have come.
+    List(ListArguments),
+    /// Show the latest transaction of transactional ids: its producer, its start, its partitions.
+    Describe {
+        /// The transactional ids.
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+    },
+    /// Show the producers that partitions remember, and where their open transactions begin.
+    DescribeProducers {
+        /// Topics, or some of their partitions as in `orders:0,2`.
+        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
+        topics: Vec<Scope>,
+    },
+    /// Find transactions that are open in a partition, and that no coordinator will end.
+    ///
+    /// Readers of committed records get no further than such a transaction.
+    FindHanging {
+        /// Topics, or some of their partitions as in `orders:0,2` [default: all, the cluster's own too].
+        #[arg(value_name = "TOPIC[:PARTITIONS]")]
+        topics: Vec<Scope>,
+    },
+    /// Abort an open transaction, by its transactional id or by where it begins in a partition.
+    ///
+    /// One that its coordinator knows is aborted in all its partitions. One that hangs is aborted in this partition only.
+    Abort(AbortArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArguments {
+    /// Only ids in this state. May be repeated.
+    #[arg(long, value_parser = STATES.map(|(name, _)| name))]
+    pub(crate) state: Vec<String>,
+    /// Only the id of this producer. May be repeated.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(0..))]
+    pub(crate) producer_id: Vec<i64>,
+    /// Only ids whose transaction has been open for longer than this, as in `90s` or `PT5M`.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) open_for: Option<Duration>,
+    /// Only ids that this regular expression matches as a whole.
+    #[arg(long, value_name = "REGEX")]
+    pub(crate) pattern: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AbortArguments {
+    /// The transactional id.
+    #[arg(required_unless_present = "topic", conflicts_with_all = ["topic", "partition", "start_offset"])]
+    pub(crate) id: Option<String>,
+    /// The topic.
+    #[arg(long, requires_all = ["partition", "start_offset"])]
+    pub(crate) topic: Option<String>,
+    /// The partition.
+    #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) partition: Option<i32>,
+    /// The transaction's first offset there, as `find-hanging` and `describe-producers` show it.
+    #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
+    pub(crate) start_offset: Option<i64>,
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    let friendly = || {
+        let span = text.parse::<jiff::Span>().ok()?;
+        let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        Duration::try_from(signed).ok()
+    };
+    let duration = parse_iso_duration(text).or_else(friendly);
+    duration.ok_or_else(|| "expected a duration, such as 90s, 1h30m or PT5M".to_owned())
+}

@@ -1,0 +1,121 @@
+//! `corelog transaction find-hanging`: transactions that are open in a partition, and that no coordinator will end.
+//!
+//! A coordinator knows a partition of a transaction from before its first batch until after its marker. So one that is open
+//! before and after the coordinators are asked, and that none of them knows, hangs, however young it is.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+use corelog_client::{
+    Admin, AdminError, ErrorCode, PartitionIndex, TopicPartition, TransactionDescription,
+    TransactionFilter,
+};
+use corelog_protocol::TransactionState;
+
+use super::producers::{Found, Row, find, partitions_of, write};
+use crate::args::Format;
+use crate::group::arguments::Scope;
+use crate::{existing, output};
+
+pub(super) async fn run(
+    admin: &Admin,
+    scopes: &[Scope],
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let partitions = match scopes {
+        [] => all_partitions(admin).await?,
+        scopes => partitions_of(admin, scopes).await?,
+    };
+    let (mut open, mut failures) = find(admin, &partitions).await?;
+    open.retain(|(_, producer)| producer.open_since.is_some());
+    let known = known_transactions(admin, &open).await?;
+    open.retain(|found| !known.iter().any(|transaction| will_end(transaction, found)));
+
+    let again: BTreeSet<_> = open
+        .iter()
+        .map(|(partition, _)| partition.clone())
+        .collect();
+    let (now, failed_now) = find(admin, &Vec::from_iter(again)).await?;
+    failures.extend(failed_now);
+    open.retain(|(partition, before)| {
+        let mut there = now.iter().filter(|(of, _)| of == partition);
+        there.any(|(_, producer)| producer.open_since == before.open_since)
+    });
+
+    let code = existing::report(admin, &failures, format).await;
+    let rows: Vec<Row> = open.iter().map(Row::from).collect();
+    let printed = output::print(format, &rows, |out| {
+        if rows.is_empty() {
+            let looked_at = partitions.len() - failures.len();
+            return writeln!(out, "no transaction hangs in {looked_at} partitions");
+        }
+        write(&rows, out)?;
+        writeln!(out, "\nTo abort them:")?;
+        for row in &rows {
+            let (topic, partition) = (&row.topic, row.partition);
+            let offset = row.start_offset.unwrap_or_default();
+            writeln!(
+                out,
+                "  corelog transaction abort --topic {topic} --partition {partition} --start-offset {offset}"
+            )?;
+        }
+        Ok(())
+    });
+    output::finish(printed, code)
+}
+
+async fn all_partitions(admin: &Admin) -> Result<Vec<TopicPartition>, AdminError> {
+    let mut partitions = Vec::new();
+    for topic in admin.list_topics().await? {
+        let indexes = (0..).take(topic.partitions).map(PartitionIndex::new);
+        partitions.extend(indexes.map(|index| TopicPartition::new(topic.name.as_str(), index)));
+    }
+    Ok(partitions)
+}
+
+/// What coordinators know of these producers. One that cannot be asked is an error: it may know more.
+async fn known_transactions(
+    admin: &Admin,
+    open: &[Found],
+) -> Result<Vec<TransactionDescription>, AdminError> {
+    let producers: BTreeSet<_> = open.iter().map(|(_, it)| it.producer_id).collect();
+    if producers.is_empty() {
+        return Ok(Vec::new());
+    }
+    let filter = TransactionFilter {
+        producer_ids: producers.into_iter().collect(),
+        ..TransactionFilter::default()
+    };
+    let listed = admin.list_transactions(&filter).await?;
+    let ids: Vec<&str> = listed.iter().map(|it| &*it.transactional_id).collect();
+    let mut described = admin.describe_transactions(&ids).await;
+    // It has expired in between.
+    described.retain(|it| {
+        !matches!(
+            it,
+            Err(AdminError::Transaction {
+                code: ErrorCode::TransactionalIdNotFound,
+                ..
+            })
+        )
+    });
+    described.into_iter().collect()
+}
+
+/// True if this transaction's marker ends what the producer has open in the partition.
+pub(super) fn will_end(
+    transaction: &TransactionDescription,
+    (partition, producer): &Found,
+) -> bool {
+    let is_its_epoch = match transaction.state {
+        TransactionState::Ongoing => transaction.producer_epoch == producer.producer_epoch,
+        // The decision may have raised the epoch.
+        TransactionState::PrepareCommit | TransactionState::PrepareAbort => true,
+        TransactionState::Empty
+        | TransactionState::CompleteCommit
+        | TransactionState::CompleteAbort => false,
+    };
+    transaction.producer_id == producer.producer_id
+        && is_its_epoch
+        && transaction.partitions.contains(partition)
+}

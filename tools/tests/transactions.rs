@@ -1,0 +1,214 @@
+//! `corelog transaction` and `corelog consume --isolation-level`, against a real broker.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod harness;
+
+use std::fs::{self, File};
+
+use corelog_client::{ClientConfig, PartitionIndex, Producer, ProducerRecord};
+use harness::{BrokerProcess, corelog};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+/// A broker with a topic `orders` of two partitions.
+struct Shop {
+    /// The producers'. It runs only while the test waits for one of them.
+    runtime: Runtime,
+    broker: BrokerProcess,
+    folder: tempfile::TempDir,
+}
+
+impl Shop {
+    fn open() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = BrokerProcess::start(folder.path());
+        broker.run(&["topic", "create", "orders", "--partitions", "2"]);
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        Self {
+            runtime: runtime.enable_all().build().unwrap(),
+            broker,
+            folder,
+        }
+    }
+
+    /// A producer that has an open transaction, with its id as a record in each of these partitions.
+    fn begin(&self, id: &str, partitions: &[i32]) -> Producer {
+        let config = ClientConfig::new()
+            .set("bootstrap.servers", self.broker.address)
+            .set("transactional.id", id)
+            .set("transaction.timeout.ms", 600_000);
+        self.runtime.block_on(async {
+            let producer = Producer::new(&config).await.unwrap();
+            producer.begin().unwrap();
+            for &partition in partitions {
+                let record = ProducerRecord::to("orders").partition(PartitionIndex::new(partition));
+                producer
+                    .send(record.value(id))
+                    .await
+                    .unwrap()
+                    .await
+                    .unwrap();
+            }
+            producer
+        })
+    }
+
+    fn commit(&self, id: &str, partitions: &[i32]) {
+        let producer = self.begin(id, partitions);
+        self.runtime.block_on(producer.commit()).unwrap();
+        self.await_state(id, "complete-commit");
+    }
+
+    /// Markers are written after the answer.
+    fn await_state(&self, id: &str, state: &str) {
+        let is_there = |_| self.json(&format!("transaction describe {id}"))[0]["state"] == state;
+        assert!((0..1000).any(is_there), "{id} never is {state}");
+    }
+
+    fn text(&self, line: &str) -> String {
+        String::from_utf8(self.broker.run(&Vec::from_iter(line.split(' ')))).unwrap()
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.text(&format!("{line} --format json"))).unwrap()
+    }
+
+    /// One field of each thing that a command lists.
+    fn column(&self, line: &str, field: &str) -> Value {
+        let rows = self.json(line);
+        let rows = rows.as_array().unwrap().iter();
+        rows.map(|row| row[field].clone()).collect()
+    }
+
+    /// What is read to the end, in order of the values.
+    fn read(&self, flags: &str) -> Vec<String> {
+        let printed = self.text(&format!("consume orders {flags}"));
+        let mut lines: Vec<String> = printed.lines().map(str::to_owned).collect();
+        lines.sort_unstable();
+        lines
+    }
+
+    #[track_caller]
+    fn refuses(&self, line: &str, code: i32, words: &str) {
+        let output = self.broker.output(&Vec::from_iter(line.split(' ')));
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
+        assert!(said.contains(words), "{line}: {said}");
+    }
+}
+
+const COMMITTED: &str = "-e --isolation-level read_committed";
+
+#[test]
+fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
+    let shop = Shop::open();
+    assert_eq!(shop.json("transaction list"), json!([]));
+    shop.commit("early", &[0]);
+    let stuck = shop.begin("stuck", &[0, 1]);
+    shop.commit("late", &[1]);
+
+    let ids = |flags: &str| shop.column(&format!("transaction list{flags}"), "transactional_id");
+    assert_eq!(ids(""), json!(["early", "late", "stuck"]));
+    assert_eq!(ids(" --state ongoing"), json!(["stuck"]));
+    assert_eq!(ids(" --pattern l.*"), json!(["late"]));
+    assert_eq!(ids(" --state ongoing --open-for 0s"), json!(["stuck"]));
+    assert_eq!(ids(" --open-for 1h"), json!([]));
+    let described = &shop.json("transaction describe stuck")[0];
+    assert_eq!(
+        ids(&format!(" --producer-id {}", described["producer_id"])),
+        json!(["stuck"])
+    );
+    assert_eq!(described["timeout_ms"], 600_000);
+    assert!(described["started"].is_string(), "{described}");
+    let text = shop.text("transaction describe stuck");
+    assert!(text.starts_with("stuck: ongoing\n"), "{text}");
+    assert!(text.contains("partitions  orders-0, orders-1\n"), "{text}");
+    // The first record and its marker stand before it.
+    let starts = shop.column("transaction describe-producers orders:0", "start_offset");
+    assert!(
+        starts == json!([null, 2]) || starts == json!([2, null]),
+        "{starts}"
+    );
+    assert_eq!(shop.json("transaction find-hanging"), json!([]));
+
+    assert_eq!(shop.read("-e"), ["early", "late", "stuck", "stuck"]);
+    assert_eq!(shop.read(COMMITTED), ["early"]);
+    assert_eq!(
+        shop.read(&format!("{COMMITTED} --group billing")),
+        ["early"]
+    );
+
+    let said = shop.text("transaction abort stuck");
+    assert!(
+        said.starts_with("aborted the transaction of stuck"),
+        "{said}"
+    );
+    shop.await_state("stuck", "complete-abort");
+    assert!(shop.runtime.block_on(stuck.commit()).is_err());
+    assert_eq!(shop.read(COMMITTED), ["early", "late"]);
+    assert_eq!(shop.read(&format!("{COMMITTED} --group billing")), ["late"]);
+    shop.refuses("transaction abort stuck", 1, "its state is complete-abort");
+
+    for (line, code, words) in [
+        ("describe nobody", 1, "nobody: TRANSACTIONAL_ID_NOT_FOUND"),
+        ("abort nobody", 1, "nobody: TRANSACTIONAL_ID_NOT_FOUND"),
+        ("list --pattern (", 1, "INVALID_REGULAR_EXPRESSION"),
+        ("list --open-for=-1h", 2, "expected a duration"),
+        ("describe-producers order:0", 1, "did you mean `orders`?"),
+        ("find-hanging orders:2", 1, "the topic has 2 partitions"),
+        (
+            "abort --topic orders -p 0 --start-offset 2",
+            1,
+            "no transaction is open in orders-0",
+        ),
+        ("abort --topic orders", 2, "--start-offset"),
+        ("abort stuck --start-offset 2", 2, "cannot be used with"),
+        ("abort", 2, "<ID>"),
+    ] {
+        shop.refuses(&format!("transaction {line}"), code, words);
+    }
+}
+
+/// A disk loses what the coordinator knew, and the operator accepts the loss. Nobody will end the transaction that was open.
+#[test]
+fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
+    let mut shop = Shop::open();
+    drop(shop.begin("lost", &[1]));
+    shop.broker.terminate();
+    let data = shop.folder.path();
+    for folder in fs::read_dir(data.join("data")).unwrap() {
+        let folder = folder.unwrap();
+        let name = folder.file_name().into_string().unwrap();
+        let segment = folder.path().join("00000000000000000000.log");
+        if name.starts_with("__transaction_state-")
+            && segment.metadata().is_ok_and(|it| it.len() > 0)
+        {
+            File::create(segment).unwrap();
+            let mut repair =
+                corelog(&["log", "repair", "--partition", &name, "--accept", "--apply"]);
+            let repaired = repair.arg(data).output().unwrap();
+            assert!(repaired.status.success(), "{repaired:?}");
+        }
+    }
+    shop.broker.start_again();
+    shop.commit("behind", &[1]);
+    let _sound = shop.begin("sound", &[0]);
+    assert!(shop.read(COMMITTED).is_empty());
+
+    assert_eq!(
+        shop.column("transaction find-hanging", "partition"),
+        json!([1])
+    );
+    assert_eq!(shop.json("transaction find-hanging orders:0"), json!([]));
+    let wrong = "transaction abort --topic orders -p 1 --start-offset 1";
+    shop.refuses(wrong, 1, "the earliest begins at 0");
+    let found = shop.text("transaction find-hanging orders");
+    let advice = found.lines().last().unwrap().trim();
+    shop.text(advice.strip_prefix("corelog ").unwrap());
+
+    assert_eq!(shop.read(COMMITTED), ["behind"]);
+    assert_eq!(
+        shop.text("transaction find-hanging orders"),
+        "no transaction hangs in 2 partitions\n"
+    );
+}
