@@ -16,9 +16,17 @@ then (KIP-511).
 ";
 
 const TAIL: &str = "
-Not served: transactions (AddPartitionsToTxn and its kin; a `transactional.id` is answered with
-TRANSACTIONAL_ID_AUTHORIZATION_FAILED, with which clients give up), changes of quotas and SCRAM users, delegation tokens,
-telemetry, share groups, and what brokers say among themselves.
+Transactions are served in both of Kafka's protocols. ApiVersions names `transaction.version` 2, and a producer chooses by
+the versions that it sends: Produce from 12, TxnOffsetCommit and EndTxn from 5 are those of KIP-890. Where a version does
+not know PRODUCER_FENCED or TRANSACTION_ABORTABLE it gets INVALID_PRODUCER_EPOCH or INVALID_TXN_STATE.
+
+In the older protocol all transactions of a producer have one epoch, so a request that was held up on its way could end
+the next transaction, or become a part of it. Such a producer's AddPartitionsToTxn, AddOffsetsToTxn, EndTxn and
+TxnOffsetCommit are therefore answered with NOT_COORDINATOR once it has used a newer connection for them, and the older
+connection is closed.
+
+Not served: two-phase commit (KIP-939), changes of quotas and SCRAM users, delegation tokens, telemetry, share groups, and
+what brokers say among themselves.
 
 Record batches are those of message format 2. Older ones (magic 0 and 1) are answered with INVALID_RECORD, which no
 client tries again.
@@ -29,7 +37,7 @@ fn remark(api: KafkaApi) -> &'static str {
     match api {
         KafkaApi::Produce => {
             "0 to 2 are only named, for librdkafka (KAFKA-18659), and not taken, as in Kafka 4. One record batch or several \
-             for a partition. No transactional id"
+             for a partition. In a transaction `acks=0` is refused and `acks=1` is answered like `all`"
         }
         KafkaApi::Fetch => {
             "Sessions (KIP-227) are kept by connection. Nobody fetches as a replica; racks are not looked at"
@@ -40,10 +48,17 @@ fn remark(api: KafkaApi) -> &'static str {
         KafkaApi::Metadata => {
             "A topic that is not there is made if `auto.create.topics.enable` and the client allow it"
         }
-        KafkaApi::InitProducerId => "For idempotent producers. No transactional id",
-        KafkaApi::FindCoordinator => {
-            "Of groups. There are no coordinators of transactions and of share groups"
+        KafkaApi::AddPartitionsToTxn => {
+            "Waits for the end of the transaction before, for 500 ms at most. 4 and 5 are for brokers"
         }
+        KafkaApi::WriteTxnMarkers => {
+            "Only to abort. A transaction that its coordinator still has is aborted in all of its partitions"
+        }
+        KafkaApi::ListTransactions => {
+            "Patterns are of RE2's kind. With `kafka.shard.listeners` a node answers for its own cores"
+        }
+        KafkaApi::DescribeTransactions => "At most 2,000 ids in one request",
+        KafkaApi::FindCoordinator => "Of groups and transactions. There are none of share groups",
         KafkaApi::DescribeGroups => {
             "Of classic groups, as in Kafka; the others by ConsumerGroupDescribe"
         }
@@ -66,10 +81,7 @@ fn remark(api: KafkaApi) -> &'static str {
         KafkaApi::DescribeAcls | KafkaApi::CreateAcls | KafkaApi::DeleteAcls => {
             "Answered with SECURITY_DISABLED, as by a Kafka without an authorizer"
         }
-        KafkaApi::DescribeClientQuotas
-        | KafkaApi::DescribeUserScramCredentials
-        | KafkaApi::ListTransactions
-        | KafkaApi::DescribeTransactions => "There are none",
+        KafkaApi::DescribeClientQuotas | KafkaApi::DescribeUserScramCredentials => "There are none",
         KafkaApi::AlterReplicaLogDirs => "There is one folder, where replicas stay",
         KafkaApi::UpdateFeatures => "Each stays at the version in force",
         KafkaApi::DescribeProducers => {

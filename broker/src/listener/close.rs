@@ -77,6 +77,12 @@ pub(super) enum Close {
     },
     #[error("a Kafka request {} makes no sense: {what}", .api.name())]
     Senseless { api: KafkaApi, what: String },
+    /// The producer is refused over this connection for good. If it is alive it comes back on a new one.
+    #[error(
+        "a Kafka request {} came over a connection that is too old for its producer's coordinator",
+        .api.name()
+    )]
+    Late { api: KafkaApi },
     #[error("the answer to a Kafka request {} cannot be written: {error}", .api.name())]
     Unanswerable {
         api: KafkaApi,
@@ -125,6 +131,7 @@ impl Close {
             | Self::ApiVersion { .. }
             | Self::BadRequest { .. }
             | Self::Senseless { .. }
+            | Self::Late { .. }
             | Self::Unanswerable { .. } => Ending::Flush,
         }
     }
@@ -149,6 +156,7 @@ impl Close {
             | Self::ApiVersion { .. }
             | Self::BadRequest { .. }
             | Self::Senseless { .. }
+            | Self::Late { .. }
             | Self::Unanswerable { .. } => return None,
             Self::HelloRefused(refusal) | Self::UnansweredFailure(refusal) => {
                 return Some(refusal.clone());

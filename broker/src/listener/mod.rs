@@ -19,6 +19,7 @@ mod receive_budget;
 mod receiver;
 mod server;
 mod topics;
+mod transactions;
 mod vectored;
 mod wake;
 mod watch;

@@ -25,7 +25,7 @@ use super::watch::{Tick, Timeouts};
 use super::wrong_port::right_port;
 use crate::config::BrokerConfig;
 use crate::runtime::{
-    self, AcceptedSocket, Connection as Socket, Event, Listener, Notify, ShutdownSignal,
+    self, AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
 };
 use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
 
@@ -49,7 +49,7 @@ pub(super) trait Served: Sized + 'static {
     /// What the dialect's connections share beside what all do.
     type Shared;
 
-    fn new(server: Rc<Server<Self>>, peer: SocketAddr) -> Rc<Self>;
+    fn new(server: Rc<Server<Self>>, peer: SocketAddr, accepted: Instant) -> Rc<Self>;
 
     /// Serves the connection to its end, or hands it to another core. It may be ending already.
     fn run(
@@ -219,7 +219,7 @@ impl<C: Served> Server<C> {
             if let Err(error) = socket.set_keepalive(server.options.keepalive) {
                 tracing::debug!(%error, "no keepalive");
             }
-            let connection = C::new(Rc::clone(&server), socket.peer_addr());
+            let connection = C::new(Rc::clone(&server), socket.peer_addr(), permit.accepted());
             let _registered = server.register(&connection);
             if let Some(refusal) = refusal {
                 connection.close(refusal);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::runtime::{self, Instant};
+
 /// Counts the connections of all shards. Kept by the shard that accepts; the permits travel with
 /// the connections, and giving one back needs no message.
 #[derive(Debug, Default)]
@@ -9,11 +11,25 @@ pub(crate) struct ConnectionLimit(Arc<()>);
 
 /// One open connection, wherever it is served. Given back on drop.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit(#[expect(dead_code, reason = "held to be counted")] Arc<()>);
+pub(crate) struct ConnectionPermit {
+    _counted: Arc<()>,
+    accepted: Instant,
+}
+
+impl ConnectionPermit {
+    /// When the connection was accepted, on whichever core: what tells the newer of two connections.
+    pub(crate) fn accepted(&self) -> Instant {
+        self.accepted
+    }
+}
 
 impl ConnectionLimit {
+    /// For a connection that has just been accepted.
     pub(crate) fn permit(&self) -> ConnectionPermit {
-        ConnectionPermit(Arc::clone(&self.0))
+        ConnectionPermit {
+            _counted: Arc::clone(&self.0),
+            accepted: runtime::now(),
+        }
     }
 
     /// Permits that are out.

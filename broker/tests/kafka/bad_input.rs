@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use corelog_protocol::kafka::messages::fetch::FetchPartition;
 use corelog_protocol::kafka::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, ListGroupsRequest,
+    ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, ListGroupsRequest,
     ListGroupsResponse, MetadataResponse, ProduceRequest, SaslHandshakeRequest,
     SaslHandshakeResponse,
 };
@@ -250,46 +249,6 @@ fn batches_that_are_none_are_refused_and_nothing_is_written() {
         assert!(produced.message.is_some(), "{what}");
     }
     assert_eq!(client.produce(-1, "orders", &good).base_offset, 0);
-}
-
-#[test]
-fn transactions_are_refused_for_good() {
-    let folder = TempDir::new().unwrap();
-    let broker = BrokerProcess::start(folder.path(), 1);
-    let mut client = KafkaClient::connect(broker.kafka());
-    client.topic("orders");
-    let mut refused = Vec::new();
-    let transactional_id = Some("billing");
-    let request = InitProducerIdRequest {
-        transactional_id,
-        transaction_timeout_ms: 1000,
-        ..Default::default()
-    };
-    let body = client.ask(KafkaApi::InitProducerId, 4, &request);
-    refused.push(InitProducerIdResponse::decode(&body, 4).unwrap().error_code);
-    let request = FindCoordinatorRequest {
-        key: "billing",
-        key_type: 1,
-        ..Default::default()
-    };
-    let body = client.ask(KafkaApi::FindCoordinator, 3, &request);
-    refused.push(
-        FindCoordinatorResponse::decode(&body, 3)
-            .unwrap()
-            .error_code,
-    );
-    let batch = batch_of(["value"]);
-    let request = ProduceRequest {
-        transactional_id,
-        ..produce_of(-1, "orders", 0, &batch)
-    };
-    let asked = client.send(KafkaApi::Produce, 9, &request);
-    refused.push(client.produced(asked).error.code());
-    for code in refused {
-        let code = ErrorCode::from_code(code).unwrap();
-        assert_eq!(code, ErrorCode::TransactionalIdAuthorizationFailed);
-        assert!(!code.is_retriable());
-    }
 }
 
 #[test]

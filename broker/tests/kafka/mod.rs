@@ -8,6 +8,7 @@ mod nodes;
 mod offsets;
 mod produce_and_fetch;
 mod sessions;
+mod transactions;
 
 pub(crate) use client::KafkaClient;
 use client::stamped;

@@ -55,6 +55,7 @@ pub(crate) use describe::{GroupDescription, GroupState, MemberDescription};
 pub(crate) use error::GroupError;
 pub(crate) use group::ConsumerGroup;
 pub(crate) use partitions::{Partitions, TopicPartition};
+pub(crate) use pattern::compile as compile_pattern;
 pub(crate) use records::{
     Change, ClassicMember, CurrentAssignment, GroupMetadata, MemberMetadata, MemberState, Record,
     ResolvedPattern, STATIC_MEMBER_AWAY, TargetAssignmentMetadata,

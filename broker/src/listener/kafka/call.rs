@@ -57,6 +57,8 @@ pub(super) enum Answer {
     /// The request has no reply: a produce with acks=0.
     Nothing,
     Close(Close),
+    /// A reply behind which the connection ends.
+    Last(Reply, Box<Close>),
 }
 
 /// A response, ready to be sent.

@@ -26,13 +26,15 @@ use crate::listener::reached_by::ReachedBy;
 use crate::listener::receiver::{Receiver, discard_input};
 use crate::listener::server::{LAST_WORDS_TIMEOUT, Origin, Served};
 use crate::metrics::RequestKind;
-use crate::runtime::{self, Connection as Socket, WriteHalf};
+use crate::runtime::{self, Connection as Socket, Instant, WriteHalf};
 use crate::shard::ConnectionPermit;
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<Flow>,
     pub(super) peer: SocketAddr,
+    /// By whichever core accepted it, not by the one that it was handed to.
+    pub(super) accepted: Instant,
     pub(super) reached_by: ReachedBy,
     pub(super) sessions: RefCell<FetchSessions>,
 }
@@ -40,7 +42,7 @@ pub(super) struct Connection {
 impl Served for Connection {
     type Shared = super::server::Shared;
 
-    fn new(server: Rc<Server>, peer: SocketAddr) -> Rc<Self> {
+    fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
         let flow = server.new_flow();
         // Nobody says hello here.
         flow.greeted();
@@ -48,6 +50,7 @@ impl Served for Connection {
             server,
             flow,
             peer,
+            accepted,
             reached_by: ReachedBy::default(),
             sessions: RefCell::default(),
         })

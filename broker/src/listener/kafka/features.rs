@@ -21,7 +21,7 @@ pub(super) struct Feature {
 }
 
 /// As Kafka 4.4 has them; the highest version of each is in force.
-pub(super) const FEATURES: [Feature; 2] = [
+pub(super) const FEATURES: [Feature; 3] = [
     Feature {
         name: "group.version",
         versions: 0..=1,
@@ -29,6 +29,11 @@ pub(super) const FEATURES: [Feature; 2] = [
     Feature {
         name: "metadata.version",
         versions: 7..=33,
+    },
+    // Without it no producer speaks the protocol of KIP-890.
+    Feature {
+        name: "transaction.version",
+        versions: 0..=2,
     },
 ];
 

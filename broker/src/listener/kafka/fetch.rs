@@ -8,7 +8,7 @@ use std::time::Duration;
 use corelog_protocol::FetchPartition;
 use corelog_protocol::kafka::Records;
 use corelog_protocol::kafka::messages::fetch::{
-    EpochEndOffset, FetchableTopicResponse, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
 };
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
@@ -143,7 +143,6 @@ fn partition_data(
     let mut data = PartitionData {
         partition_index: partition,
         high_watermark: -1,
-        // No transaction is ever aborted.
         aborted_transactions: (isolation == IsolationLevel::ReadCommitted).then(Vec::new),
         records: Records::Here(&[]),
         ..Default::default()
@@ -170,6 +169,14 @@ fn partition_data(
             end_offset: end_offset.get(),
         };
     }
+    if let Some(aborted) = &mut data.aborted_transactions {
+        aborted.extend(fetched.aborted.iter().map(|it| AbortedTransaction {
+            producer_id: it.producer_id.get(),
+            first_offset: it.first_offset.get(),
+        }));
+        // Kafka sends them in the order of their markers. kafkajs takes them for sorted, and else shows aborted records.
+        aborted.sort_unstable_by_key(|it| it.first_offset);
+    }
     if !fetched.data.is_empty() {
         data.records = Records::Apart(fetched.data.len());
     }
@@ -180,6 +187,7 @@ fn told(data: &PartitionData<'_>) -> Option<Told> {
     // What went wrong is told again.
     (data.error_code == ErrorCode::None.code()).then_some(Told {
         high_watermark: data.high_watermark,
+        last_stable_offset: data.last_stable_offset,
         log_start_offset: data.log_start_offset,
     })
 }

@@ -46,6 +46,7 @@ pub(super) struct Asked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Told {
     pub(super) high_watermark: i64,
+    pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
 }
 
@@ -265,6 +266,7 @@ mod tests {
         let mut sessions = begun();
         let told = Some(Told {
             high_watermark: 5,
+            last_stable_offset: 5,
             log_start_offset: 0,
         });
         let fetch = step(&mut sessions, &request((77, 1), &[], &[])).unwrap();

@@ -16,7 +16,6 @@ mod fetch;
 mod fetch_session;
 mod framing;
 mod groups;
-mod init_producer_id;
 mod list_offsets;
 mod metadata;
 mod nodes;
@@ -27,6 +26,7 @@ mod request;
 mod sasl;
 mod sender;
 mod server;
+mod transactions;
 
 pub(crate) use nodes::Nodes;
 pub(crate) use server::KafkaListener;

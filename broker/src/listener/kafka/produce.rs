@@ -14,10 +14,12 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use super::call::{Answer, Call, deadline};
+use super::transactions;
 use crate::listener::close::Close;
+use crate::listener::transactions::check_acks;
 use crate::log::TopicPartition;
 use crate::metadata::MetadataImage;
-use crate::partition::{ProduceCommand, ProduceOutcome, Refusal};
+use crate::partition::{ProduceCommand, ProduceOutcome, Refusal, Sender};
 use crate::runtime::Instant;
 use crate::shard::PendingProduce;
 
@@ -50,33 +52,39 @@ pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Answer> {
 
 fn put_in_line(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
     let request: ProduceRequest<'_> = call.decode()?;
-    let refusal = if request.transactional_id.is_some() {
-        Some(Refusal::new(
-            ErrorCode::TransactionalIdAuthorizationFailed,
-            "this broker does not take transactions: produce without a transactional.id",
-        ))
-    } else {
-        None
-    };
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
-    let refusal = refusal.or_else(|| {
-        acks.is_none().then(|| {
-            Refusal::new(
-                ErrorCode::InvalidRequiredAcks,
-                format!("acks is {}, it must be 0, 1 or -1", request.acks),
-            )
-        })
-    });
     let line = Line {
         call,
         image: &call.server().router.image(),
         // A response is sent to whoever did not clearly renounce it.
         acks: acks.unwrap_or(Acks::All),
         deadline: deadline(request.timeout_ms),
-        refusal,
+        sender: sender(call, &request, acks),
     };
     let topics = request.topic_data.iter().map(|topic| line.take(topic));
     Ok((line.acks, topics.collect()))
+}
+
+/// Whose transaction the batches are a part of, if they are of one.
+///
+/// # Errors
+/// What is wrong with the request as a whole.
+fn sender(
+    call: &Call,
+    request: &ProduceRequest<'_>,
+    acks: Option<Acks>,
+) -> Result<Option<Sender>, Refusal> {
+    let Some(acks) = acks else {
+        return Err(Refusal::new(
+            ErrorCode::InvalidRequiredAcks,
+            format!("acks is {}, it must be 0, 1 or -1", request.acks),
+        ));
+    };
+    let Some(id) = request.transactional_id.filter(|id| !id.is_empty()) else {
+        return Ok(None);
+    };
+    check_acks(acks)?;
+    transactions::sender(call, id).map(Some)
 }
 
 /// What the shares of a request have in common.
@@ -85,8 +93,7 @@ struct Line<'a> {
     image: &'a MetadataImage,
     acks: Acks,
     deadline: Instant,
-    /// What is wrong with the request as a whole.
-    refusal: Option<Refusal>,
+    sender: Result<Option<Sender>, Refusal>,
 }
 
 impl Line<'_> {
@@ -125,15 +132,13 @@ impl Line<'_> {
         topic: Result<TopicId, ErrorCode>,
         partition: &PartitionProduceData<'_>,
     ) -> Result<PendingProduce, Refusal> {
-        if let Some(refusal) = &self.refusal {
-            return Err(refusal.clone());
-        }
+        let sender = self.sender.clone()?;
         let topic_id = topic.map_err(|code| Refusal::new(code, code.message()))?;
         let index = PartitionIndex::try_from(partition.index)
             .map_err(|error| Refusal::new(ErrorCode::UnknownTopicOrPartition, error.to_string()))?;
         let records = partition.records.unwrap_or_default();
         let router = &self.call.server().router;
-        let pending = router.produce(ProduceCommand {
+        let command = ProduceCommand {
             topic_partition: TopicPartition {
                 topic_id,
                 partition: index,
@@ -142,7 +147,8 @@ impl Line<'_> {
             acks: self.acks,
             batches: self.call.body.slice_ref(records),
             deadline: self.deadline,
-        });
+        };
+        let pending = router.produce_in(command, sender);
         if let Some(crowded) = pending.crowded() {
             self.call.connection.flow.hold_back_until(crowded);
         }
@@ -191,7 +197,7 @@ fn partition_response<'a>(
 ) -> PartitionProduceResponse<'a> {
     let mut response = PartitionProduceResponse {
         index,
-        error_code: call.code(outcome.error_code()),
+        error_code: transactions::known_code(call, outcome.error_code()),
         base_offset: -1,
         ..Default::default()
     };

@@ -7,8 +7,8 @@ use futures_util::future::LocalBoxFuture;
 use super::call::{Answer, Call};
 use super::sender::Finished;
 use super::{
-    admin, api_versions, features, fetch, groups, init_producer_id, list_offsets, metadata,
-    offset_for_leader_epoch, produce, sasl,
+    admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
+    produce, sasl, transactions,
 };
 use crate::listener::close::Close;
 use crate::listener::flow::InFlight;
@@ -38,7 +38,14 @@ async fn carry_out(call: Call, in_flight: &mut InFlight) -> Result<Answer, Close
         KafkaApi::Fetch => fetch::answer(call, in_flight).await,
         KafkaApi::ListOffsets => list_offsets::answer(&call).await,
         KafkaApi::OffsetForLeaderEpoch => offset_for_leader_epoch::answer(&call).await,
-        KafkaApi::InitProducerId => init_producer_id::answer(&call).await,
+        KafkaApi::InitProducerId => transactions::init_producer_id(&call).await,
+        KafkaApi::AddPartitionsToTxn => transactions::add_partitions(&call).await,
+        KafkaApi::AddOffsetsToTxn => transactions::add_offsets(&call).await,
+        KafkaApi::TxnOffsetCommit => transactions::commit_offsets(&call).await,
+        KafkaApi::EndTxn => transactions::end(&call).await,
+        KafkaApi::WriteTxnMarkers => transactions::write_markers(&call).await,
+        KafkaApi::ListTransactions => transactions::list(&call).await,
+        KafkaApi::DescribeTransactions => transactions::describe(&call).await,
         KafkaApi::FindCoordinator => groups::find_coordinator(&call).await,
         KafkaApi::JoinGroup => groups::join(call).await,
         KafkaApi::SyncGroup => groups::sync(call).await,
@@ -68,8 +75,6 @@ async fn carry_out(call: Call, in_flight: &mut InFlight) -> Result<Answer, Close
         KafkaApi::DeleteAcls => admin::acls::delete(&call),
         KafkaApi::DescribeUserScramCredentials => admin::accounts::describe_users(&call),
         KafkaApi::DescribeClientQuotas => admin::accounts::describe_quotas(&call),
-        KafkaApi::ListTransactions => admin::transactions::list(&call),
-        KafkaApi::DescribeTransactions => admin::transactions::describe(&call),
         KafkaApi::DescribeQuorum => admin::describe_quorum(&call),
         KafkaApi::ListConfigResources => admin::list_config_resources(&call),
         KafkaApi::ElectLeaders => admin::elect_leaders(&call),

@@ -94,7 +94,7 @@ enum Next {
 struct Batch {
     replies: Vec<(Reply, InFlight)>,
     bytes: usize,
-    /// A request has no answer that could be sent: neither have those behind it.
+    /// A request has ended the connection: those behind it have no answers.
     is_broken: bool,
 }
 
@@ -117,6 +117,11 @@ impl Batch {
                 Answer::Close(close) => {
                     self.is_broken = true;
                     connection.close(close);
+                }
+                Answer::Last(reply, close) => {
+                    self.push(connection, reply, finished.in_flight);
+                    self.is_broken = true;
+                    connection.close(*close);
                 }
             }
         }

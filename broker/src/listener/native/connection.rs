@@ -33,13 +33,15 @@ use crate::listener::frame_buffer::FrameBuffer;
 use crate::listener::reached_by::ReachedBy;
 use crate::listener::receiver::{Receiver, discard_input};
 use crate::listener::server::{LAST_WORDS_TIMEOUT, Origin, Served};
-use crate::runtime::{self, Connection as Socket, WriteHalf};
+use crate::runtime::{self, Connection as Socket, Instant, WriteHalf};
 use crate::shard::{ConnectionPermit, HandedOff, Listening};
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<Flow>,
     peer: SocketAddr,
+    /// By whichever core accepted it, not by the one that it was handed to.
+    pub(super) accepted: Instant,
     pub(super) reached_by: ReachedBy,
     /// As Hello said.
     client_id: OnceCell<String>,
@@ -52,9 +54,10 @@ pub(super) struct Connection {
 impl Served for Connection {
     type Shared = super::server::Shared;
 
-    fn new(server: Rc<Server>, peer: SocketAddr) -> Rc<Self> {
+    fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
         Rc::new(Self {
             peer,
+            accepted,
             reached_by: ReachedBy::default(),
             flow: server.new_flow(),
             client_id: OnceCell::new(),

@@ -88,6 +88,7 @@ pub(super) fn partition_response(
         response.leader_epoch = marks.leader_epoch;
     }
     response.diverging_epoch = fetched.diverging_epoch;
+    response.aborted = fetched.aborted;
     response.length = u32::try_from(fetched.data.len()).expect("max_bytes is a u32");
     response.hint = outcome.hint;
     (response, fetched.data)

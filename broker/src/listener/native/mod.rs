@@ -33,5 +33,6 @@ mod server;
 mod subscribe;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub(crate) use server::NativeListener;

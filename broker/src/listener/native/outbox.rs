@@ -5,13 +5,16 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use corelog_protocol::native::messages::{
-    AlterTopicConfigsResponse, ApiVersionsResponse, ConsumerGroupHeartbeatResponse,
-    CreatePartitionsResponse, CreateTopicsResponse, DeleteGroupsResponse, DeleteRecordsResponse,
-    DeleteTopicsResponse, DescribeConfigsResponse, DescribeGroupsResponse, DescribeTopicsResponse,
-    ErrorResponse, FetchResponse, FindCoordinatorResponse, GoodbyePush, HelloResponse,
-    InitProducerIdResponse, ListGroupsResponse, ListOffsetsResponse, MetadataResponse,
-    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, ProduceResponse,
-    SubscribeResponse, UnsubscribeResponse,
+    AbortTransactionResponse, AlterTopicConfigsResponse, ApiVersionsResponse,
+    ConsumerGroupHeartbeatResponse, CreatePartitionsResponse, CreateTopicsResponse,
+    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse,
+    DescribeGroupsResponse, DescribeProducersResponse, DescribeTopicsResponse,
+    DescribeTransactionsResponse, EndTransactionResponse, ErrorResponse, FetchResponse,
+    FindCoordinatorResponse, FindTransactionCoordinatorResponse, GoodbyePush, HelloResponse,
+    InitProducerIdResponse, InitTransactionsResponse, ListGroupsResponse, ListOffsetsResponse,
+    ListTransactionsResponse, MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse,
+    OffsetFetchResponse, ProduceResponse, StableOffsetFetchResponse, SubscribeResponse,
+    TransactionOffsetCommitResponse, UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
 
@@ -54,6 +57,15 @@ pub(super) enum Reply {
     ListGroups(ListGroupsResponse),
     DescribeGroups(DescribeGroupsResponse),
     DeleteGroups(DeleteGroupsResponse),
+    FindTransactionCoordinator(FindTransactionCoordinatorResponse),
+    InitTransactions(InitTransactionsResponse),
+    EndTransaction(EndTransactionResponse),
+    TransactionOffsetCommit(TransactionOffsetCommitResponse),
+    StableOffsetFetch(StableOffsetFetchResponse),
+    ListTransactions(ListTransactionsResponse),
+    DescribeTransactions(DescribeTransactionsResponse),
+    DescribeProducers(DescribeProducersResponse),
+    AbortTransaction(AbortTransactionResponse),
     Subscribe(SubscribeResponse),
     Unsubscribe(UnsubscribeResponse),
     /// Records for a subscription.
@@ -115,6 +127,21 @@ impl Reply {
             Self::ListGroups(message) => encoder.frame(Response, id, message, payload, out),
             Self::DescribeGroups(message) => encoder.frame(Response, id, message, payload, out),
             Self::DeleteGroups(message) => encoder.frame(Response, id, message, payload, out),
+            Self::FindTransactionCoordinator(message) => {
+                encoder.frame(Response, id, message, payload, out)
+            }
+            Self::InitTransactions(message) => encoder.frame(Response, id, message, payload, out),
+            Self::EndTransaction(message) => encoder.frame(Response, id, message, payload, out),
+            Self::TransactionOffsetCommit(message) => {
+                encoder.frame(Response, id, message, payload, out)
+            }
+            Self::StableOffsetFetch(message) => encoder.frame(Response, id, message, payload, out),
+            Self::ListTransactions(message) => encoder.frame(Response, id, message, payload, out),
+            Self::DescribeTransactions(message) => {
+                encoder.frame(Response, id, message, payload, out)
+            }
+            Self::DescribeProducers(message) => encoder.frame(Response, id, message, payload, out),
+            Self::AbortTransaction(message) => encoder.frame(Response, id, message, payload, out),
             Self::Subscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Unsubscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Push(message, _) => encoder.frame(Push, id, message, payload, out),

@@ -7,10 +7,10 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_protocol::Acks;
 use corelog_protocol::native::messages::{
     ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
-use corelog_protocol::{Acks, ErrorCode};
 use futures_util::future::Either;
 
 use super::connection::Connection;
@@ -19,8 +19,10 @@ use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
 use super::request::{Answer, Order, refuse};
 use super::server::Server;
+use super::transactions;
 use crate::listener::LONGEST_TIMEOUT;
 use crate::listener::close::Close;
+use crate::listener::transactions::check_acks;
 use crate::log::TopicPartition;
 use crate::partition::{Batches, ProduceCommand, ProduceOutcome, Refusal};
 use crate::runtime;
@@ -32,13 +34,12 @@ pub(super) fn start(
     request: &mut Request,
 ) -> Result<impl Future<Output = Answer> + use<>, Refusal> {
     let produce = ProduceRequest::decode(&request.metadata).map_err(refuse)?;
-    if produce.transactional_id.is_some() {
-        return Err(Refusal::new(
-            ErrorCode::UnsupportedVersion,
-            "this broker does not take transactions",
-        ));
-    }
     let acks = produce.acks;
+    let sender = produce.transactional_id.map(|id| {
+        check_acks(acks)?;
+        transactions::sender(id, connection.accepted)
+    });
+    let sender = sender.transpose()?;
     let timeout = Duration::from_millis(produce.timeout_ms.into()).min(LONGEST_TIMEOUT);
     let deadline = runtime::now() + timeout;
     let router = &connection.server.router;
@@ -48,13 +49,14 @@ pub(super) fn start(
             topic_id: share.topic_id,
             partition: share.partition,
         };
-        let produce = router.produce(ProduceCommand {
+        let command = ProduceCommand {
             topic_partition,
             leader_epoch: share.leader_epoch,
             acks,
             batches,
             deadline,
-        });
+        };
+        let produce = router.produce_in(command, sender.clone());
         if let Some(crowded) = produce.crowded() {
             connection.flow.hold_back_until(crowded);
         }

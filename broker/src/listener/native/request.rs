@@ -19,7 +19,7 @@ use super::server::Server;
 use super::{
     alter_topic_configs, api_versions, create_partitions, create_topics, delete_records,
     delete_topics, describe_configs, describe_topics, fetch, groups, init_producer_id,
-    list_offsets, metadata, produce, subscribe,
+    list_offsets, metadata, produce, subscribe, transactions,
 };
 use crate::listener::close::Close;
 use crate::listener::flow::InFlight;
@@ -245,19 +245,47 @@ fn begin(
                 described,
             ))));
         }
-        ApiKey::FindTransactionCoordinator
-        | ApiKey::InitTransactions
-        | ApiKey::EndTransaction
-        | ApiKey::TransactionOffsetCommit
-        | ApiKey::StableOffsetFetch
-        | ApiKey::ListTransactions
-        | ApiKey::DescribeTransactions
-        | ApiKey::DescribeProducers
-        | ApiKey::AbortTransaction => {
-            return Err(Refusal::new(
-                ErrorCode::UnsupportedVersion,
-                format!("{api} is not served"),
-            ));
+        ApiKey::FindTransactionCoordinator => {
+            let answer = transactions::find_coordinators(Rc::clone(server), decode(request)?);
+            reply(answer, Reply::FindTransactionCoordinator)
+        }
+        ApiKey::InitTransactions => {
+            let answer =
+                transactions::init(Rc::clone(server), connection.accepted, decode(request)?);
+            reply(answer, Reply::InitTransactions)
+        }
+        ApiKey::EndTransaction => {
+            let answer =
+                transactions::end(Rc::clone(server), connection.accepted, decode(request)?);
+            reply(answer, Reply::EndTransaction)
+        }
+        ApiKey::TransactionOffsetCommit => {
+            let answer = groups::commit_in_transaction(
+                Rc::clone(server),
+                connection.accepted,
+                decode(request)?,
+            );
+            reply(answer, Reply::TransactionOffsetCommit)
+        }
+        ApiKey::StableOffsetFetch => {
+            let answer = groups::fetch_stable(Rc::clone(server), decode(request)?);
+            reply(answer, Reply::StableOffsetFetch)
+        }
+        ApiKey::ListTransactions => {
+            let answer = transactions::list(Rc::clone(server), decode(request)?);
+            reply(answer, Reply::ListTransactions)
+        }
+        ApiKey::DescribeTransactions => {
+            let answer = transactions::describe(Rc::clone(server), decode(request)?);
+            reply(answer, Reply::DescribeTransactions)
+        }
+        ApiKey::DescribeProducers => {
+            let answer = transactions::describe_producers(Rc::clone(server), decode(request)?);
+            reply(answer, Reply::DescribeProducers)
+        }
+        ApiKey::AbortTransaction => {
+            let answer = transactions::abort(Rc::clone(server), decode(request)?);
+            reply(answer, Reply::AbortTransaction)
         }
         ApiKey::Hello => {
             return Err(Refusal::new(

@@ -104,6 +104,10 @@ macro_rules! messages {
 }
 
 messages! {
+    AddOffsetsToTxnRequest
+    AddOffsetsToTxnResponse
+    AddPartitionsToTxnRequest
+    AddPartitionsToTxnResponse
     AlterConfigsRequest
     AlterConfigsResponse
     AlterPartitionReassignmentsRequest
@@ -154,6 +158,8 @@ messages! {
     DescribeUserScramCredentialsResponse
     ElectLeadersRequest
     ElectLeadersResponse
+    EndTxnRequest
+    EndTxnResponse
     FetchRequest
     FetchResponse
     FindCoordinatorRequest
@@ -196,10 +202,14 @@ messages! {
     SaslHandshakeResponse
     SyncGroupRequest
     SyncGroupResponse
+    TxnOffsetCommitRequest
+    TxnOffsetCommitResponse
     UnregisterBrokerRequest
     UnregisterBrokerResponse
     UpdateFeaturesRequest
     UpdateFeaturesResponse
+    WriteTxnMarkersRequest
+    WriteTxnMarkersResponse
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! DescribeProducers (KIP-664): the idempotent producers that partitions remember.
+//! DescribeProducers (KIP-664): the producers that partitions remember, and their open transactions.
 
 use std::collections::HashSet;
 
@@ -6,7 +6,7 @@ use corelog_protocol::kafka::messages::describe_producers::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use corelog_protocol::kafka::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_protocol::{ErrorCode, Offset, PartitionIndex, Sequence};
 
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
@@ -79,10 +79,10 @@ fn response<'a>(
     let active = producers.iter().map(|producer| ProducerState {
         producer_id: producer.id.get(),
         producer_epoch: producer.epoch.get().into(),
-        last_sequence: corelog_protocol::Sequence::to_sentinel(producer.last_sequence),
+        last_sequence: Sequence::to_sentinel(producer.last_sequence),
         last_timestamp: producer.last_active_ms,
-        coordinator_epoch: -1,
-        current_txn_start_offset: -1,
+        coordinator_epoch: producer.coordinator_epoch.unwrap_or(-1),
+        current_txn_start_offset: Offset::to_sentinel(producer.open_since),
     });
     PartitionResponse {
         partition_index: partition,

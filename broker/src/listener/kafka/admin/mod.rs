@@ -23,7 +23,6 @@ mod elect_leaders;
 mod list_config_resources;
 mod reassignments;
 mod settings;
-pub(super) mod transactions;
 mod unregister_broker;
 
 pub(super) use alter_configs::{

@@ -1,4 +1,4 @@
-//! FindCoordinator.
+//! FindCoordinator, of groups and of transactional ids.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::find_coordinator::Coordinator;
@@ -8,7 +8,7 @@ use crate::listener::close::Close;
 use crate::listener::groups::group_id_or_none;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::nodes::Node;
-use crate::partition::Refusal;
+use crate::partition::{Refusal, TransactionalId};
 
 /// Kinds of keys (`FindCoordinatorRequest.CoordinatorType`).
 const GROUP: i8 = 0;
@@ -67,14 +67,13 @@ const NOBODY: Node<'static> = Node {
 };
 
 async fn find<'a>(call: &'a Call, key_type: i8, key: &str) -> Result<Node<'a>, Refusal> {
-    match key_type {
-        GROUP => {}
-        // What makes every client give up, until there are transactions.
+    let server = call.server();
+    let router = &server.router;
+    let place = match key_type {
+        GROUP => router.coordinator(&group_id_or_none(key)?).await?,
         TRANSACTION => {
-            return Err(Refusal::new(
-                ErrorCode::TransactionalIdAuthorizationFailed,
-                "this broker does not take transactions: leave out transactional.id",
-            ));
+            let id = TransactionalId::try_from(key)?;
+            router.transaction_coordinator(&id).await?
         }
         other => {
             return Err(Refusal::new(
@@ -82,9 +81,7 @@ async fn find<'a>(call: &'a Call, key_type: i8, key: &str) -> Result<Node<'a>, R
                 format!("there are no coordinators of kind {other} here"),
             ));
         }
-    }
-    let server = call.server();
-    let place = server.router.coordinator(&group_id_or_none(key)?).await?;
+    };
     let nodes = &server.shared.nodes;
     let id = nodes.of(place.broker, place.shard);
     nodes.all().find(|node| node.id == id).ok_or_else(|| {

@@ -7,23 +7,28 @@ mod admin;
 mod consumer;
 mod find_coordinator;
 mod membership;
+mod offset_commit;
 mod offsets;
 
 pub(super) use admin::{delete, describe, list};
 pub(super) use consumer::{describe as describe_consumer, heartbeat as consumer_heartbeat};
 pub(super) use find_coordinator::answer as find_coordinator;
 pub(super) use membership::{heartbeat, join, leave, sync};
-pub(super) use offsets::{commit, delete as delete_offsets, fetch};
+pub(super) use offset_commit::{Offered, answer as commit};
+pub(super) use offsets::{delete as delete_offsets, fetch};
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
 use super::call::Call;
-use crate::group::coordinator::{Answer, Command};
+use crate::group::coordinator::{Answer, Claim, Command};
 use crate::group::{GroupId, MemberId};
 use crate::partition::Refusal;
 use crate::runtime::random_u64;
+
+/// The generation, or member epoch, of who is nobody's member.
+const NO_EPOCH: i32 = -1;
 
 /// Has a command carried out by the coordinator of a group.
 async fn ask(call: &Call, group: GroupId, command: Command) -> Result<Answer, Refusal> {
@@ -42,6 +47,19 @@ fn optional_member(id: &str) -> Result<Option<MemberId>, Refusal> {
         "" => Ok(None),
         id => crate::listener::groups::member_id(id).map(Some),
     }
+}
+
+/// Who a request about offsets says that it comes from.
+pub(super) fn claim(
+    member: Option<&str>,
+    instance: Option<&str>,
+    epoch: i32,
+) -> Result<Claim, Refusal> {
+    Ok(Claim {
+        member_id: optional_member(member.unwrap_or_default())?,
+        instance_id: instance.map(str::to_owned),
+        epoch: (epoch > NO_EPOCH).then_some(epoch),
+    })
 }
 
 fn new_uuid() -> Uuid {

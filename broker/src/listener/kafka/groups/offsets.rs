@@ -1,10 +1,5 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete.
+//! OffsetFetch and OffsetDelete.
 
-use std::borrow::Cow;
-
-use corelog_protocol::kafka::messages::offset_commit::{
-    OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
-};
 use corelog_protocol::kafka::messages::offset_delete::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -13,166 +8,32 @@ use corelog_protocol::kafka::messages::offset_fetch::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use corelog_protocol::kafka::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    OffsetFetchRequest, OffsetFetchResponse,
+    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use futures_util::{StreamExt, stream};
 
-use super::{ask, optional_member};
+use super::{NO_EPOCH, ask, claim};
 use crate::group::GroupId;
-use crate::group::coordinator::{self, Claim, Command, Commit, CommittedTopic};
+use crate::group::coordinator::{self, Command, CommittedTopic};
 use crate::listener::close::Close;
 use crate::listener::groups::{
-    CONCURRENT_GROUPS, check_commit_bytes, check_deletion, check_named_once, commit_of,
-    group_id_or_none,
+    CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none,
 };
 use crate::listener::kafka::call::{Answer, Call};
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::MetadataImage;
 use crate::partition::Refusal;
 
-/// The generation, or member epoch, of who is nobody's member.
-const NO_EPOCH: i32 = -1;
-/// From this version on OffsetCommit and OffsetFetch name topics by their ids.
+/// From this version on OffsetFetch names topics by their ids.
 const FIRST_WITH_IDS: i16 = 10;
-
-/// Commits what can be. What cannot is told partition by partition: there is no other place for it.
-pub(in crate::listener::kafka) async fn commit(call: &Call) -> Result<Answer, Close> {
-    /// Before, a group that is not there was taken for one that has moved on.
-    const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
-    let request: OffsetCommitRequest<'_> = call.decode()?;
-    let understood = understand_commit(&request);
-    let image = call.server().router.image();
-    let mut commits = Vec::new();
-    let mut answers: Vec<Vec<ErrorCode>> = Vec::with_capacity(request.topics.len());
-    for topic in &request.topics {
-        let found = find(&image, call.version, topic.name, topic.topic_id);
-        let codes = topic.partitions.iter().map(|partition| {
-            let commit = check_commit(call, found.clone(), partition);
-            commit.map_or_else(
-                |refusal| refusal.code,
-                |commit| {
-                    commits.push(commit);
-                    ErrorCode::None
-                },
-            )
-        });
-        answers.push(codes.collect());
-    }
-    let outcome = match understood {
-        Ok(_) if commits.is_empty() => Ok(()),
-        Ok((group, by)) => carry_out(call, group, by, commits).await,
-        Err(refusal) => Err(refusal),
-    };
-    let whole = match outcome {
-        Ok(()) => ErrorCode::None,
-        Err(refusal) => match refusal.code {
-            ErrorCode::GroupIdNotFound if call.version < FIRST_WITH_GROUP_NOT_FOUND => {
-                ErrorCode::IllegalGeneration
-            }
-            code => code,
-        },
-    };
-    let topics = request.topics.iter().zip(answers).map(|(topic, codes)| {
-        let partitions = topic.partitions.iter().zip(codes);
-        OffsetCommitResponseTopic {
-            name: topic.name,
-            topic_id: topic.topic_id,
-            partitions: partitions
-                .map(|(partition, code)| OffsetCommitResponsePartition {
-                    partition_index: partition.partition_index,
-                    error_code: call.code(match code {
-                        ErrorCode::None => whole,
-                        own => own,
-                    }),
-                })
-                .collect(),
-        }
-    });
-    Ok(call.reply(&OffsetCommitResponse {
-        topics: topics.collect(),
-        ..Default::default()
-    }))
-}
-
-fn understand_commit(request: &OffsetCommitRequest<'_>) -> Result<(GroupId, Claim), Refusal> {
-    let partitions = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter();
-        let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
-        // Each version names it by one of them.
-        let name = match topic.topic_id {
-            TopicId::ZERO => Cow::Borrowed(topic.name),
-            id => Cow::Owned(id.to_string()),
-        };
-        (name, valid)
-    });
-    check_named_once(partitions)?;
-    let by = claim(
-        Some(request.member_id),
-        request.group_instance_id,
-        request.generation_id_or_member_epoch,
-    )?;
-    Ok((group_id_or_none(request.group_id)?, by))
-}
-
-fn claim(member: Option<&str>, instance: Option<&str>, epoch: i32) -> Result<Claim, Refusal> {
-    Ok(Claim {
-        member_id: optional_member(member.unwrap_or_default())?,
-        instance_id: instance.map(str::to_owned),
-        epoch: (epoch > NO_EPOCH).then_some(epoch),
-    })
-}
-
-/// A topic by what the version names it by.
-fn find<'a>(
-    image: &'a MetadataImage,
-    version: i16,
-    name: &str,
-    id: TopicId,
-) -> Result<&'a TopicImage, Refusal> {
-    let (found, code) = match version {
-        FIRST_WITH_IDS.. => (image.topic_by_id(id), ErrorCode::UnknownTopicId),
-        _ => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
-    };
-    let found = found.map(|topic| &**topic);
-    found.ok_or_else(|| Refusal::new(code, "there is no such topic"))
-}
-
-fn check_commit(
-    call: &Call,
-    topic: Result<&TopicImage, Refusal>,
-    asked: &OffsetCommitRequestPartition<'_>,
-) -> Result<Commit, Refusal> {
-    let unknown = |what: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, what);
-    let topic = topic?;
-    let partition = PartitionIndex::try_from(asked.partition_index)
-        .map_err(|error| unknown(error.to_string()))?;
-    commit_of(
-        topic,
-        partition,
-        asked.committed_offset,
-        LeaderEpoch::from_sentinel(asked.committed_leader_epoch),
-        asked.committed_metadata.unwrap_or_default().to_owned(),
-        &call.server().options,
-    )
-}
-
-async fn carry_out(
-    call: &Call,
-    group: GroupId,
-    by: Claim,
-    commits: Vec<Commit>,
-) -> Result<(), Refusal> {
-    check_commit_bytes(&group, &commits)?;
-    ask(call, group, Command::CommitOffsets { by, commits }).await?;
-    Ok(())
-}
 
 /// What one group is asked.
 struct Asked<'a> {
     group: &'a str,
     member: Option<&'a str>,
     epoch: i32,
+    /// Offsets that an open transaction may yet replace are not told (KIP-447).
+    require_stable: bool,
     topics: Option<Vec<(&'a str, &'a [i32])>>,
 }
 
@@ -196,6 +57,7 @@ pub(in crate::listener::kafka) async fn fetch(call: &Call) -> Result<Answer, Clo
             group: request.group_id,
             member: None,
             epoch: NO_EPOCH,
+            require_stable: request.require_stable,
             topics: request.topics.as_ref().map(|topics| {
                 let topics = topics.iter();
                 topics
@@ -214,6 +76,7 @@ pub(in crate::listener::kafka) async fn fetch(call: &Call) -> Result<Answer, Clo
             group: group.group_id,
             member: group.member_id,
             epoch: group.member_epoch,
+            require_stable: request.require_stable,
             topics: group.topics.as_ref().map(|topics| {
                 let topics = topics.iter();
                 topics
@@ -302,7 +165,7 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
             group,
             Command::FetchOffsets {
                 by,
-                require_stable: false,
+                require_stable: asked.require_stable,
                 topics,
             },
         ))
@@ -324,25 +187,28 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
 
 fn all_of_topic(found: CommittedTopic) -> (String, Vec<FetchedOffset>) {
     let partitions = found.partitions.into_iter();
-    let offsets = partitions.map(|(partition, committed)| fetched(partition.get(), committed));
+    let offsets = partitions.map(|(partition, committed)| FetchedOffset {
+        error: match found.unstable.contains(&partition) {
+            true => ErrorCode::UnstableOffsetCommit,
+            false => ErrorCode::None,
+        },
+        ..fetched(partition.get(), committed)
+    });
     (found.topic, offsets.collect())
 }
 
 /// The answers in the order of the question. Partitions that cannot be are answered as well.
 fn in_order_of(asked: &[i32], found: CommittedTopic) -> (String, Vec<FetchedOffset>) {
-    let mut partitions = found.partitions.into_iter();
+    let (topic, offsets) = all_of_topic(found);
+    let mut offsets = offsets.into_iter();
     let offsets = asked.iter().map(|&partition| match partition {
-        0.. => fetched(
-            partition,
-            partitions.next().and_then(|(_, committed)| committed),
-        ),
+        0.. => offsets.next().unwrap_or_else(|| fetched(partition, None)),
         _ => FetchedOffset {
             error: ErrorCode::UnknownTopicOrPartition,
             ..fetched(partition, None)
         },
     });
-    let offsets = offsets.collect();
-    (found.topic, offsets)
+    (topic, offsets.collect())
 }
 
 fn fetched(partition: i32, committed: Option<coordinator::Committed>) -> FetchedOffset {

@@ -9,7 +9,7 @@ mod offsets;
 
 pub(super) use admin::{delete, describe, find_coordinators, list};
 pub(super) use heartbeat::{Sender, heartbeat};
-pub(super) use offsets::{commit, delete_offsets, fetch};
+pub(super) use offsets::{commit, commit_in_transaction, delete_offsets, fetch, fetch_stable};
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::MemberEpoch;

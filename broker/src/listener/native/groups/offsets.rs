@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete.
+//! OffsetCommit, OffsetFetch and OffsetDelete; the first two also as transactions need them.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,24 +7,62 @@ use corelog_protocol::native::messages::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopicResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteTopicResponse,
     OffsetFetchPartitionResponse, OffsetFetchRequest, OffsetFetchResponse,
-    OffsetFetchTopicResponse, OffsetPartitionError, TopicPartitions,
+    OffsetFetchTopicResponse, OffsetPartitionError, StableOffsetFetchRequest,
+    StableOffsetFetchResponse, TopicPartitions, TransactionOffsetCommitRequest,
+    TransactionOffsetCommitResponse,
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 
 use super::super::server::Server;
+use super::super::transactions::sender;
 use super::{claim, error_parts};
 use crate::group::GroupId;
 use crate::group::coordinator::{
-    Answer, Command, Commit, Committed, CommittedTopic, CoordinatorError,
+    Answer, Claim, Command, Commit, Committed, CommittedTopic, CoordinatorError,
 };
 use crate::listener::groups::{self, check_named_once, group_id};
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::partition::Refusal;
+use crate::partition::{Identity, Refusal};
+use crate::runtime::Instant;
 
-/// Commits what can be; partitions that do not exist are told so, each.
 pub(in crate::listener::native) async fn commit(
     server: Rc<Server>,
     request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let command = |by, commits| Ok(Command::CommitOffsets { by, commits });
+    commit_as(&server, request, command).await
+}
+
+/// `connected`: when the request's connection was accepted.
+pub(in crate::listener::native) async fn commit_in_transaction(
+    server: Rc<Server>,
+    connected: Instant,
+    request: TransactionOffsetCommitRequest,
+) -> TransactionOffsetCommitResponse {
+    let offsets = OffsetCommitRequest {
+        group: request.group,
+        member: request.member,
+        topics: request.topics,
+    };
+    let command = |by, commits| {
+        Ok(Command::CommitInTransaction {
+            by,
+            commits,
+            producer: Identity {
+                id: request.producer_id,
+                epoch: request.producer_epoch,
+            },
+            sender: sender(&request.transactional_id, connected)?,
+        })
+    };
+    TransactionOffsetCommitResponse(commit_as(&server, offsets, command).await)
+}
+
+/// Commits what can be; partitions that do not exist are told so, each.
+async fn commit_as(
+    server: &Server,
+    request: OffsetCommitRequest,
+    command: impl FnOnce(Claim, Vec<Commit>) -> Result<Command, Refusal>,
 ) -> OffsetCommitResponse {
     let refused = |refusal: Refusal| {
         server.note_error(refusal.code);
@@ -52,7 +90,7 @@ pub(in crate::listener::native) async fn commit(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let index = partition.partition;
-            let checked = check_commit(&server, found.map(|it| &**it), topic.topic_id, partition);
+            let checked = check_commit(server, found.map(|it| &**it), topic.topic_id, partition);
             let (error, error_message) = match checked {
                 Ok(commit) => {
                     commits.push(commit);
@@ -82,10 +120,11 @@ pub(in crate::listener::native) async fn commit(
             hint: None,
         };
     }
-    if let Err(refusal) = groups::check_commit_bytes(&group, &commits) {
-        return refused(refusal);
-    }
-    let command = Command::CommitOffsets { by, commits };
+    let fits = groups::check_commit_bytes(&group, &commits);
+    let command = match fits.and_then(|()| command(by, commits)) {
+        Ok(command) => command,
+        Err(refusal) => return refused(refusal),
+    };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
     let mut response = match outcome.result {
         Ok(_) => OffsetCommitResponse {
@@ -128,6 +167,21 @@ pub(in crate::listener::native) async fn fetch(
     server: Rc<Server>,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
+    fetch_offsets(&server, request, false).await
+}
+
+pub(in crate::listener::native) async fn fetch_stable(
+    server: Rc<Server>,
+    request: StableOffsetFetchRequest,
+) -> StableOffsetFetchResponse {
+    StableOffsetFetchResponse(fetch_offsets(&server, request.0, true).await)
+}
+
+async fn fetch_offsets(
+    server: &Server,
+    request: OffsetFetchRequest,
+    require_stable: bool,
+) -> OffsetFetchResponse {
     let refused = |refusal: Refusal| {
         server.note_error(refusal.code);
         let (error, message) = error_parts(refusal);
@@ -151,7 +205,7 @@ pub(in crate::listener::native) async fn fetch(
         .map(|topics| named(&image, topics));
     let command = Command::FetchOffsets {
         by,
-        require_stable: false,
+        require_stable,
         topics: asked,
     };
     let outcome = server.router.group(group, command, Duration::ZERO).await;
@@ -220,13 +274,19 @@ fn all(image: &MetadataImage, found: Vec<CommittedTopic>) -> Vec<OffsetFetchTopi
 }
 
 fn topic_response(topic_id: TopicId, committed: CommittedTopic) -> OffsetFetchTopicResponse {
-    let partitions = committed.partitions.into_iter();
+    let partitions = committed.partitions.into_iter().map(|(partition, offset)| {
+        let mut response = partition_response(partition, offset);
+        if committed.unstable.contains(&partition) {
+            response.error = ErrorCode::UnstableOffsetCommit;
+            response.error_message =
+                Some("an open transaction may change the offset: ask again".to_owned());
+        }
+        response
+    });
     OffsetFetchTopicResponse {
         topic_id,
         name: committed.topic,
-        partitions: partitions
-            .map(|(partition, committed)| partition_response(partition, committed))
-            .collect(),
+        partitions: partitions.collect(),
     }
 }
 

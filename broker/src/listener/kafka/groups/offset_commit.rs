@@ -1,0 +1,149 @@
+//! OffsetCommit, and what TxnOffsetCommit has in common with it.
+//!
+//! What can be committed is. What cannot is told partition by partition: there is no other place for it.
+
+use std::borrow::Cow;
+
+use corelog_protocol::kafka::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
+    OffsetCommitResponseTopic,
+};
+use corelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+
+use super::{ask, claim};
+use crate::group::coordinator::{Command, Commit};
+use crate::listener::close::Close;
+use crate::listener::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
+use crate::listener::kafka::call::{Answer, Call};
+use crate::metadata::TopicImage;
+use crate::partition::Refusal;
+
+/// Before, a group that is not there was taken for one that has moved on.
+const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
+/// From this version on topics are named by their ids.
+const FIRST_WITH_IDS: i16 = 10;
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: OffsetCommitRequest<'_> = call.decode()?;
+    let (offered, own_errors) =
+        Offered::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
+    let command = |commits| {
+        let by = claim(
+            Some(request.member_id),
+            request.group_instance_id,
+            request.generation_id_or_member_epoch,
+        )?;
+        Ok(Command::CommitOffsets { by, commits })
+    };
+    let whole = match offered.commit(call, request.group_id, command).await {
+        Ok(()) => ErrorCode::None,
+        Err(refusal) => match refusal.code {
+            ErrorCode::GroupIdNotFound if call.version < FIRST_WITH_GROUP_NOT_FOUND => {
+                ErrorCode::IllegalGeneration
+            }
+            code => code,
+        },
+    };
+    let topics = request
+        .topics
+        .iter()
+        .zip(own_errors)
+        .map(|(topic, own_errors)| {
+            let partitions = topic.partitions.iter().zip(own_errors);
+            let partitions = partitions.map(|(partition, own)| OffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
+                error_code: call.code(own.unwrap_or(whole)),
+            });
+            OffsetCommitResponseTopic {
+                name: topic.name,
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            }
+        });
+    Ok(call.reply(&OffsetCommitResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    }))
+}
+
+/// Those of a request's offsets that can be committed, or why none is.
+pub(in crate::listener::kafka) struct Offered(Result<Vec<Commit>, Refusal>);
+
+impl Offered {
+    /// With them comes what is wrong with each offset by itself, in the request's order.
+    pub(in crate::listener::kafka) fn check(
+        call: &Call,
+        topics: &[OffsetCommitRequestTopic<'_>],
+        by_id: bool,
+    ) -> (Self, Vec<Vec<Option<ErrorCode>>>) {
+        let image = call.server().router.image();
+        let mut commits = Vec::new();
+        let own_errors = topics.iter().map(|topic| {
+            let found = match by_id {
+                true => image
+                    .topic_by_id(topic.topic_id)
+                    .ok_or(ErrorCode::UnknownTopicId),
+                false => image
+                    .topic(topic.name)
+                    .ok_or(ErrorCode::UnknownTopicOrPartition),
+            };
+            let errors = topic.partitions.iter().map(|partition| {
+                let commit = found.and_then(|topic| check_commit(call, topic, partition));
+                commit.map(|commit| commits.push(commit)).err()
+            });
+            errors.collect()
+        });
+        let own_errors = own_errors.collect();
+        (
+            Self(check_each_is_named_once(topics).map(|()| commits)),
+            own_errors,
+        )
+    }
+
+    /// Has the group's coordinator carry out the command that is made of them.
+    pub(in crate::listener::kafka) async fn commit(
+        self,
+        call: &Call,
+        group: &str,
+        command: impl FnOnce(Vec<Commit>) -> Result<Command, Refusal>,
+    ) -> Result<(), Refusal> {
+        let commits = self.0?;
+        let group = group_id_or_none(group)?;
+        if !commits.is_empty() {
+            check_commit_bytes(&group, &commits)?;
+            ask(call, group, command(commits)?).await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(), Refusal> {
+    check_named_once(topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter();
+        let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
+        // Each version names it by one of them.
+        let name = match topic.topic_id {
+            TopicId::ZERO => Cow::Borrowed(topic.name),
+            id => Cow::Owned(id.to_string()),
+        };
+        (name, valid)
+    }))
+}
+
+fn check_commit(
+    call: &Call,
+    topic: &TopicImage,
+    asked: &OffsetCommitRequestPartition<'_>,
+) -> Result<Commit, ErrorCode> {
+    let partition = PartitionIndex::from_sentinel(asked.partition_index);
+    let commit = commit_of(
+        topic,
+        partition.ok_or(ErrorCode::UnknownTopicOrPartition)?,
+        asked.committed_offset,
+        LeaderEpoch::from_sentinel(asked.committed_leader_epoch),
+        asked.committed_metadata.unwrap_or_default().to_owned(),
+        &call.server().options,
+    );
+    commit.map_err(|refusal| refusal.code)
+}

@@ -1,0 +1,33 @@
+//! AddOffsetsToTxn: a producer of the older protocol names a group before it commits offsets of it. What becomes a part
+//! of the transaction is the group's partition of `__consumer_offsets`.
+
+use corelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+
+use super::{enlist, error_of, identity, known_code, reply_or_turn_away};
+use crate::listener::close::Close;
+use crate::listener::groups::group_id_or_none;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::partition::Refusal;
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: AddOffsetsToTxnRequest<'_> = call.decode()?;
+    let error = error_of(&add(call, &request).await);
+    let response = AddOffsetsToTxnResponse {
+        error_code: known_code(call, error),
+        ..Default::default()
+    };
+    Ok(reply_or_turn_away(call, error, &response))
+}
+
+async fn add(call: &Call, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), Refusal> {
+    let producer = identity(request.producer_id, request.producer_epoch)?;
+    let group = group_id_or_none(request.group_id)?;
+    let place = call.server().router.coordinator(&group).await?;
+    enlist(
+        call,
+        request.transactional_id,
+        producer,
+        vec![place.partition],
+    )
+    .await
+}

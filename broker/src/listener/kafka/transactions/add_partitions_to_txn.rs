@@ -1,0 +1,67 @@
+//! AddPartitionsToTxn: a producer of the older protocol names partitions before it writes to them.
+
+use std::collections::BTreeSet;
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
+};
+use corelog_protocol::kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+
+use super::{enlist, error_of, identity, known_code, partition, reply_or_turn_away};
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::log::TopicPartition;
+use crate::metadata::{MetadataImage, is_internal};
+use crate::partition::Refusal;
+
+/// Adds all of the partitions or none. The answer has no place for an error but with each of them.
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
+    let image = call.server().router.image();
+    let named = request.topics.iter().flat_map(|topic| {
+        let indexes = topic.partitions.iter();
+        indexes.map(|index| writable(&image, topic.name, *index))
+    });
+    let whole = match named.collect::<Result<BTreeSet<_>, _>>() {
+        Ok(partitions) if partitions.is_empty() => ErrorCode::None,
+        Ok(partitions) => error_of(&add(call, &request, partitions).await),
+        Err(_) => ErrorCode::OperationNotAttempted,
+    };
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|&partition_index| {
+            let own = writable(&image, topic.name, partition_index).err();
+            AddPartitionsToTxnPartitionResult {
+                partition_index,
+                partition_error_code: known_code(call, own.unwrap_or(whole)),
+            }
+        });
+        AddPartitionsToTxnTopicResult {
+            name: topic.name,
+            results_by_partition: partitions.collect(),
+        }
+    });
+    let response = AddPartitionsToTxnResponse {
+        results_by_topic: topics.collect(),
+        ..Default::default()
+    };
+    Ok(reply_or_turn_away(call, whole, &response))
+}
+
+fn writable(image: &MetadataImage, topic: &str, index: i32) -> Result<TopicPartition, ErrorCode> {
+    match is_internal(topic) {
+        // Kafka's answer, with or without an authorizer.
+        true => Err(ErrorCode::TopicAuthorizationFailed),
+        false => partition(image, topic, index).ok_or(ErrorCode::UnknownTopicOrPartition),
+    }
+}
+
+async fn add(
+    call: &Call,
+    request: &AddPartitionsToTxnRequest<'_>,
+    partitions: BTreeSet<TopicPartition>,
+) -> Result<(), Refusal> {
+    let producer = identity(request.producer_id, request.producer_epoch)?;
+    let partitions = partitions.into_iter().collect();
+    enlist(call, request.transactional_id, producer, partitions).await
+}

@@ -1,0 +1,59 @@
+//! DescribeTransactions (KIP-664): where transactional ids stand, and which partitions their transactions have.
+
+use std::collections::HashSet;
+
+use corelog_protocol::kafka::messages::describe_transactions::{TopicData, TransactionState};
+use corelog_protocol::kafka::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse,
+};
+use futures_util::{StreamExt, stream};
+
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
+use crate::metadata::MetadataImage;
+use crate::transaction::Description;
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: DescribeTransactionsRequest<'_> = call.decode()?;
+    let router = &call.server().router;
+    // There is no place to say that they are too many. Each is told once: it may have thousands of partitions.
+    let mut seen = HashSet::new();
+    let asked = request.transactional_ids.into_iter();
+    let asked = asked.filter(|id| seen.insert(*id)).take(DESCRIBED_MAX);
+    let described: Vec<_> = stream::iter(asked)
+        .map(async |id| (id, describe(router, id).await))
+        .buffered(CONCURRENT_IDS)
+        .collect()
+        .await;
+    let image = router.image();
+    let states = described.iter().map(|(id, described)| match described {
+        Ok(description) => state(&image, description),
+        Err(refusal) => TransactionState {
+            error_code: call.code(refusal.code),
+            transactional_id: id,
+            ..Default::default()
+        },
+    });
+    Ok(call.reply(&DescribeTransactionsResponse {
+        transaction_states: states.collect(),
+        ..Default::default()
+    }))
+}
+
+fn state<'a>(image: &'a MetadataImage, description: &'a Description) -> TransactionState<'a> {
+    let topics = by_topic(image, &description.partitions).map(|(topic, partitions)| TopicData {
+        topic: &topic.name,
+        partitions: partitions.iter().map(|it| it.get()).collect(),
+    });
+    TransactionState {
+        transactional_id: description.transactional_id.as_str(),
+        transaction_state: description.state.name(),
+        transaction_timeout_ms: description.timeout_ms,
+        transaction_start_time_ms: description.started_ms.unwrap_or(-1),
+        producer_id: description.producer.id.get(),
+        producer_epoch: description.producer.epoch.get(),
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}

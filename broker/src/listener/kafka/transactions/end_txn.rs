@@ -1,0 +1,41 @@
+//! EndTxn: commit or abort. The answer leaves when the decision is durable; the markers follow.
+
+use corelog_protocol::TransactionOutcome;
+use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
+
+use super::{error_of, identity, known_code, protocol, reply_or_turn_away};
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::transactions::{ask, producer_of};
+use crate::partition::{Identity, Refusal};
+use crate::transaction::Command;
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: EndTxnRequest<'_> = call.decode()?;
+    let ended = end(call, &request).await;
+    let error = error_of(&ended);
+    let mut response = EndTxnResponse {
+        error_code: known_code(call, error),
+        ..Default::default()
+    };
+    if let Ok(next) = ended {
+        response.producer_id = next.id.get();
+        response.producer_epoch = next.epoch.get();
+    }
+    Ok(reply_or_turn_away(call, error, &response))
+}
+
+/// Returns who the producer is in its next transaction.
+async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<Identity, Refusal> {
+    let command = Command::End {
+        producer: identity(request.producer_id, request.producer_epoch)?,
+        outcome: match request.committed {
+            true => TransactionOutcome::Commit,
+            false => TransactionOutcome::Abort,
+        },
+        protocol: protocol(call),
+        connected: call.connection.accepted,
+    };
+    let answer = ask(&call.server().router, request.transactional_id, command).await;
+    answer.map(producer_of)
+}

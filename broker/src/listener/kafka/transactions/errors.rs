@@ -1,0 +1,118 @@
+//! Which error codes of transactions each version of a request knows, and what it is told in place of the others.
+//!
+//! The sources are the remarks in Kafka's schemas, and what its brokers answer.
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::KafkaApi;
+
+use crate::listener::kafka::call::Call;
+
+/// Counts an error of an answer, and makes a number of it that the request's version knows.
+pub(in crate::listener::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
+    call.code(in_version(call.api, call.version, error))
+}
+
+fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
+    use ErrorCode as Code;
+    use KafkaApi::{
+        AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
+    };
+    match (error, api, version) {
+        // The transaction of a newer producer has timed out. Kafka tells that by the epoch, and Kafka Streams goes on only
+        // after these answers (KAFKA-20785).
+        (Code::TransactionAbortable, EndTxn, 5..) => Code::ProducerFenced,
+        (Code::TransactionAbortable, Produce, 12..)
+        | (Code::TransactionAbortable, TxnOffsetCommit, 5..) => Code::InvalidProducerEpoch,
+        // KIP-588: only a transaction's coordinator says that a producer is fenced for good.
+        (Code::ProducerFenced, InitProducerId, ..4)
+        | (Code::ProducerFenced, AddPartitionsToTxn | AddOffsetsToTxn | EndTxn, ..2)
+        | (Code::ProducerFenced, Produce | TxnOffsetCommit, _) => Code::InvalidProducerEpoch,
+        // KIP-890.
+        (Code::TransactionAbortable, InitProducerId | AddPartitionsToTxn, ..5)
+        | (Code::TransactionAbortable, AddOffsetsToTxn | EndTxn | TxnOffsetCommit, ..=3)
+        | (Code::TransactionAbortable, Produce, ..=10) => Code::InvalidTxnState,
+        // What every client repeats a batch for, without looking for another leader.
+        (Code::ConcurrentTransactions, Produce, ..12)
+        | (
+            Code::CoordinatorLoadInProgress | Code::CoordinatorNotAvailable | Code::NotCoordinator,
+            Produce,
+            _,
+        ) => Code::NotEnoughReplicas,
+        // Offsets are repeated for the errors of coordinators; the oldest clients know only one of them (KAFKA-7296).
+        (Code::NotEnoughReplicas, TxnOffsetCommit, _)
+        | (Code::CoordinatorLoadInProgress, TxnOffsetCommit, ..2) => Code::CoordinatorNotAvailable,
+        // KIP-1319.
+        (Code::GroupIdNotFound | Code::StaleMemberEpoch, TxnOffsetCommit, ..6) => {
+            Code::IllegalGeneration
+        }
+        _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first version that is told the error itself; those before it are told `instead`.
+    fn first_to_know(api: KafkaApi, error: ErrorCode, instead: ErrorCode) -> Option<i16> {
+        let told = |version| in_version(api, version, error);
+        let first = api.versions().find(|version| told(*version) == error);
+        for version in api.versions() {
+            let knows = first.is_some_and(|first| version >= first);
+            let expected = if knows { error } else { instead };
+            assert_eq!(told(version), expected, "{} {version}", api.name());
+        }
+        first
+    }
+
+    #[test]
+    fn old_versions_and_partitions_say_that_the_epoch_is_wrong_where_a_producer_is_fenced() {
+        for (api, first) in [
+            (KafkaApi::InitProducerId, Some(4)),
+            (KafkaApi::AddPartitionsToTxn, Some(2)),
+            (KafkaApi::AddOffsetsToTxn, Some(2)),
+            (KafkaApi::EndTxn, Some(2)),
+            (KafkaApi::TxnOffsetCommit, None),
+            (KafkaApi::Produce, None),
+        ] {
+            let (error, instead) = (ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch);
+            assert_eq!(first_to_know(api, error, instead), first, "{}", api.name());
+        }
+    }
+
+    #[test]
+    fn a_transaction_that_can_only_be_aborted_is_told_of_in_three_ways() {
+        let abortable = ErrorCode::TransactionAbortable;
+        for (api, knows, when_newer) in [
+            (KafkaApi::EndTxn, 4, ErrorCode::ProducerFenced),
+            (
+                KafkaApi::TxnOffsetCommit,
+                4,
+                ErrorCode::InvalidProducerEpoch,
+            ),
+            (KafkaApi::Produce, 11, ErrorCode::InvalidProducerEpoch),
+        ] {
+            let told = [knows - 1, knows, knows + 1].map(|it| in_version(api, it, abortable));
+            assert_eq!(told, [ErrorCode::InvalidTxnState, abortable, when_newer]);
+        }
+    }
+
+    #[test]
+    fn a_batch_whose_coordinator_is_busy_is_sent_again() {
+        let first = |error| first_to_know(KafkaApi::Produce, error, ErrorCode::NotEnoughReplicas);
+        assert_eq!(first(ErrorCode::ConcurrentTransactions), Some(12));
+        assert_eq!(first(ErrorCode::CoordinatorLoadInProgress), None);
+        assert_eq!(first(ErrorCode::NotCoordinator), None);
+    }
+
+    #[test]
+    fn offsets_of_a_group_that_moved_on_have_one_error_until_topics_have_ids() {
+        for error in [ErrorCode::GroupIdNotFound, ErrorCode::StaleMemberEpoch] {
+            let instead = ErrorCode::IllegalGeneration;
+            assert_eq!(
+                first_to_know(KafkaApi::TxnOffsetCommit, error, instead),
+                Some(6)
+            );
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! InitProducerId: an id and an epoch for an idempotent producer, or for the next owner of a transactional id (KIP-98,
+//! KIP-360).
+
+use corelog_protocol::kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
+
+use super::known_code;
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::transactions::{ask, producer_of};
+use crate::partition::{Identity, Refusal};
+use crate::transaction::Command;
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: InitProducerIdRequest<'_> = call.decode()?;
+    let response = match init(call, &request).await {
+        Ok(producer) => InitProducerIdResponse {
+            producer_id: producer.id.get(),
+            producer_epoch: producer.epoch.get(),
+            ..Default::default()
+        },
+        Err(refusal) => InitProducerIdResponse {
+            error_code: known_code(call, refusal.code),
+            producer_epoch: -1,
+            ..Default::default()
+        },
+    };
+    Ok(call.reply(&response))
+}
+
+async fn init(call: &Call, request: &InitProducerIdRequest<'_>) -> Result<Identity, Refusal> {
+    let router = &call.server().router;
+    let current = current(request)?;
+    let Some(transactional_id) = request.transactional_id else {
+        let current = current.map(|it| (it.id, it.epoch));
+        let (id, epoch) = router.init_producer_id(current).await?;
+        return Ok(Identity { id, epoch });
+    };
+    let command = Command::Init {
+        current,
+        timeout_ms: request.transaction_timeout_ms,
+        connected: call.connection.accepted,
+    };
+    let answer = ask(router, transactional_id, command).await;
+    answer.map(producer_of)
+}
+
+/// The id and epoch that the producer has, if it has them.
+fn current(request: &InitProducerIdRequest<'_>) -> Result<Option<Identity>, Refusal> {
+    let id = ProducerId::from_sentinel(request.producer_id);
+    let epoch = ProducerEpoch::from_sentinel(request.producer_epoch);
+    match (id, epoch) {
+        (Some(id), Some(epoch)) => Ok(Some(Identity { id, epoch })),
+        (None, None) => Ok(None),
+        _ => Err(Refusal::new(
+            ErrorCode::InvalidRequest,
+            "a producer names its id and its epoch, or neither",
+        )),
+    }
+}

@@ -1,0 +1,64 @@
+//! ListTransactions (KIP-664), by state, producer, age (KIP-994) and pattern (KIP-1152).
+
+use corelog_protocol::TransactionState;
+use corelog_protocol::kafka::messages::list_transactions::TransactionState as Listed;
+use corelog_protocol::kafka::messages::{ListTransactionsRequest, ListTransactionsResponse};
+
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::transactions::{Filter, list};
+use crate::partition::Refusal;
+use crate::transaction::Description;
+
+/// States that Kafka's transactions pass through and none here does.
+const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: ListTransactionsRequest<'_> = call.decode()?;
+    let found = match of_node(call, &request).await {
+        Ok(found) => found,
+        Err(refusal) => {
+            return Ok(call.reply(&ListTransactionsResponse {
+                error_code: call.code(refusal.code),
+                ..Default::default()
+            }));
+        }
+    };
+    let listed = found.iter().map(|it| Listed {
+        transactional_id: it.transactional_id.as_str(),
+        producer_id: it.producer.id.get(),
+        transaction_state: it.state.name(),
+    });
+    let mut unknown = request.state_filters;
+    unknown.retain(|name| {
+        !PASSING_STATES.contains(name) && !TransactionState::ALL.iter().any(|it| it.name() == *name)
+    });
+    Ok(call.reply(&ListTransactionsResponse {
+        unknown_state_filters: unknown,
+        transaction_states: listed.collect(),
+        ..Default::default()
+    }))
+}
+
+/// What is wanted of those that the asked node coordinates: clients ask every node, and add the answers up.
+async fn of_node(
+    call: &Call,
+    request: &ListTransactionsRequest<'_>,
+) -> Result<Vec<Description>, Refusal> {
+    let filter = Filter {
+        states: request.state_filters.iter().copied().collect(),
+        producers: request.producer_id_filters.iter().copied().collect(),
+        older_than_ms: u64::try_from(request.duration_filter).ok(),
+        pattern: request.transactional_id_pattern,
+    };
+    let (router, nodes) = (&call.server().router, &call.server().shared.nodes);
+    let asked = nodes.of(router.broker_id(), router.shard_id());
+    let mut found = Vec::new();
+    for it in list(router, &filter).await? {
+        let place = router.transaction_coordinator(&it.transactional_id).await?;
+        if nodes.of(place.broker, place.shard) == asked {
+            found.push(it);
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,73 @@
+//! TxnOffsetCommit: offsets that count if the transaction is committed (KIP-447). It goes to the group's coordinator.
+
+use corelog_protocol::kafka::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use corelog_protocol::kafka::messages::txn_offset_commit::{
+    TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
+use super::{error_of, identity, known_code, reply_or_turn_away, sender};
+use crate::group::coordinator::Command;
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::kafka::groups::{Offered, claim};
+
+/// From this version on topics are named by their ids (KIP-1319).
+const FIRST_WITH_IDS: i16 = 6;
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: TxnOffsetCommitRequest<'_> = call.decode()?;
+    let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
+    let (offered, own_errors) = Offered::check(call, &topics, call.version >= FIRST_WITH_IDS);
+    let command = |commits| {
+        Ok(Command::CommitInTransaction {
+            by: claim(
+                Some(request.member_id),
+                request.group_instance_id,
+                request.generation_id_or_member_epoch,
+            )?,
+            commits,
+            producer: identity(request.producer_id, request.producer_epoch)?,
+            sender: sender(call, request.transactional_id)?,
+        })
+    };
+    let whole = error_of(&offered.commit(call, request.group_id, command).await);
+    let topics = topics.iter().zip(own_errors).map(|(topic, own_errors)| {
+        let partitions = topic.partitions.iter().zip(own_errors);
+        let partitions = partitions.map(|(partition, own)| TxnOffsetCommitResponsePartition {
+            partition_index: partition.partition_index,
+            error_code: known_code(call, own.unwrap_or(whole)),
+        });
+        TxnOffsetCommitResponseTopic {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
+    });
+    let response = TxnOffsetCommitResponse {
+        topics: topics.collect(),
+        ..Default::default()
+    };
+    Ok(reply_or_turn_away(call, whole, &response))
+}
+
+fn as_in_offset_commit<'a>(
+    topic: &TxnOffsetCommitRequestTopic<'a>,
+) -> OffsetCommitRequestTopic<'a> {
+    let partitions = topic
+        .partitions
+        .iter()
+        .map(|it| OffsetCommitRequestPartition {
+            partition_index: it.partition_index,
+            committed_offset: it.committed_offset,
+            committed_leader_epoch: it.committed_leader_epoch,
+            committed_metadata: it.committed_metadata,
+        });
+    OffsetCommitRequestTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
+}

@@ -1,0 +1,65 @@
+//! WriteTxnMarkers, as `kafka-transactions abort` sends it (KIP-664).
+//!
+//! Kafka's coordinators send their markers this way. Here it comes only from clients, and a client may only abort: a
+//! commit in some partitions of a transaction would tear it.
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopicResult,
+};
+use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
+use super::{error_of, identity, partition};
+use crate::listener::close::Close;
+use crate::listener::kafka::call::{Answer, Call};
+
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
+    let request: WriteTxnMarkersRequest<'_> = call.decode()?;
+    let mut markers = Vec::with_capacity(request.markers.len());
+    for marker in &request.markers {
+        let mut topics = Vec::with_capacity(marker.topics.len());
+        for topic in &marker.topics {
+            let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
+            for &partition_index in &topic.partition_indexes {
+                let error = abort(call, marker, topic.name, partition_index).await;
+                partitions.push(WritableTxnMarkerPartitionResult {
+                    partition_index,
+                    error_code: call.code(error),
+                });
+            }
+            topics.push(WritableTxnMarkerTopicResult {
+                name: topic.name,
+                partitions,
+            });
+        }
+        markers.push(WritableTxnMarkerResult {
+            producer_id: marker.producer_id,
+            topics,
+        });
+    }
+    Ok(call.reply(&WriteTxnMarkersResponse { markers }))
+}
+
+async fn abort(call: &Call, marker: &WritableTxnMarker<'_>, topic: &str, index: i32) -> ErrorCode {
+    if marker.transaction_result {
+        // What Kafka says to whoever may not act as a broker.
+        return ErrorCode::ClusterAuthorizationFailed;
+    }
+    let router = &call.server().router;
+    let Some(partition) = partition(&router.image(), topic, index) else {
+        return ErrorCode::UnknownTopicOrPartition;
+    };
+    let Ok(producer) = identity(marker.producer_id, marker.producer_epoch) else {
+        return ErrorCode::InvalidProducerEpoch;
+    };
+    match error_of(&router.abort_transaction(partition, producer).await) {
+        // Kafka's tools ask a partition's leader, and know only the errors of one.
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NotCoordinator
+        | ErrorCode::ConcurrentTransactions => ErrorCode::NotLeaderOrFollower,
+        error => error,
+    }
+}

@@ -1,0 +1,30 @@
+//! AbortTransaction: an operator ends a transaction that holds a partition's readers back.
+
+use std::rc::Rc;
+
+use corelog_protocol::native::messages::{AbortTransactionRequest, AbortTransactionResponse};
+
+use super::parts;
+use crate::listener::native::server::Server;
+use crate::log::TopicPartition;
+use crate::partition::Identity;
+
+pub(in crate::listener::native) async fn answer(
+    server: Rc<Server>,
+    request: AbortTransactionRequest,
+) -> AbortTransactionResponse {
+    let partition = TopicPartition {
+        topic_id: request.topic_id,
+        partition: request.partition,
+    };
+    let producer = Identity {
+        id: request.producer_id,
+        epoch: request.producer_epoch,
+    };
+    let outcome = server.router.abort_transaction(partition, producer).await;
+    let (_, error, error_message) = parts(&server, outcome);
+    AbortTransactionResponse {
+        error,
+        error_message,
+    }
+}

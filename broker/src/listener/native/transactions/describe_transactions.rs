@@ -1,0 +1,64 @@
+//! DescribeTransactions: where transactional ids stand, and which partitions their transactions have.
+
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use corelog_protocol::native::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionDescription,
+    TransactionTopic,
+};
+use corelog_protocol::{ErrorCode, Timestamp};
+use futures_util::{StreamExt, stream};
+
+use super::parts;
+use crate::listener::native::server::Server;
+use crate::listener::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe, is_open};
+use crate::metadata::MetadataImage;
+use crate::partition::Refusal;
+use crate::transaction::Description;
+
+pub(in crate::listener::native) async fn answer(
+    server: Rc<Server>,
+    request: DescribeTransactionsRequest,
+) -> DescribeTransactionsResponse {
+    let mut seen = HashSet::new();
+    let asked = request.transactional_ids.iter();
+    // Each is told once: it may have thousands of partitions.
+    let asked = asked.map(|id| (id, seen.len() < DESCRIBED_MAX && seen.insert(id)));
+    let transactions = stream::iter(asked).map(async |(id, is_told)| {
+        let outcome = match is_told {
+            true => describe(&server.router, id).await,
+            false => Err(Refusal::new(
+                ErrorCode::InvalidRequest,
+                format!("a request names at most {DESCRIBED_MAX} transactional ids, each once"),
+            )),
+        };
+        match parts(&server, outcome) {
+            (Some(description), ..) => described(&server.router.image(), &description),
+            (None, error, message) => TransactionDescription::refused(id.clone(), error, message),
+        }
+    });
+    DescribeTransactionsResponse {
+        transactions: transactions.buffered(CONCURRENT_IDS).collect().await,
+    }
+}
+
+fn described(image: &MetadataImage, description: &Description) -> TransactionDescription {
+    let topics = by_topic(image, &description.partitions);
+    let topics = topics.map(|(topic, partitions)| TransactionTopic {
+        name: topic.name.to_string(),
+        partitions,
+    });
+    let started_ms = description.started_ms.filter(|_| is_open(description));
+    TransactionDescription {
+        transactional_id: description.transactional_id.to_string(),
+        error: ErrorCode::None,
+        error_message: None,
+        state: description.state,
+        producer_id: description.producer.id,
+        producer_epoch: description.producer.epoch,
+        timeout_ms: u32::try_from(description.timeout_ms).unwrap_or(0),
+        started: started_ms.map(Timestamp::new),
+        topics: topics.collect(),
+    }
+}

@@ -1,0 +1,37 @@
+//! EndTransaction: commit or abort. The answer leaves when the decision is durable; the markers follow.
+
+use std::rc::Rc;
+
+use corelog_protocol::native::messages::{EndTransactionRequest, EndTransactionResponse};
+use corelog_protocol::{ProducerEpoch, ProducerId};
+
+use super::{next_identity, parts};
+use crate::listener::native::server::Server;
+use crate::partition::{Identity, Protocol};
+use crate::runtime::Instant;
+use crate::transaction::Command;
+
+pub(in crate::listener::native) async fn answer(
+    server: Rc<Server>,
+    connected: Instant,
+    request: EndTransactionRequest,
+) -> EndTransactionResponse {
+    let command = Command::End {
+        producer: Identity {
+            id: request.producer_id,
+            epoch: request.producer_epoch,
+        },
+        outcome: request.outcome,
+        protocol: Protocol::V2,
+        connected,
+    };
+    let (outcome, hint) = next_identity(&server, &request.transactional_id, command).await;
+    let (producer, error, error_message) = parts(&server, outcome);
+    EndTransactionResponse {
+        error,
+        error_message,
+        producer_id: producer.map_or(ProducerId::ZERO, |it| it.id),
+        producer_epoch: producer.map_or(ProducerEpoch::ZERO, |it| it.epoch),
+        hint,
+    }
+}

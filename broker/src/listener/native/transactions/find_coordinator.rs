@@ -1,0 +1,34 @@
+//! FindTransactionCoordinator.
+
+use std::rc::Rc;
+
+use corelog_protocol::native::messages::{
+    FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse, TransactionCoordinator,
+};
+use corelog_protocol::{BrokerId, ShardId};
+
+use super::parts;
+use crate::listener::native::server::Server;
+use crate::partition::TransactionalId;
+
+pub(in crate::listener::native) async fn answer(
+    server: Rc<Server>,
+    request: FindTransactionCoordinatorRequest,
+) -> FindTransactionCoordinatorResponse {
+    let mut coordinators = Vec::with_capacity(request.transactional_ids.len());
+    for transactional_id in request.transactional_ids {
+        let place = match TransactionalId::try_from(&*transactional_id) {
+            Ok(id) => server.router.transaction_coordinator(&id).await,
+            Err(refusal) => Err(refusal),
+        };
+        let (place, error, error_message) = parts(&server, place);
+        coordinators.push(TransactionCoordinator {
+            transactional_id,
+            error,
+            error_message,
+            broker: place.map_or(BrokerId::ZERO, |it| it.broker),
+            shard: place.map_or(ShardId::default(), |it| it.shard),
+        });
+    }
+    FindTransactionCoordinatorResponse { coordinators }
+}

@@ -1,0 +1,33 @@
+//! InitTransactions: a producer takes a transactional id over, or wants a new epoch (KIP-98, KIP-360).
+
+use std::rc::Rc;
+
+use corelog_protocol::native::messages::{InitTransactionsRequest, InitTransactionsResponse};
+use corelog_protocol::{ProducerEpoch, ProducerId};
+
+use super::{next_identity, parts};
+use crate::listener::native::server::Server;
+use crate::partition::Identity;
+use crate::runtime::Instant;
+use crate::transaction::Command;
+
+pub(in crate::listener::native) async fn answer(
+    server: Rc<Server>,
+    connected: Instant,
+    request: InitTransactionsRequest,
+) -> InitTransactionsResponse {
+    let command = Command::Init {
+        current: request.current.map(|(id, epoch)| Identity { id, epoch }),
+        timeout_ms: i32::try_from(request.timeout_ms).unwrap_or(i32::MAX),
+        connected,
+    };
+    let (outcome, hint) = next_identity(&server, &request.transactional_id, command).await;
+    let (producer, error, error_message) = parts(&server, outcome);
+    InitTransactionsResponse {
+        error,
+        error_message,
+        producer_id: producer.map_or(ProducerId::ZERO, |it| it.id),
+        producer_epoch: producer.map_or(ProducerEpoch::ZERO, |it| it.epoch),
+        hint,
+    }
+}

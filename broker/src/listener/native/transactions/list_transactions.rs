@@ -1,0 +1,36 @@
+//! ListTransactions: the transactional ids of all shards.
+
+use std::rc::Rc;
+
+use corelog_protocol::native::messages::{
+    ListTransactionsRequest, ListTransactionsResponse, ListedTransaction,
+};
+
+use super::parts;
+use crate::listener::native::server::Server;
+use crate::listener::transactions::{Filter, is_open, list};
+
+pub(in crate::listener::native) async fn answer(
+    server: Rc<Server>,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
+    let filter = Filter {
+        states: request.states.iter().map(|it| it.name()).collect(),
+        producers: request.producer_ids.iter().map(|it| it.get()).collect(),
+        older_than_ms: request.open_longer_than_ms,
+        pattern: request.id_pattern.as_deref(),
+    };
+    let (found, error, error_message) = parts(&server, list(&server.router, &filter).await);
+    let found = found.into_iter().flatten();
+    let found = found.filter(|it| request.open_longer_than_ms.is_none() || is_open(it));
+    let listed = found.map(|it| ListedTransaction {
+        transactional_id: it.transactional_id.to_string(),
+        producer_id: it.producer.id,
+        state: it.state,
+    });
+    ListTransactionsResponse {
+        error,
+        error_message,
+        transactions: listed.collect(),
+    }
+}

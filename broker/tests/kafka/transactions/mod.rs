@@ -1,0 +1,63 @@
+//! Transactions on the wire, in both of Kafka's protocols.
+
+mod bad_input;
+mod ends;
+mod late_requests;
+mod offsets;
+mod operators;
+mod producer;
+mod reader;
+mod reading;
+mod restarts;
+
+use std::path::Path;
+
+use corelog_protocol::ErrorCode;
+
+use crate::harness::{BrokerProcess, NewTopicBuilder, until};
+
+const TOPIC: &str = "orders";
+/// Both cores own some of them.
+const PARTITIONS: i32 = 4;
+const SETTINGS: &str = "\
+    transaction.state.log.num.partitions = 4\n\
+    offsets.topic.num.partitions = 2\n\
+    group.initial.rebalance.delay.ms = 0\n";
+
+/// A broker of two cores with an empty [`TOPIC`]. `settings` go beside the usual ones.
+fn start_with(folder: &Path, settings: &str) -> BrokerProcess {
+    let broker = BrokerProcess::start_with(folder, 2, &format!("{SETTINGS}{settings}"));
+    let topic = NewTopicBuilder::new(TOPIC, PARTITIONS);
+    broker.connect().create_topic(topic);
+    broker
+}
+
+fn start(folder: &Path) -> BrokerProcess {
+    start_with(folder, "")
+}
+
+/// Kills the broker, and starts it again with one core.
+fn crash(broker: BrokerProcess, folder: &Path) -> BrokerProcess {
+    broker.kill();
+    BrokerProcess::start_with(folder, 1, SETTINGS)
+}
+
+fn code(number: i16) -> ErrorCode {
+    ErrorCode::from_code(number).unwrap()
+}
+
+/// Asks until the answer is not that a coordinator is busy, as every client does.
+fn patiently<T>(mut ask: impl FnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
+    let mut answer = None;
+    until(|| {
+        let (error, _) = answer.insert(ask());
+        !matches!(
+            error,
+            ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::ConcurrentTransactions
+                | ErrorCode::NotEnoughReplicas
+        )
+    });
+    answer.unwrap()
+}
