@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use corelog_broker::broker::Broker;
 use corelog_broker::config::{BrokerConfig, ByteSize, Cores, ListenAddress};
-use corelog_client::{Admin, ClientConfig, NewTopic};
+use corelog_client::{Admin, ClientConfig, Consumer, NewTopic, PartitionIndex, TopicPartition};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
 #[path = "../../client/examples/consume_in_a_group.rs"]
 #[expect(dead_code, reason = "its main takes the servers from the command line")]
 mod consume_in_a_group;
+#[path = "../../client/examples/exactly_once_by_hand.rs"]
+#[expect(dead_code, reason = "its main takes the servers from the command line")]
+mod exactly_once_by_hand;
 #[path = "../../client/examples/guide.rs"]
 #[expect(dead_code, reason = "its main takes the servers from the command line")]
 mod guide;
@@ -21,6 +24,12 @@ mod keyed_processing;
 #[path = "../../client/examples/produce.rs"]
 #[expect(dead_code, reason = "its main takes the servers from the command line")]
 mod produce;
+#[path = "../../client/examples/transfers.rs"]
+#[expect(dead_code, reason = "its main takes the servers from the command line")]
+mod transfers;
+#[path = "../../client/examples/transform.rs"]
+#[expect(dead_code, reason = "its main takes the servers from the command line")]
+mod transform;
 
 /// A broker in this process, on a port of its own.
 struct Embedded {
@@ -76,18 +85,7 @@ async fn what_one_example_sends_the_others_read_and_commit() {
     const LINES: usize = 3_000;
     let embedded = Embedded::start();
     let servers = embedded.servers.as_str();
-    let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", servers))
-        .await
-        .unwrap();
-    let topic = NewTopic {
-        name: "orders".to_owned(),
-        partitions: Some(3),
-        replication_factor: None,
-        configs: Vec::new(),
-    };
-    admin.create_topics(&[topic]).await.unwrap()[0]
-        .as_ref()
-        .unwrap();
+    let admin = create(servers, &["orders"]).await;
 
     let lines: Vec<String> = (0..LINES)
         .map(|number| format!("customer-{}\t{number}", number % 7))
@@ -124,6 +122,80 @@ async fn what_one_example_sends_the_others_read_and_commit() {
         .unwrap();
     assert!(committed(&admin, "counting").await >= LINES - 1_000);
     embedded.stop().await;
+}
+
+#[tokio::test]
+async fn transfers_count_whole_or_not_at_all() {
+    let embedded = Embedded::start();
+    create(&embedded.servers, &["debits", "credits"]).await;
+    let balances = patiently(transfers::transfer_and_add_up(&embedded.servers))
+        .await
+        .unwrap();
+    let expected = [("alice", -30), ("bob", 20), ("carol", 10)];
+    assert_eq!(
+        balances,
+        expected.map(|(name, sum)| (name.to_owned(), sum)).into()
+    );
+    embedded.stop().await;
+}
+
+#[tokio::test]
+async fn what_one_example_splits_the_other_sums_exactly_once() {
+    let embedded = Embedded::start();
+    let servers = embedded.servers.as_str();
+    create(servers, &["lines", "numbers", "sums"]).await;
+    let lines: Vec<String> = (0..500)
+        .map(|it| format!("{it}\t{} {}", 2 * it + 1, 2 * it + 2))
+        .collect();
+    produce::produce(servers, "lines", lines.join("\n").as_bytes())
+        .await
+        .unwrap();
+    let (done, is_done) = tokio::sync::watch::channel(false);
+    let until_done = || async { drop(is_done.clone().wait_for(|it| *it).await) };
+    let splitting = transform::split(servers, "lines", "numbers", "splitting-1", until_done());
+    let summing = exactly_once_by_hand::sum(servers, "numbers", "sums", "summing-1", until_done());
+    let adding = async {
+        let config = (ClientConfig::new().set("bootstrap.servers", servers))
+            .set("isolation.level", "read_committed")
+            .set("auto.offset.reset", "earliest");
+        let mut consumer = Consumer::new(&config).await?;
+        let partitions = [0, 1, 2].map(|it| TopicPartition::new("sums", PartitionIndex::new(it)));
+        consumer.assign(&partitions).await?;
+        let mut total = 0;
+        while total < 500_500 {
+            for sum in consumer.poll(Duration::from_secs(1)).await? {
+                total += str::from_utf8(&sum.value.unwrap())?.parse::<i64>()?;
+            }
+        }
+        done.send_replace(true);
+        Ok(total)
+    };
+    let all = patiently(async { tokio::try_join!(splitting, summing, adding) }).await;
+    assert_eq!(all.unwrap().2, 500_500, "the sum of 1 to 1,000");
+    embedded.stop().await;
+}
+
+async fn patiently<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(120), work)
+        .await
+        .unwrap()
+}
+
+/// Makes topics of three partitions.
+async fn create(servers: &str, names: &[&str]) -> Admin {
+    let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", servers))
+        .await
+        .unwrap();
+    let topics = names.iter().map(|name| NewTopic {
+        name: (*name).to_owned(),
+        partitions: Some(3),
+        replication_factor: None,
+        configs: Vec::new(),
+    });
+    for created in admin.create_topics(&Vec::from_iter(topics)).await.unwrap() {
+        created.unwrap();
+    }
+    admin
 }
 
 /// How far a group has come, in all partitions together.

@@ -40,3 +40,4 @@ mod startup_refusals;
 mod stopping;
 mod subscribe;
 mod timestamps;
+mod transactions;

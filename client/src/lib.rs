@@ -42,6 +42,34 @@
 //!
 //! A record borrows from the batch it came in; [`GroupConsumer::poll_batches`] hands out whole batches undecoded.
 //!
+//! # Transactions
+//!
+//! What a producer with a `transactional.id` sends between [`Producer::begin`] and [`Producer::commit`], to any partitions, is
+//! seen whole or not at all by readers with `isolation.level=read_committed`. Other readers see every record at once, aborted
+//! ones too. A committed transaction survives a power cut, whatever `durability` its topics have.
+//!
+//! | to have | use | example |
+//! |---|---|---|
+//! | no record lost or doubled by the producer's retries | a plain [`Producer`]: no transaction is needed | `produce` |
+//! | several records that count together | [`Producer::begin`], [`commit`](Producer::commit), [`abort`](Producer::abort) | `transfers` |
+//! | records made of other records, each exactly once | [`Transform`] | `transform` |
+//! | the same where one output stands for many records, or the program decides when to commit | a loop with [`Producer::commit_offsets`] and [`GroupConsumer::rewind`] | `exactly_once_by_hand` |
+//! | results in a database, each exactly once | no transaction: keep the offsets in that database, see [`GroupConsumer`] | |
+//!
+//! - **Cost.** A transaction waits for three flushes of the broker's disk in a row, however large it is. For throughput, commit
+//!   about every 100 ms and not after each record. A producer has one transaction at a time.
+//! - **Open transactions hold readers back.** A reader of committed records stops at the first record of one, also where others
+//!   have written behind it. That lasts for at most `transaction.timeout.ms`.
+//! - **One producer for each id.** A new producer fences the one that had its `transactional.id`, and aborts what that has open.
+//!
+//! [`TransactionError::remedy`] says what to do after an error:
+//!
+//! | remedy | when | the program |
+//! |---|---|---|
+//! | [`Abort`](Remedy::Abort) | a record was not written, the transaction timed out, its partitions went to another member | aborts, rewinds its consumer, and does the work again |
+//! | [`Retry`](Remedy::Retry) | no answer within `delivery.timeout.ms`; a commit may have happened | makes the same call again |
+//! | [`GiveUp`](Remedy::GiveUp) | the producer is fenced, or a call was out of turn | ends |
+//!
 //! # Errors
 //!
 //! Each operation has its own error type. `is_retriable()` tells whether the same call may succeed later without a change by
@@ -52,7 +80,8 @@
 //! |---|---|
 //! | sending a record, from `send` to the acknowledgement | `delivery.timeout.ms` |
 //! | room in the buffer, a topic's metadata, a producer's id | `max.block.ms` |
-//! | everything else: commits, offsets, administration | `default.api.timeout.ms` |
+//! | each step of committing or aborting a transaction | `delivery.timeout.ms` |
+//! | everything else: a group's commits, offsets, administration | `default.api.timeout.ms` |
 //! | one request on one connection | `request.timeout.ms` |
 //!
 //! # Standing still
@@ -78,7 +107,7 @@
 //!
 //! | for | see |
 //! |---|---|
-//! | settings of connections, producers, readers, members | [`ClientConfig`], [`Producer`], [`Consumer`], [`GroupConsumer`] |
+//! | settings of connections, producers, readers, members, transforms | [`ClientConfig`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`Transform`] |
 //! | sending, and what became of it | the example `produce` |
 //! | hearing which partitions come and go | [`RebalanceListener`], the example `consume_in_a_group` |
 //! | state per key, committed by hand | the example `keyed_processing` |
@@ -86,9 +115,9 @@
 //!
 //! # Inside
 //!
-//! The layers, top down: `group` over `consumer`, beside `producer` and `admin`; `leaders` and `coordinator` (who answers for a
-//! partition, and for a group); `cluster` (metadata, a connection per broker and shard); `connection` (one socket: frames,
-//! pipelining, subscriptions). Nothing below knows anything above.
+//! The layers, top down: `transform`; `producer` and `admin`; `group`; `consumer`; `leaders` and `coordinator` (who answers for
+//! a partition, and for a group or a transactional id); `cluster` (metadata, a connection per broker and shard); `connection`
+//! (one socket: frames, pipelining, subscriptions). Nothing below knows anything above.
 #![warn(missing_docs)]
 
 mod admin;

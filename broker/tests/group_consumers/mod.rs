@@ -4,7 +4,7 @@
 
 mod commits;
 mod consumer_architecture;
-mod rig;
+pub(crate) mod rig;
 mod sharing;
 mod subscriptions;
 mod trouble;

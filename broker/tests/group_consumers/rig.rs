@@ -36,7 +36,7 @@ const SHORT_SESSIONS: &str = "
 ";
 
 /// A broker that can be killed and started again at the same address.
-pub(super) struct Rig {
+pub(crate) struct Rig {
     folder: TempDir,
     broker: Option<BrokerProcess>,
     address: SocketAddr,
@@ -53,7 +53,7 @@ impl Rig {
     }
 
     /// Starts a broker with further settings.
-    pub(super) fn start_with(settings: &str) -> Self {
+    pub(crate) fn start_with(settings: &str) -> Self {
         Self::start_with_sessions(LONG_SESSIONS, settings)
     }
 
@@ -70,7 +70,7 @@ impl Rig {
         rig
     }
 
-    pub(super) fn start_broker(&mut self) {
+    pub(crate) fn start_broker(&mut self) {
         let settings = self.folder.path().join("settings.toml");
         let options = [
             "--config",
@@ -84,7 +84,7 @@ impl Rig {
         self.broker = Some(broker);
     }
 
-    pub(super) fn kill_broker(&mut self) {
+    pub(crate) fn kill_broker(&mut self) {
         self.broker.take().expect("it runs").kill();
     }
 
@@ -96,7 +96,7 @@ impl Rig {
         self.broker.as_ref().expect("it runs").metrics()
     }
 
-    pub(super) fn create(&self, topic: &str, partitions: i32) -> TopicId {
+    pub(crate) fn create(&self, topic: &str, partitions: i32) -> TopicId {
         self.connect()
             .create_topic(NewTopicBuilder::new(topic, partitions))
     }
@@ -113,7 +113,7 @@ impl Rig {
         }
     }
 
-    pub(super) fn config(&self, group: &str) -> ClientConfig {
+    pub(crate) fn config(&self, group: &str) -> ClientConfig {
         ClientConfig::new()
             .set("bootstrap.servers", self.address)
             .set("group.id", group)
@@ -125,7 +125,7 @@ impl Rig {
             .set("reconnect.backoff.max.ms", 20)
     }
 
-    pub(super) async fn admin(&self) -> Admin {
+    pub(crate) async fn admin(&self) -> Admin {
         let config = ClientConfig::new().set("bootstrap.servers", self.address);
         Admin::new(&config).await.unwrap()
     }
@@ -144,7 +144,7 @@ impl Rig {
     }
 }
 
-pub(super) fn partition(topic: &str, index: i32) -> TopicPartition {
+pub(crate) fn partition(topic: &str, index: i32) -> TopicPartition {
     TopicPartition::new(topic, PartitionIndex::new(index))
 }
 

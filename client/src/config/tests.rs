@@ -6,7 +6,7 @@ use corelog_protocol::{Acks, Compression};
 
 use super::{
     AdminSettings, ConsumerSettings, FetchMode, GroupSettings, KeyHash, Partitioner,
-    ProducerSettings,
+    ProducerSettings, TransformSettings,
 };
 use crate::{AutoOffsetReset, ClientConfig, ConfigError};
 
@@ -177,6 +177,63 @@ fn a_reset_by_duration_is_read_with_its_duration() {
         let error = read(wrong).unwrap_err();
         assert!(error.to_string().contains("by_duration:P"), "{error}");
     }
+}
+
+#[test]
+fn settings_with_which_transactions_cannot_work_are_refused_with_the_remedy() {
+    let producer = config().set("transactional.id", "billing-1");
+    let transform = producer.clone().set("group.id", "billing");
+    let read = TransformSettings::read(&transform).unwrap();
+    assert_eq!(read.commit_interval, Duration::from_millis(100));
+    assert_eq!(
+        read.group.consumer.auto_offset_reset,
+        AutoOffsetReset::Earliest
+    );
+    assert_eq!(
+        read.producer.transactions.unwrap().timeout,
+        Duration::from_secs(60)
+    );
+    for (name, value, remedy) in [
+        ("acks", "1", "or acks=all"),
+        ("acks", "0", "or acks=all"),
+        ("retries", "0", "or retries above 0"),
+        ("max.in.flight.requests.per.connection", "6", "of at most 5"),
+        ("enable.idempotence", "false", "or enable.idempotence=true"),
+        ("transactional.id", " ", "1 to 32767 bytes"),
+        ("transactional.id", &"x".repeat(32_768), "1 to 32767 bytes"),
+        ("transaction.timeout.ms", "0", "from 1 to"),
+    ] {
+        let error = ProducerSettings::read(&producer.clone().set(name, value)).unwrap_err();
+        assert!(error.to_string().contains(remedy), "{error}");
+    }
+    for (name, value, remedy) in [
+        (
+            "isolation.level",
+            "read_uncommitted",
+            "expected read_committed",
+        ),
+        ("enable.auto.commit", "true", "expected false"),
+        (
+            "commit.interval.ms",
+            "60000",
+            "less than transaction.timeout.ms",
+        ),
+        (
+            "comit.interval.ms",
+            "5",
+            "did you mean `commit.interval.ms`",
+        ),
+    ] {
+        let error = TransformSettings::read(&transform.clone().set(name, value)).unwrap_err();
+        assert!(error.to_string().contains(remedy), "{error}");
+    }
+    let error = TransformSettings::read(&config().set("group.id", "billing")).unwrap_err();
+    assert_eq!(error.to_string(), "transactional.id is required");
+    let error = ProducerSettings::read(&config().set("transaction.timeout.ms", 5)).unwrap_err();
+    assert!(
+        error.to_string().ends_with("or a transactional.id"),
+        "{error}"
+    );
 }
 
 /// What a client that is given an unknown setting lists, against the tables that its readers find.

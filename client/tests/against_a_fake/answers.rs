@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use corelog_client::{Acks, ErrorCode, ShardId};
+use corelog_client::{Acks, ErrorCode, IsolationLevel, ShardId};
 use corelog_protocol::native::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse, Frame, FrameKind, Message,
     ProducePartitionResponse, ProduceRequest, ProduceResponse, RouteHint, SubscribeRequest,
@@ -73,6 +73,8 @@ fn append(frame: &Frame, shard: ShardId, state: &mut State) -> ProduceResponse {
     let request = ProduceRequest::decode(&frame.metadata).unwrap();
     let mut partitions = Vec::new();
     for (wanted, bytes) in request.split_payload(&frame.payload).unwrap() {
+        let first = split_batches(&bytes).next().unwrap().unwrap();
+        assert_eq!(first.is_transactional(), request.transactional_id.is_some());
         let home = shard_of(wanted.partition.get());
         let misrouted = home != shard;
         state.seen.misrouted += usize::from(misrouted);
@@ -129,6 +131,7 @@ fn holds(bytes: &[u8], wanted: &[u8]) -> bool {
 fn read(
     state: &mut State,
     wanted: &[FetchPartition],
+    isolation: IsolationLevel,
     max_bytes: usize,
 ) -> (FetchResponse, Bytes, bool) {
     let mut payload = BytesMut::new();
@@ -159,7 +162,12 @@ fn read(
                 partitions.push(answer);
                 continue;
             }
-            match log.read(part.fetch_offset, room) {
+            let mut end = log.end;
+            if isolation == IsolationLevel::ReadCommitted {
+                end = log.stable_end();
+                answer.aborted = log.aborted_from(part.fetch_offset);
+            }
+            match log.read(part.fetch_offset, end, room) {
                 Some(bytes) => {
                     answer.error = ErrorCode::None;
                     answer.length = u32::try_from(bytes.len()).unwrap();
@@ -187,6 +195,7 @@ pub(crate) async fn fetch(frame: &Frame, outlet: &Outlet, shared: &Shared) {
         let (response, payload, urgent) = read(
             &mut shared.state(),
             &request.partitions,
+            request.isolation,
             usize::try_from(request.max_bytes).unwrap(),
         );
         let enough = payload.len() >= usize::try_from(request.min_bytes).unwrap();
@@ -217,8 +226,12 @@ pub(crate) async fn push(
         let mut moved = false;
         for part in wanted.clone().iter().filter(|_| may_push) {
             let most = usize::try_from(request.max_push_bytes).unwrap();
-            let (response, payload, urgent) =
-                read(&mut shared.state(), std::slice::from_ref(part), most);
+            let (response, payload, urgent) = read(
+                &mut shared.state(),
+                std::slice::from_ref(part),
+                request.isolation,
+                most,
+            );
             if payload.is_empty() && !urgent {
                 continue;
             }

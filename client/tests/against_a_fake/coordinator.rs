@@ -13,7 +13,7 @@ use corelog_protocol::native::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopicResponse, OffsetDeleteRequest,
     OffsetDeleteResponse, OffsetDeleteTopicResponse, OffsetFetchPartitionResponse,
     OffsetFetchRequest, OffsetFetchResponse, OffsetFetchTopicResponse, OffsetPartitionError,
-    TopicPartitions,
+    StableOffsetFetchRequest, StableOffsetFetchResponse, TopicPartitions,
 };
 
 use crate::fake::{BROKER, Outlet, Shared, State};
@@ -42,6 +42,10 @@ pub(crate) struct Group {
     pub(crate) events: Vec<String>,
     pub(crate) lookups: usize,
     pub(crate) heartbeats: usize,
+    /// How often it has said that an open transaction holds an offset.
+    pub(crate) unstable_answers: usize,
+    /// It is a broker that does not know StableOffsetFetch.
+    pub(crate) has_no_stable_offsets: bool,
 }
 
 impl Default for Group {
@@ -61,6 +65,8 @@ impl Default for Group {
             events: Vec::new(),
             lookups: 0,
             heartbeats: 0,
+            unstable_answers: 0,
+            has_no_stable_offsets: false,
         }
     }
 }
@@ -125,6 +131,25 @@ pub(crate) fn about_groups(
                 fetch(&request, &mut state)
             };
             outlet.reply(frame, &response, Bytes::new());
+        }
+        ApiKey::StableOffsetFetch if state.group.has_no_stable_offsets => {
+            outlet.refuse(frame, ErrorCode::UnsupportedVersion, "there is no such API");
+        }
+        ApiKey::StableOffsetFetch => {
+            let request = StableOffsetFetchRequest::decode(metadata).unwrap();
+            let mut response = fetch(&request.0, &mut state);
+            for answer in response.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+                if state
+                    .transactions
+                    .pending
+                    .iter()
+                    .any(|it| it.0 == answer.partition.get())
+                {
+                    (answer.error, answer.offset) = (ErrorCode::UnstableOffsetCommit, None);
+                    state.group.unstable_answers += 1;
+                }
+            }
+            outlet.reply(frame, &StableOffsetFetchResponse(response), Bytes::new());
         }
         ApiKey::ListGroups => {
             let group = ListedGroup {
@@ -295,7 +320,7 @@ fn heartbeat(
     }
 }
 
-fn commit(request: &OffsetCommitRequest, state: &mut State) -> OffsetCommitResponse {
+pub(crate) fn commit(request: &OffsetCommitRequest, state: &mut State) -> OffsetCommitResponse {
     let group = &mut state.group;
     // An administrator says none.
     let epoch = request.member.as_ref().map(|member| member.epoch);

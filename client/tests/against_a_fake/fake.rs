@@ -18,6 +18,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::coordinator::{Group, about_groups};
 use crate::log::Topic;
+use crate::transaction_coordinator::{Transactions, about_transactions};
 use crate::{answers, topics};
 
 pub(crate) const BROKER: BrokerId = BrokerId::new(7);
@@ -45,6 +46,7 @@ pub(crate) struct State {
     pub(crate) script: Script,
     pub(crate) seen: Seen,
     pub(crate) group: Group,
+    pub(crate) transactions: Transactions,
     connections: Vec<AbortHandle>,
 }
 
@@ -293,6 +295,8 @@ pub(crate) struct Session {
 }
 
 async fn serve(socket: TcpStream, shared: Arc<Shared>) {
+    // Else a payload waits for the acknowledgement of its head.
+    socket.set_nodelay(true).unwrap();
     let (mut read, mut write) = socket.into_split();
     let (frames, mut outgoing) = mpsc::unbounded_channel::<(BytesMut, Bytes)>();
     let outlet = Outlet { frames };
@@ -391,6 +395,10 @@ async fn handle(
             }
             topics::about_topics(api, &frame, outlet, shared);
         }
+        api @ (ApiKey::FindTransactionCoordinator
+        | ApiKey::InitTransactions
+        | ApiKey::EndTransaction
+        | ApiKey::TransactionOffsetCommit) => about_transactions(api, &frame, outlet, shared)?,
         api if about_groups(api, &frame, session.shard, outlet, shared) => {}
         api => topics::about_topics(api, &frame, outlet, shared),
     }

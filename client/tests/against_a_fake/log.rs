@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use corelog_client::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
-use corelog_protocol::record::{BatchView, patch_base_offset, split_batches};
-use corelog_protocol::{ProducerEpoch, ProducerId, Sequence};
+use corelog_protocol::native::AbortedTransaction;
+use corelog_protocol::record::{BatchView, EndMarker, patch_base_offset, split_batches};
+use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
 
 pub(crate) struct Topic {
     pub(crate) id: TopicId,
@@ -16,6 +17,10 @@ pub(crate) struct Topic {
 pub(crate) struct Partition {
     pub(crate) batches: Vec<Bytes>,
     producers: HashMap<ProducerId, ProducerState>,
+    /// The first offset of each open transaction.
+    open: BTreeMap<ProducerId, Offset>,
+    /// With the offsets of their markers, and in the order of those.
+    aborted: Vec<(AbortedTransaction, Offset)>,
     pub(crate) log_start: Offset,
     pub(crate) end: Offset,
     pub(crate) leader_epoch: LeaderEpoch,
@@ -63,6 +68,8 @@ impl Partition {
         Self {
             batches: Vec::new(),
             producers: HashMap::new(),
+            open: BTreeMap::new(),
+            aborted: Vec::new(),
             log_start: Offset::ZERO,
             end: Offset::ZERO,
             leader_epoch: LeaderEpoch::ZERO,
@@ -81,6 +88,11 @@ impl Partition {
                 let last = known.get() + i64::from(batch.record_count()) - 1;
                 return Ok((known, Offset::new(last)));
             }
+            if batch.is_transactional() {
+                self.open
+                    .entry(batch.producer_id().unwrap())
+                    .or_insert(self.end);
+            }
             let mut bytes = BytesMut::from(batch.bytes());
             patch_base_offset(&mut bytes, self.end, self.leader_epoch);
             self.end = self
@@ -90,6 +102,51 @@ impl Partition {
             self.batches.push(bytes.freeze());
         }
         Ok((first, Offset::new(self.end.get() - 1)))
+    }
+
+    /// Appends a marker, if the producer has a transaction open.
+    pub(crate) fn end_transaction(&mut self, producer_id: ProducerId, outcome: TransactionOutcome) {
+        let Some(first_offset) = self.open.remove(&producer_id) else {
+            return;
+        };
+        if outcome == TransactionOutcome::Abort {
+            self.aborted.push((
+                AbortedTransaction {
+                    producer_id,
+                    first_offset,
+                },
+                self.end,
+            ));
+        }
+        let marker = EndMarker {
+            producer_id,
+            producer_epoch: self.producers[&producer_id].epoch,
+            outcome,
+            coordinator_epoch: 0,
+        };
+        let mut bytes = BytesMut::from(marker.batch(Timestamp::new(1)));
+        patch_base_offset(&mut bytes, self.end, self.leader_epoch);
+        self.batches.push(bytes.freeze());
+        self.end = Offset::new(self.end.get() + 1);
+    }
+
+    pub(crate) fn stable_end(&self) -> Offset {
+        self.open.values().copied().min().unwrap_or(self.end)
+    }
+
+    /// The aborted transactions that end at or behind an offset.
+    pub(crate) fn aborted_from(&self, offset: Offset) -> Vec<AbortedTransaction> {
+        let reaching = self.aborted.iter().filter(|(_, marker)| *marker >= offset);
+        reaching.map(|(aborted, _)| *aborted).collect()
+    }
+
+    /// The values of the transactions that are committed, in a log that has one at a time.
+    pub(crate) fn committed_values(&self) -> Vec<String> {
+        let is_aborted =
+            |at| (self.aborted.iter()).any(|(it, marker)| (it.first_offset..*marker).contains(&at));
+        let records = self.records().into_iter();
+        let committed = records.filter(|(at, ..)| *at < self.stable_end() && !is_aborted(*at));
+        committed.map(|(_, _, value)| value).collect()
     }
 
     /// The first offset of a batch that is here already. Notes a new one, and refuses one that does not follow.
@@ -108,6 +165,9 @@ impl Partition {
         let count = batch.record_count();
         let first = (sequence, count, self.end);
         let Some(producer) = self.producers.get_mut(&id) else {
+            if batch.is_transactional() && sequence != Sequence::ZERO {
+                return Err(ErrorCode::OutOfOrderSequenceNumber);
+            }
             let requests = VecDeque::from([vec![first]]);
             let state = ProducerState { epoch, requests };
             self.producers.insert(id, state);
@@ -144,15 +204,18 @@ impl Partition {
         Ok(None)
     }
 
-    /// Whole batches from the one that holds `offset`, up to about `max_bytes`; none if the offset is not in the log.
-    pub(crate) fn read(&self, offset: Offset, max_bytes: usize) -> Option<Bytes> {
+    /// Whole batches from the one that holds `offset`, up to `end` or about `max_bytes`; none if the offset is not in the log.
+    pub(crate) fn read(&self, offset: Offset, end: Offset, max_bytes: usize) -> Option<Bytes> {
         if offset < self.log_start || offset > self.end {
             return None;
         }
         let mut bytes = BytesMut::new();
         for batch in &self.batches {
             let next = BatchView::parse(batch).unwrap().0.next_offset();
-            if next > offset && (bytes.is_empty() || bytes.len() + batch.len() <= max_bytes) {
+            if next > end {
+                break;
+            } else if next > offset && (bytes.is_empty() || bytes.len() + batch.len() <= max_bytes)
+            {
                 bytes.extend_from_slice(batch);
             } else if next > offset {
                 break;
@@ -209,6 +272,9 @@ impl Partition {
         let mut found = Vec::new();
         for batch in &self.batches {
             let (batch, _) = BatchView::parse(batch).unwrap();
+            if batch.is_control() {
+                continue;
+            }
             let mut scratch = Vec::new();
             for record in batch.records(&mut scratch, 1 << 20).unwrap() {
                 let record = record.unwrap();

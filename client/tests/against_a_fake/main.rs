@@ -5,6 +5,7 @@
 mod admin;
 mod allocations;
 mod answers;
+mod committed_reads;
 mod connecting;
 mod consuming;
 mod coordinator;
@@ -14,6 +15,9 @@ mod group_admin;
 mod group_members;
 mod idempotence;
 mod log;
+mod offsets_in_transactions;
 mod producing;
 mod retrying;
 mod topics;
+mod transaction_coordinator;
+mod transactions;

@@ -32,8 +32,8 @@ impl Producer {
     /// let producer = Producer::new(&config).await?;
     /// producer.begin()?;
     /// // Nobody needs to await the deliveries: `commit` does.
-    /// let _ = producer.send(ProducerRecord::to("debits").key("alice").value("10")).await?;
-    /// let _ = producer.send(ProducerRecord::to("credits").key("bob").value("10")).await?;
+    /// drop(producer.send(ProducerRecord::to("debits").key("alice").value("10")).await?);
+    /// drop(producer.send(ProducerRecord::to("credits").key("bob").value("10")).await?);
     /// producer.commit().await?;
     /// # Ok(())
     /// # }
