@@ -50,8 +50,15 @@ REASONS = [
     ("^Produce 10", r"ErrorCode$", "a batch that breaks off is damaged in transit: it is sent again"),
     ("^Produce 15", r"RecordErrors$", "the error holds for the whole batch, and says so"),
     ("^Produce 17", r"ErrorCode$", "Kafka does not know what to say about a codec that does not exist"),
-    ("^Produce 20", r"LogAppendTimeMs$", "a producer keeps the time that it gave a batch which was stored before"),
+    ("^Produce (20|sequences-./repeated)", r"LogAppendTimeMs$", "a producer keeps the time that it gave a batch which was stored before"),
     (r"^Fetch \d", r"AbortedTransactions$", "none, either way"),
+    # Transactions.
+    ("^ApiVersions", r"ApiKeys\[24\]\.MaxVersion$", "AddPartitionsToTxn from version 4 on is for brokers among themselves"),
+    ("^(InitProducerId zombie-./successor|DescribeTransactions zombie-./fenced)", r"ProducerEpoch$", "Kafka raises it once to fence, and again when the successor asks anew"),
+    ("^EndTxn ends-2/abort-contradicted", r"ErrorCode$", "no client commits what it has aborted; it is told what one is told whose transaction timed out"),
+    ("^(EndTxn markers/abort|InitProducerId markers/before-2)", r"(ErrorCode|ProducerEpoch)$", "an operator's abort ends the whole transaction and fences its producer; Kafka's coordinator does not learn of it"),
+    ("^(Fetch markers/aborted|Produce markers/open-2)", r"(Records|Offset|HighWatermark)$", "so the marker has the next epoch, and no second one follows it"),
+    ("^OffsetFetch offsets-./before-commit-all-stable", r"Topics(\[[^\]]*\])?$", "a partition whose first offset is pending is unstable; Kafka leaves it out unless it is named"),
     # The cluster.
     ("^DescribeQuorum", r"(LogEndOffset|HighWatermark|Nodes)$", "the metadata log is each broker's own"),
     ("^ElectLeaders", r"ReplicaElectionResults\[[^\]]*\]$", "topics of which no partition needed an election"),

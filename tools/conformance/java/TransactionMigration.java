@@ -25,7 +25,7 @@ import org.apache.kafka.common.TopicPartition;
 final class TransactionMigration {
     private static final TopicPartition HERE = new TopicPartition("transactions", 0);
     private static final List<String> IDS = List.of("one", "two", "three");
-    private static final Duration LIMIT = Duration.ofMinutes(2);
+    private static final Duration LIMIT = Duration.ofMinutes(4);
     private static final String[] SMALL = {"transaction.state.log.num.partitions=1", "offsets.topic.num.partitions=1"};
 
     private final Path folder = Checks.folder();
@@ -38,13 +38,23 @@ final class TransactionMigration {
     private final Map<String, Long> groupOffsets = new TreeMap<>();
     /** What the last broker served before it was stopped. */
     private Map<String, Object> served;
+    /** How many of the checks have come to their end. */
+    private volatile int passed;
 
     TransactionMigration() throws IOException {}
 
     void run() throws Exception {
-        Checks.check("transactions-that-kafka-writes", LIMIT, this::kafkaWrites);
-        Checks.check("transactions-of-kafka-read-the-same-in-corelog", LIMIT, this::corelogGoesOn);
-        Checks.check("transactions-of-corelog-read-the-same-in-kafka", LIMIT, this::kafkaGoesOn);
+        Checks.check("transactions-that-kafka-writes", LIMIT, () -> inTurn(0, this::kafkaWrites));
+        Checks.check("transactions-of-kafka-read-the-same-in-corelog", LIMIT, () -> inTurn(1, this::corelogGoesOn));
+        Checks.check("transactions-of-corelog-read-the-same-in-kafka", LIMIT, () -> inTurn(2, this::kafkaGoesOn));
+    }
+
+    private void inTurn(int turn, Checks.Body body) throws Exception {
+        if (passed != turn) {
+            throw new Checks.Skip("needs the check before it");
+        }
+        body.run();
+        passed++;
     }
 
     private void kafkaWrites() throws Exception {

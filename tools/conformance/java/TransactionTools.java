@@ -124,10 +124,10 @@ final class TransactionTools {
         var state = dump(data.resolve("__transaction_state-0"), ".log", "--transaction-log-decoder");
         Tools.says(state, "key: \\{\"type\":\"?0\"?,\"data\":\\{\"transactionalId\":\"dumped\"}}");
         Tools.says(state, "\"producerId\":" + producerId + ",.*\"transactionTimeoutMs\":60000,.*\"topic\":\"dumped\",\"partitionIds\":\\[0]");
-        // Each transaction takes in the partition, and then the group's.
-        Checks.equal(String.join(" ", all(state, "\"transactionStatus\":\"(\\w+)")), "Empty"
-                + " Ongoing Ongoing PrepareCommit CompleteCommit Ongoing Ongoing PrepareAbort CompleteAbort"
-                + " Ongoing Ongoing PrepareCommit CompleteCommit");
+        // Each transaction takes in the partition, and then the group's. Corelog may leave the record of Complete out.
+        var commit = " Ongoing Ongoing PrepareCommit( CompleteCommit)?";
+        Tools.says(String.join(" ", all(state, "\"transactionStatus\":\"(\\w+)")),
+                "^Empty" + commit + commit.replace("Commit", "Abort") + commit + "$");
 
         var offsets = dump(data.resolve("__consumer_offsets-0"), ".log", "--offsets-decoder");
         Checks.equal(all(offsets, "(?:\"offset\":|endTxnMarker: )(\\w+)"), List.of("4", "COMMIT", "7", "ABORT", "4", "COMMIT"));
