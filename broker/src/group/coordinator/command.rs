@@ -165,6 +165,14 @@ impl Command {
         )
     }
 
+    /// The producer to whose transaction it belongs.
+    pub(crate) fn producer(&self) -> Option<Identity> {
+        match self {
+            Self::CommitInTransaction { producer, .. } => Some(*producer),
+            _ => None,
+        }
+    }
+
     /// True where other members may hear of it.
     pub(crate) fn moves_members(&self) -> bool {
         matches!(self, Self::Heartbeat(_) | Self::Join(..) | Self::Leave(_))

@@ -157,10 +157,7 @@ impl Coordinator {
         moment: &Moment<'_>,
     ) -> Decision {
         let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
-        let producer = match &command {
-            Command::CommitInTransaction { producer, .. } => Some(*producer),
-            _ => None,
-        };
+        let producer = command.producer();
         let result = self.decide(group_id, command, moment, &mut records, &mut in_transaction);
         if let Some(producer) = producer {
             for record in &in_transaction {

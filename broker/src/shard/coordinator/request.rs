@@ -40,7 +40,7 @@ pub(super) enum Request {
 impl Request {
     pub(super) fn is_of_a_transaction(&self) -> bool {
         match self {
-            Self::Command { command, .. } => matches!(command, Command::CommitInTransaction { .. }),
+            Self::Command { command, .. } => command.producer().is_some(),
             Self::EndTransaction { .. } => true,
             Self::List { .. } | Self::Committed { .. } => false,
         }

@@ -153,7 +153,7 @@ impl Serving<'_> {
     }
 
     fn take(&mut self, request: Request, topics: &Topics) -> Result<(), Refusal> {
-        let (records, held) = match request {
+        match request {
             Request::Command {
                 group_id,
                 command: Command::Heartbeat(heartbeat),
@@ -167,63 +167,58 @@ impl Serving<'_> {
                     self.ledger.hold(before.into());
                 }
                 let until = now() + patience;
-                return self.heartbeat(&group_id, heartbeat, until, reply, topics);
+                self.heartbeat(&group_id, heartbeat, until, reply, topics)?;
             }
             Request::Command {
                 group_id,
                 command,
                 patience: _,
                 reply,
-            } => {
-                let moment = moment(topics);
-                let mut in_transaction_of = None;
-                if let Command::CommitInTransaction {
-                    producer, sender, ..
-                } = &command
-                {
-                    if let Err(refusal) =
-                        self.transactions.admit(*producer, sender, self.environment)
-                    {
-                        let _ = reply.send(Err(refusal));
-                        return Ok(());
-                    }
-                    in_transaction_of = Some(*producer);
-                }
-                let moves_members = command.moves_members();
-                let decision = self.machine.handle(&group_id, command, &moment);
-                if moves_members && !decision.records.is_empty() {
-                    self.parked.disturb(&group_id);
-                }
-                let offsets = &decision.in_transaction;
-                let held = match (decision.result, in_transaction_of) {
-                    (_, Some(producer)) if !offsets.is_empty() => {
-                        count(offsets, Cause::Somebody, &self.environment.metrics);
-                        self.transactions.add_offsets(producer, offsets, reply)?;
-                        None
-                    }
-                    (Ok(Answer::Later(token)), _) => {
-                        self.waiting.insert(token, reply);
-                        None
-                    }
-                    (result, _) => Some(Held::Command(reply, result)),
-                };
-                (decision.records, held)
-            }
+            } => self.command(&group_id, command, reply, topics)?,
             Request::EndTransaction { marker, reply } => {
-                self.transactions.add_marker(marker, reply);
-                return Ok(());
+                self.transactions.add_marker(marker, reply)
             }
-            Request::List { reply } => (Vec::new(), Some(Held::List(reply, self.machine.list()))),
+            Request::List { reply } => self.ledger.hold(Held::List(reply, self.machine.list())),
             Request::Committed { most, reply } => {
                 let committed = self.machine.all_committed(topics, most);
-                (Vec::new(), Some(Held::Committed(reply, committed)))
+                self.ledger.hold(Held::Committed(reply, committed));
             }
-        };
-        if let Some(held) = held {
-            self.ledger.hold(held);
+        }
+        Ok(())
+    }
+
+    /// Decides about a command that is no heartbeat.
+    fn command(
+        &mut self,
+        group_id: &GroupId,
+        command: Command,
+        reply: Reply<Answer>,
+        topics: &Topics,
+    ) -> Result<(), Refusal> {
+        if let Command::CommitInTransaction {
+            producer, sender, ..
+        } = &command
+            && let Err(refusal) = self.transactions.admit(*producer, sender, self.environment)
+        {
+            let _ = reply.send(Err(refusal));
+            return Ok(());
+        }
+        let (moves_members, producer) = (command.moves_members(), command.producer());
+        let decision = self.machine.handle(group_id, command, &moment(topics));
+        if moves_members && !decision.records.is_empty() {
+            self.parked.disturb(group_id);
+        }
+        let offsets = &decision.in_transaction;
+        match (decision.result, producer) {
+            (_, Some(producer)) if !offsets.is_empty() => {
+                count(offsets, Cause::Somebody, &self.environment.metrics);
+                self.transactions.add_offsets(producer, offsets, reply)?;
+            }
+            (Ok(Answer::Later(token)), _) => drop(self.waiting.insert(token, reply)),
+            (result, _) => self.ledger.hold(Held::Command(reply, result)),
         }
         self.hold_released();
-        self.stage(&records, Cause::Somebody)
+        self.stage(&decision.records, Cause::Somebody)
     }
 
     /// Those who waited for others have their answers; they leave with the others of this turn.

@@ -134,10 +134,7 @@ impl Rig {
             unix_millis: self.unix_millis,
             topics: &self.topics,
         };
-        let producer = match &command {
-            Command::CommitInTransaction { producer, .. } => Some(*producer),
-            _ => None,
-        };
+        let producer = command.producer();
         let decision = self
             .coordinator
             .handle(&GroupId::new(group), command, &moment);
