@@ -35,6 +35,8 @@ mod error;
 mod partitions;
 mod record;
 mod rules;
+#[cfg(test)]
+mod tests;
 mod unrecorded;
 mod waiting;
 

@@ -1,0 +1,335 @@
+//! Random producers of both protocols and their successors, over a network that loses, repeats and delays,
+//! with a coordinator that is killed or loaded again at any point.
+//!
+//! What must hold: no identity has two owners; a transaction has one outcome, in all its partitions and for its
+//! producer; none is committed unless its producer asked for that; every command is answered; and once the
+//! trouble ends, every id commits again and nothing stays open. The rig adds that after every turn the log
+//! brings the same machine back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::catch_unwind;
+use std::time::Duration;
+
+use corelog_protocol::TransactionOutcome::{self, Commit};
+use corelog_protocol::{ProducerEpoch, ProducerId};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use super::producer::{Producer, TIMEOUT_MS, Wish};
+use super::rig::{Answered, Rig, Ticket};
+use crate::log::TopicPartition;
+use crate::partition::{Identity, Marker, Protocol, TransactionalId};
+use crate::runtime::Instant;
+use crate::runtime::sim::seeds;
+use crate::transaction::canary::{Canary, plant};
+use crate::transaction::waiting::PATIENCE;
+use crate::transaction::{Answer, Command, TransactionConfig};
+
+const IDS: [&str; 2] = ["one", "two"];
+const STEPS: usize = 1500;
+const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS as u64);
+
+/// A producer's number, and that of its transaction.
+type Transaction = (usize, usize);
+
+#[derive(Clone)]
+struct Request {
+    transaction: Transaction,
+    number: usize,
+    wish: Wish,
+    command: Command,
+}
+
+struct World {
+    rig: Rig,
+    random: StdRng,
+    is_calm: bool,
+    producers: Vec<Producer>,
+    /// Requests on their way, and those that were held up in a connection that is given up.
+    network: Vec<Request>,
+    held_up: Vec<Request>,
+    handed: BTreeMap<Ticket, (Request, Instant)>,
+    markers: Vec<(TransactionalId, TopicPartition, Marker)>,
+    /// What partitions have open: in which epoch, and whose batches.
+    open: BTreeMap<(TopicPartition, ProducerId), (ProducerEpoch, BTreeSet<Transaction>)>,
+    owners: BTreeMap<Identity, usize>,
+    asked_to_commit: BTreeSet<Transaction>,
+    outcomes: BTreeMap<Transaction, TransactionOutcome>,
+}
+
+impl World {
+    fn step(&mut self) {
+        self.rig.now += Duration::from_millis(1);
+        match self.random.random_range(0..if self.is_calm { 85 } else { 100 }) {
+            0..30 => self.send(),
+            30..55 => self.deliver(),
+            55..70 => self.turn(),
+            70..85 => self.write_marker(),
+            85..90 => self.break_connection(),
+            90..95 => self.deliver_late(),
+            _ => self.trouble(),
+        }
+    }
+
+    fn trouble(&mut self) {
+        match self.random.random_range(0..10) {
+            0..2 => {
+                let id = IDS[self.random.random_range(0..IDS.len())];
+                self.start_producer(id);
+            }
+            2..5 => self.replace_coordinator(),
+            5 => {
+                let open = self.rig.machine.list().into_iter().next();
+                if let Some(it) = open {
+                    let producer = it.producer;
+                    self.rig.hand(&it.transactional_id, Command::Abort { producer });
+                }
+            }
+            6 => self.rig.has_producer_ids = self.random.random_bool(0.7),
+            7 => self.rig.now += TIMEOUT.mul_f64(self.random.random_range(0.0..1.5)),
+            _ => self.rig.now += PATIENCE,
+        }
+    }
+
+    fn start_producer(&mut self, id: &str) {
+        let protocol = [Protocol::V1, Protocol::V2][self.random.random_range(0..2)];
+        // A standby has connected long ago.
+        let connected = self.rig.now - TIMEOUT.mul_f64(self.random.random());
+        let producer = Producer::new(id.try_into().unwrap(), protocol, connected);
+        self.producers.push(producer);
+    }
+
+    fn some_producer(&mut self) -> Option<usize> {
+        let all = 0..self.producers.len();
+        let mut alive: Vec<_> = all.filter(|&it| self.producers[it].wish != Wish::Nothing).collect();
+        take_any(&mut alive, &mut self.random)
+    }
+
+    fn send(&mut self) {
+        let Some(number) = self.some_producer() else {
+            return;
+        };
+        let producer = &mut self.producers[number];
+        let Some(command) = producer.ask() else {
+            return;
+        };
+        let transaction = (number, producer.transaction);
+        if producer.wish == Wish::End(Commit) {
+            self.asked_to_commit.insert(transaction);
+        }
+        self.network.push(Request {
+            transaction,
+            number: producer.request,
+            wish: producer.wish,
+            command,
+        });
+    }
+
+    fn deliver(&mut self) {
+        if let Some(request) = take_any(&mut self.network, &mut self.random) {
+            self.hand(request);
+        }
+    }
+
+    fn deliver_late(&mut self) {
+        if self.random.random_bool(0.3)
+            && let Some(request) = take_any(&mut self.held_up, &mut self.random)
+        {
+            self.hand(request);
+        }
+    }
+
+    fn hand(&mut self, request: Request) {
+        let id = &self.producers[request.transaction.0].id;
+        let ticket = self.rig.hand(id, request.command.clone());
+        self.handed.insert(ticket, (request, self.rig.now));
+    }
+
+    fn break_connection(&mut self) {
+        let Some(number) = self.some_producer() else {
+            return;
+        };
+        let on_its_way = self.network.extract_if(.., |it| it.transaction.0 == number);
+        self.held_up.extend(on_its_way);
+        self.producers[number].reconnect(self.rig.now, &mut self.random);
+    }
+
+    /// The turn that it is in is lost. Its markers are written or not, and none arrives later.
+    fn replace_coordinator(&mut self) {
+        for (_, partition, marker) in std::mem::take(&mut self.markers) {
+            if self.random.random_bool(0.5) {
+                self.end_in(partition, marker);
+            }
+        }
+        let is_reload = self.random.random_bool(0.5);
+        if !is_reload {
+            self.network.clear();
+            self.held_up.clear();
+            for producer in &mut self.producers {
+                producer.reconnect(self.rig.now, &mut self.random);
+            }
+        }
+        self.rig.replace(is_reload);
+        self.turn();
+    }
+
+    fn turn(&mut self) {
+        self.rig.turn();
+        for (ticket, answered) in std::mem::take(&mut self.rig.answers) {
+            if let Some((request, _)) = self.handed.remove(&ticket) {
+                self.answer(request, answered);
+            }
+        }
+        let now = self.rig.now;
+        assert!(self.handed.values().all(|(_, since)| now - *since < PATIENCE));
+        for ending in std::mem::take(&mut self.rig.endings) {
+            let each = ending.partitions.iter();
+            self.markers.extend(each.map(|&it| (ending.id.clone(), it, ending.marker)));
+        }
+    }
+
+    fn answer(&mut self, request: Request, answered: Answered) {
+        let number = request.transaction.0;
+        let is_heard = self.producers[number].request == request.number;
+        if let Ok(Answer::Producer(identity)) = answered {
+            let owner = *self.owners.entry(identity).or_insert(number);
+            assert_eq!(owner, number, "{identity} has two owners");
+        }
+        match (request.wish, request.command) {
+            _ if answered.is_err() => {}
+            (Wish::End(outcome), _) if is_heard => self.decide(request.transaction, outcome),
+            (Wish::Write(partition), Command::Enlist { producer, .. }) => {
+                self.write(partition, producer, request.transaction);
+            }
+            // By the first protocol, a batch that comes late is told by its sequence.
+            (Wish::Write(partition), Command::Verify { producer, .. }) if is_heard => {
+                self.write(partition, producer, request.transaction);
+            }
+            _ => {}
+        }
+        if is_heard {
+            self.producers[number].hear(answered, self.rig.now, &mut self.random);
+        }
+    }
+
+    fn write(&mut self, partition: TopicPartition, by: Identity, transaction: Transaction) {
+        let open = self.open.entry((partition, by.id));
+        let (epoch, batches) = open.or_insert((by.epoch, BTreeSet::new()));
+        assert_eq!(*epoch, by.epoch, "the transaction before is still open");
+        batches.insert(transaction);
+    }
+
+    fn write_marker(&mut self) {
+        if let Some((id, partition, marker)) = take_any(&mut self.markers, &mut self.random) {
+            self.end_in(partition, marker);
+            self.rig.mark(&id, partition);
+        }
+    }
+
+    fn end_in(&mut self, partition: TopicPartition, marker: Marker) {
+        let key = (partition, marker.producer.id);
+        if self.open.get(&key).is_some_and(|(epoch, _)| *epoch == marker.producer.epoch) {
+            for transaction in self.open.remove(&key).unwrap().1 {
+                self.decide(transaction, marker.outcome);
+            }
+        }
+    }
+
+    fn decide(&mut self, transaction: Transaction, outcome: TransactionOutcome) {
+        let first = *self.outcomes.entry(transaction).or_insert(outcome);
+        assert_eq!(first, outcome, "{transaction:?} has two outcomes");
+        let is_asked = outcome != Commit || self.asked_to_commit.contains(&transaction);
+        assert!(is_asked, "{transaction:?} is committed, and nobody asked");
+    }
+
+    fn step_until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        for _ in 0..10 * STEPS {
+            if is_done(self) {
+                return;
+            }
+            self.step();
+        }
+        panic!("it does not happen that {what}");
+    }
+
+    /// The producers die where they stand.
+    fn kill_producers(&mut self) {
+        for producer in &mut self.producers {
+            producer.request += 1;
+            producer.wish = Wish::Nothing;
+        }
+        self.step_until("all is answered", |it| it.network.is_empty() && it.handed.is_empty());
+    }
+}
+
+fn take_any<T>(among: &mut Vec<T>, random: &mut StdRng) -> Option<T> {
+    (!among.is_empty()).then(|| among.swap_remove(random.random_range(0..among.len())))
+}
+
+/// How many transactions were committed.
+fn run(seed: u64, first_epoch: i16) -> usize {
+    let mut world = World {
+        rig: Rig::with(TransactionConfig {
+            id_expiration: TIMEOUT + TIMEOUT / 4,
+            first_epoch: ProducerEpoch::new(first_epoch),
+            ..TransactionConfig::default()
+        }),
+        random: StdRng::seed_from_u64(seed),
+        is_calm: false,
+        producers: Vec::new(),
+        network: Vec::new(),
+        held_up: Vec::new(),
+        handed: BTreeMap::new(),
+        markers: Vec::new(),
+        open: BTreeMap::new(),
+        owners: BTreeMap::new(),
+        asked_to_commit: BTreeSet::new(),
+        outcomes: BTreeMap::new(),
+    };
+    // Away from the beginning of the clock, before which no standby can have connected.
+    world.rig.now += TIMEOUT;
+    IDS.iter().for_each(|id| world.start_producer(id));
+    (0..STEPS).for_each(|_| world.step());
+
+    world.is_calm = true;
+    world.rig.has_producer_ids = true;
+    world.kill_producers();
+    IDS.iter().for_each(|id| world.start_producer(id));
+    world.step_until("every id commits", |it| {
+        let mut newest = it.producers.iter().rev().take(IDS.len());
+        newest.all(|producer| producer.commits > 0)
+    });
+    world.kill_producers();
+    world.rig.now += TIMEOUT;
+    world.step_until("nothing is open", |it| {
+        let machine = &it.rig.machine;
+        machine.open_transactions() == 0 && machine.ending_since().is_none()
+    });
+    assert_eq!(world.open, BTreeMap::new(), "transactions hang");
+    world.outcomes.values().filter(|&&it| it == Commit).count()
+}
+
+#[test]
+fn every_transaction_has_one_outcome_and_every_epoch_one_owner() {
+    let runs = seeds(100);
+    let count = runs.len();
+    let commits: usize = runs.map(|seed| run(seed, 0)).sum();
+    assert!(commits > count * IDS.len(), "none commits in the trouble");
+}
+
+#[test]
+fn the_same_holds_where_the_epochs_end() {
+    for seed in seeds(100) {
+        run(seed, 32_764);
+    }
+}
+
+#[test]
+fn planted_bugs_are_caught() {
+    for canary in [Canary::LateEndTaken, Canary::EpochNotRaised] {
+        plant(Some(canary));
+        let caught = (0..200).find(|&seed| catch_unwind(|| run(seed, 0)).is_err());
+        plant(None);
+        assert!(caught.is_some(), "{canary:?} is not caught");
+    }
+}

@@ -1,0 +1,360 @@
+//! A coordinator with a log and a clock. After every turn it is checked that the log would bring it back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
+use corelog_protocol::{
+    ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TransactionOutcome,
+    TransactionState,
+};
+
+use crate::log::TopicPartition;
+use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage};
+use crate::partition::{Identity, Protocol, TransactionalId};
+use crate::runtime::{Instant, now};
+use crate::transaction::entry::Entry;
+use crate::transaction::{
+    Answer, Command, Coordinator, Description, Ending, Load, Moment, TransactionConfig,
+};
+
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const COORDINATOR_EPOCH: LeaderEpoch = LeaderEpoch::new(5);
+pub(super) const A0: TopicPartition = partition(1, 0);
+pub(super) const A1: TopicPartition = partition(1, 1);
+pub(super) const B0: TopicPartition = partition(2, 0);
+
+/// Tells whose answer it is.
+pub(super) type Ticket = usize;
+pub(super) type Answered = Result<Answer, ErrorCode>;
+
+pub(super) struct Rig {
+    pub machine: Coordinator<Ticket>,
+    pub config: TransactionConfig,
+    pub image: MetadataImage,
+    pub now: Instant,
+    began: Instant,
+    /// The last record of each id.
+    pub log: BTreeMap<TransactionalId, TransactionValue>,
+    pub records: usize,
+    pub answers: BTreeMap<Ticket, Answered>,
+    /// Those whose markers are not written yet.
+    pub endings: Vec<Ending>,
+    /// When the connection was accepted over which commands come.
+    pub connected: Instant,
+    pub has_producer_ids: bool,
+    next_producer_id: i64,
+    tickets: Ticket,
+}
+
+pub(super) const fn partition(topic: u8, index: i32) -> TopicPartition {
+    TopicPartition {
+        topic_id: TopicId::from_bytes([topic; 16]),
+        partition: PartitionIndex::new(index),
+    }
+}
+
+pub(super) fn identity(id: i64, epoch: i16) -> Identity {
+    Identity {
+        id: ProducerId::new(id),
+        epoch: ProducerEpoch::new(epoch),
+    }
+}
+
+/// The id of tests that need only one.
+pub(super) fn the_id() -> TransactionalId {
+    "the-id".try_into().unwrap()
+}
+
+/// Of each topic: the byte of its id, its name and its partitions.
+pub(super) fn image_of(topics: &[(u8, &str, usize)]) -> MetadataImage {
+    let partition = PartitionImage {
+        leader: None,
+        leader_epoch: LeaderEpoch::ZERO,
+        replicas: Vec::new(),
+        in_sync_replicas: Vec::new(),
+        partition_epoch: 0,
+    };
+    let created = topics.iter();
+    let created = created.map(|&(id, name, partitions)| MetadataRecord::TopicCreated {
+        id: TopicId::from_bytes([id; 16]),
+        name: name.to_owned(),
+        internal: false,
+        configs: BTreeMap::new(),
+        partitions: vec![partition.clone(); partitions],
+    });
+    let empty = MetadataImage::empty(BrokerDefaults::default());
+    empty.apply(&created.collect::<Vec<_>>()).unwrap()
+}
+
+impl Rig {
+    pub(super) fn new() -> Self {
+        Self::with(TransactionConfig::default())
+    }
+
+    pub(super) fn with(config: TransactionConfig) -> Self {
+        let (now, image) = (now(), image_of(&[(1, "a", 2), (2, "b", 1)]));
+        let load = Load {
+            config: config.clone(),
+            epoch: COORDINATOR_EPOCH,
+            values: BTreeMap::new(),
+            is_reload: false,
+        };
+        Self {
+            machine: Coordinator::new(load, moment(now, now, &image)),
+            config,
+            image,
+            now,
+            began: now,
+            log: BTreeMap::new(),
+            records: 0,
+            answers: BTreeMap::new(),
+            endings: Vec::new(),
+            connected: now,
+            has_producer_ids: true,
+            next_producer_id: 100,
+            tickets: 0,
+        }
+    }
+
+    /// One whose producer has enlisted [`A0`].
+    pub(super) fn ongoing(protocol: Protocol) -> (Self, Identity) {
+        let mut rig = Self::new();
+        let producer = rig.init(None).unwrap();
+        rig.enlist(producer, &[A0], protocol).unwrap();
+        (rig, producer)
+    }
+
+    /// Hands a command over within a turn.
+    pub(super) fn hand(&mut self, id: &TransactionalId, command: Command) -> Ticket {
+        self.tickets += 1;
+        let moment = moment(self.now, self.began, &self.image);
+        self.machine.handle(id.clone(), command, self.tickets, moment);
+        self.tickets
+    }
+
+    pub(super) fn mark(&mut self, id: &TransactionalId, partition: TopicPartition) {
+        let moment = moment(self.now, self.began, &self.image);
+        self.machine.marked(id, partition, moment);
+    }
+
+    /// Ends a turn: its records are durable, and its answers and endings leave.
+    pub(super) fn turn(&mut self) {
+        let moment = moment(self.now, self.began, &self.image);
+        self.machine.tick(moment);
+        while self.has_producer_ids && self.machine.wants_producer_id() {
+            let id = ProducerId::new(self.next_producer_id);
+            self.machine.supply(id, moment);
+            self.next_producer_id += 1;
+        }
+        let records = self.machine.take_records(self.now);
+        for record in &records {
+            let (key, value) = record.encode().unwrap();
+            let read = TransactionRecord::decode(&key, value.as_deref());
+            let read = read.unwrap().unwrap();
+            let id = read.transactional_id.as_str().try_into().unwrap();
+            match read.value {
+                Some(value) => self.log.insert(id, value),
+                None => self.log.remove(&id),
+            };
+        }
+        self.records += records.len();
+        for (ticket, result) in self.machine.take_answers() {
+            let answered = result.map_err(|error| error.code());
+            assert_eq!(self.answers.insert(ticket, answered), None, "answered twice");
+        }
+        self.endings.extend(self.machine.take_endings());
+        self.assert_the_log_brings_it_back();
+    }
+
+    /// A machine from the log is this one, once it has heard of the same markers.
+    fn assert_the_log_brings_it_back(&self) {
+        let mut loaded = self.load(false);
+        let moment = moment(self.now, self.began, &self.image);
+        for Ending { id, partitions, .. } in loaded.take_endings() {
+            let lacking = &self.machine.entries[&id].partitions;
+            for marked in partitions.into_iter().filter(|&it| !lacking.contains(it)) {
+                loaded.marked(&id, marked, moment);
+            }
+        }
+        let durable = |machine: &Coordinator<Ticket>| {
+            let mut entries = machine.entries.clone();
+            for entry in entries.values_mut() {
+                *entry = Entry {
+                    due: self.now,
+                    updated_ms: 0,
+                    newest_connection: None,
+                    ..entry.clone()
+                };
+            }
+            (entries, machine.open_transactions())
+        };
+        assert_eq!(durable(&loaded), durable(&self.machine));
+    }
+
+    fn load(&self, is_reload: bool) -> Coordinator<Ticket> {
+        let load = Load {
+            config: self.config.clone(),
+            epoch: COORDINATOR_EPOCH,
+            values: self.log.clone(),
+            is_reload,
+        };
+        Coordinator::new(load, moment(self.now, self.began, &self.image))
+    }
+
+    /// Throws the machine away, with the turn that it is in, and makes another from the log.
+    pub(super) fn replace(&mut self, is_reload: bool) {
+        let loaded = self.load(is_reload);
+        for ticket in std::mem::replace(&mut self.machine, loaded).into_replies() {
+            let unavailable = Err(ErrorCode::CoordinatorNotAvailable);
+            self.answers.insert(ticket, unavailable);
+        }
+        self.endings.clear();
+        self.turn();
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.replace(false);
+    }
+
+    pub(super) fn pass(&mut self, time: Duration) {
+        self.now += time;
+        self.turn();
+    }
+
+    /// Further commands come over a new connection. The old one comes out.
+    pub(super) fn reconnect(&mut self) -> Instant {
+        self.now += Duration::from_millis(1);
+        std::mem::replace(&mut self.connected, self.now)
+    }
+
+    pub(super) fn write_markers(&mut self) -> Vec<Ending> {
+        let endings = std::mem::take(&mut self.endings);
+        for ending in &endings {
+            for &partition in &ending.partitions {
+                self.mark(&ending.id, partition);
+            }
+        }
+        self.turn();
+        endings
+    }
+
+    /// A turn with a command that gets no answer in it.
+    #[track_caller]
+    pub(super) fn waits(&mut self, command: Command) -> Ticket {
+        let ticket = self.hand(&the_id(), command);
+        self.turn();
+        assert_eq!(self.answers.get(&ticket), None);
+        ticket
+    }
+
+    /// A turn with a command, and its answer.
+    #[track_caller]
+    pub(super) fn ask(&mut self, command: Command) -> Answered {
+        let ticket = self.hand(&the_id(), command);
+        self.turn();
+        self.answers.remove(&ticket).expect("it does not wait")
+    }
+
+    pub(super) fn init_of(&self, current: Option<Identity>) -> Command {
+        Command::Init {
+            current,
+            timeout_ms: TIMEOUT.as_millis() as i32,
+            connected: self.connected,
+        }
+    }
+
+    pub(super) fn enlist_of(
+        &self,
+        producer: Identity,
+        partitions: &[TopicPartition],
+        protocol: Protocol,
+    ) -> Command {
+        Command::Enlist {
+            producer,
+            partitions: partitions.to_vec(),
+            protocol,
+            connected: self.connected,
+        }
+    }
+
+    pub(super) fn end_of(
+        &self,
+        producer: Identity,
+        outcome: TransactionOutcome,
+        protocol: Protocol,
+    ) -> Command {
+        Command::End {
+            producer,
+            outcome,
+            protocol,
+            connected: self.connected,
+        }
+    }
+
+    #[track_caller]
+    pub(super) fn init(&mut self, current: Option<Identity>) -> Result<Identity, ErrorCode> {
+        self.ask(self.init_of(current)).map(producer_of)
+    }
+
+    #[track_caller]
+    pub(super) fn enlist(
+        &mut self,
+        producer: Identity,
+        partitions: &[TopicPartition],
+        protocol: Protocol,
+    ) -> Result<(), ErrorCode> {
+        let answered = self.ask(self.enlist_of(producer, partitions, protocol));
+        answered.map(|answer| assert_eq!(answer, Answer::Done))
+    }
+
+    #[track_caller]
+    pub(super) fn verify(
+        &mut self,
+        producer: Identity,
+        partition: TopicPartition,
+    ) -> Result<(), ErrorCode> {
+        let answered = self.ask(Command::Verify {
+            producer,
+            partition,
+        });
+        answered.map(|answer| assert_eq!(answer, Answer::Done))
+    }
+
+    #[track_caller]
+    pub(super) fn end(
+        &mut self,
+        producer: Identity,
+        outcome: TransactionOutcome,
+        protocol: Protocol,
+    ) -> Result<Identity, ErrorCode> {
+        let answered = self.ask(self.end_of(producer, outcome, protocol));
+        answered.map(producer_of)
+    }
+
+    pub(super) fn describe(&mut self) -> Description {
+        match self.ask(Command::Describe) {
+            Ok(Answer::Described(description)) => description,
+            other => panic!("a description was asked for: {other:?}"),
+        }
+    }
+
+    pub(super) fn state(&mut self) -> TransactionState {
+        self.describe().state
+    }
+}
+
+fn producer_of(answer: Answer) -> Identity {
+    match answer {
+        Answer::Producer(producer) => producer,
+        other => panic!("a producer was asked for: {other:?}"),
+    }
+}
+
+fn moment(now: Instant, began: Instant, image: &MetadataImage) -> Moment<'_> {
+    Moment {
+        now,
+        unix_millis: 1_700_000_000_000 + (now - began).as_millis() as i64,
+        image,
+    }
+}
