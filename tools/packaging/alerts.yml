@@ -31,3 +31,11 @@ groups:
         for: 1h
         annotations:
           summary: At this rate the disk is full within a day. Add room, or shorten the retention of the largest topics.
+      - alert: CorelogTransactionCannotEnd
+        expr: max by (instance) (corelog_transaction_ending_max_seconds) > 60
+        annotations:
+          summary: A partition does not take the marker of a transaction, whose producer waits. The broker's log names both.
+      - alert: CorelogHangingTransactionAborted
+        expr: sum by (instance) (increase(corelog_transactions_hanging_aborted_total[1h])) > 0
+        annotations:
+          summary: A transaction that no coordinator knew was aborted. Its records in other partitions may be committed.
