@@ -41,6 +41,12 @@ impl ProducerIds {
         self.block.set(block);
         id
     }
+
+    /// For a shard without a controller.
+    #[cfg(test)]
+    pub(super) fn set_block(&self, block: ProducerIdBlock) {
+        self.block.set(block);
+    }
 }
 
 impl ShardState {

@@ -19,6 +19,8 @@ mod hanging;
 mod load;
 mod markers;
 mod serve;
+#[cfg(test)]
+mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

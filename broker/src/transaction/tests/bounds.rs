@@ -32,7 +32,10 @@ fn partitions_that_do_not_fit_a_record_are_refused_and_the_transaction_goes_on()
     let (mut rig, producer) = Rig::ongoing(V2);
     rig.image = image_of(&[(1, "a", too_many)]);
     let all: Vec<_> = (0..too_many).map(|it| partition(1, it as i32)).collect();
-    assert_eq!(rig.enlist(producer, &all, V2), Err(ErrorCode::PolicyViolation));
+    assert_eq!(
+        rig.enlist(producer, &all, V2),
+        Err(ErrorCode::PolicyViolation)
+    );
     assert_eq!(rig.describe().partitions, [A0]);
     // Large records end their turn.
     rig.hand(&the_id(), rig.enlist_of(producer, &all[..too_many / 2], V2));

@@ -32,7 +32,10 @@ fn the_last_end_marks_with_the_epoch_behind_and_gives_a_new_id_also_after_a_rest
     assert_eq!(rig.end(producer, Commit, V2), Ok(next));
     assert_eq!(rig.describe().producer, identity(100, 32_767));
     let marker = rig.write_markers()[0].marker;
-    assert_eq!((marker.producer, marker.epoch_after), (producer, ProducerEpoch::MAX));
+    assert_eq!(
+        (marker.producer, marker.epoch_after),
+        (producer, ProducerEpoch::MAX)
+    );
     rig.pass(TIMEOUT);
     rig.restart();
     assert_eq!(rig.end(producer, Commit, V2), Ok(next));
@@ -61,7 +64,10 @@ fn a_fence_at_the_last_epoch_gives_the_heir_a_new_id() {
     let (mut rig, producer) = at_the_last_epoch();
     rig.enlist(producer, &[A0], V1).unwrap();
     let heir = rig.waits(rig.init_of(None));
-    assert_eq!(rig.write_markers()[0].marker.epoch_after, ProducerEpoch::MAX);
+    assert_eq!(
+        rig.write_markers()[0].marker.epoch_after,
+        ProducerEpoch::MAX
+    );
     assert_eq!(rig.answers[&heir], Ok(Answer::Producer(identity(101, 0))));
 }
 

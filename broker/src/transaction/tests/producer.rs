@@ -1,7 +1,7 @@
 //! A producer of either protocol for random runs: it does what a client does, one request at a time.
 
-use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::ErrorCode;
+use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -114,17 +114,27 @@ impl Producer {
                 write
             }
             (Ok(_), Wish::Add(partition)) => Wish::Write(partition),
-            (Ok(_), _) => [write, write, Wish::End(Commit), Wish::End(Abort)][random.random_range(0..4)],
-            (Err(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorNotAvailable), wish) => wish,
+            (Ok(_), _) => {
+                [write, write, Wish::End(Commit), Wish::End(Abort)][random.random_range(0..4)]
+            }
+            (Err(ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorNotAvailable), wish) => {
+                wish
+            }
             (Err(ErrorCode::NotCoordinator), wish) => {
                 self.connected = now;
                 wish
             }
-            (Err(ErrorCode::TransactionAbortable), wish) if wish != Wish::End(Abort) => self.way_out(),
+            (Err(ErrorCode::TransactionAbortable), wish) if wish != Wish::End(Abort) => {
+                self.way_out()
+            }
             // It may only have timed out.
             (Err(ErrorCode::ProducerFenced), wish) if wish != Wish::Init => Wish::Init,
-            (Err(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping), _) => Wish::Nothing,
-            (Err(code), wish) => panic!("a producer that keeps the rules is told {code:?} to {wish:?}"),
+            (Err(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping), _) => {
+                Wish::Nothing
+            }
+            (Err(code), wish) => {
+                panic!("a producer that keeps the rules is told {code:?} to {wish:?}")
+            }
         };
     }
 

@@ -60,7 +60,10 @@ struct World {
 impl World {
     fn step(&mut self) {
         self.rig.now += Duration::from_millis(1);
-        match self.random.random_range(0..if self.is_calm { 85 } else { 100 }) {
+        match self
+            .random
+            .random_range(0..if self.is_calm { 85 } else { 100 })
+        {
             0..30 => self.send(),
             30..55 => self.deliver(),
             55..70 => self.turn(),
@@ -82,7 +85,8 @@ impl World {
                 let open = self.rig.machine.list().into_iter().next();
                 if let Some(it) = open {
                     let producer = it.producer;
-                    self.rig.hand(&it.transactional_id, Command::Abort { producer });
+                    self.rig
+                        .hand(&it.transactional_id, Command::Abort { producer });
                 }
             }
             6 => self.rig.has_producer_ids = self.random.random_bool(0.7),
@@ -101,7 +105,9 @@ impl World {
 
     fn some_producer(&mut self) -> Option<usize> {
         let all = 0..self.producers.len();
-        let mut alive: Vec<_> = all.filter(|&it| self.producers[it].wish != Wish::Nothing).collect();
+        let mut alive: Vec<_> = all
+            .filter(|&it| self.producers[it].wish != Wish::Nothing)
+            .collect();
         take_any(&mut alive, &mut self.random)
     }
 
@@ -181,10 +187,15 @@ impl World {
             }
         }
         let now = self.rig.now;
-        assert!(self.handed.values().all(|(_, since)| now - *since < PATIENCE));
+        assert!(
+            self.handed
+                .values()
+                .all(|(_, since)| now - *since < PATIENCE)
+        );
         for ending in std::mem::take(&mut self.rig.endings) {
             let each = ending.partitions.iter();
-            self.markers.extend(each.map(|&it| (ending.id.clone(), it, ending.marker)));
+            self.markers
+                .extend(each.map(|&it| (ending.id.clone(), it, ending.marker)));
         }
     }
 
@@ -228,7 +239,11 @@ impl World {
 
     fn end_in(&mut self, partition: TopicPartition, marker: Marker) {
         let key = (partition, marker.producer.id);
-        if self.open.get(&key).is_some_and(|(epoch, _)| *epoch == marker.producer.epoch) {
+        if self
+            .open
+            .get(&key)
+            .is_some_and(|(epoch, _)| *epoch == marker.producer.epoch)
+        {
             for transaction in self.open.remove(&key).unwrap().1 {
                 self.decide(transaction, marker.outcome);
             }
@@ -258,7 +273,9 @@ impl World {
             producer.request += 1;
             producer.wish = Wish::Nothing;
         }
-        self.step_until("all is answered", |it| it.network.is_empty() && it.handed.is_empty());
+        self.step_until("all is answered", |it| {
+            it.network.is_empty() && it.handed.is_empty()
+        });
     }
 }
 

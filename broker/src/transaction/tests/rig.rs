@@ -129,7 +129,8 @@ impl Rig {
     pub(super) fn hand(&mut self, id: &TransactionalId, command: Command) -> Ticket {
         self.tickets += 1;
         let moment = moment(self.now, self.began, &self.image);
-        self.machine.handle(id.clone(), command, self.tickets, moment);
+        self.machine
+            .handle(id.clone(), command, self.tickets, moment);
         self.tickets
     }
 
@@ -161,7 +162,11 @@ impl Rig {
         self.records += records.len();
         for (ticket, result) in self.machine.take_answers() {
             let answered = result.map_err(|error| error.code());
-            assert_eq!(self.answers.insert(ticket, answered), None, "answered twice");
+            assert_eq!(
+                self.answers.insert(ticket, answered),
+                None,
+                "answered twice"
+            );
         }
         self.endings.extend(self.machine.take_endings());
         self.assert_the_log_brings_it_back();

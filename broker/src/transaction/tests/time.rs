@@ -21,7 +21,10 @@ fn a_transaction_times_out_from_its_first_partition_on() {
     rig.pass(MOMENT);
     let ending = rig.write_markers().remove(0);
     assert_eq!(ending.partitions, [A0, B0]);
-    assert_eq!((ending.marker.producer, ending.marker.outcome), (producer, Abort));
+    assert_eq!(
+        (ending.marker.producer, ending.marker.outcome),
+        (producer, Abort)
+    );
     assert_eq!(ending.marker.epoch_after.get(), 1);
     assert_eq!(rig.machine.take_tally().timeouts, 1);
 }
@@ -80,9 +83,15 @@ fn an_id_expires_between_two_transactions_and_its_producer_is_refused() {
     rig.pass(MOMENT);
     assert!(rig.log.is_empty());
     assert_eq!(rig.machine.next_deadline(), None);
-    assert_eq!(rig.enlist(producer, &[A0], V2), Err(InvalidProducerIdMapping));
+    assert_eq!(
+        rig.enlist(producer, &[A0], V2),
+        Err(InvalidProducerIdMapping)
+    );
     assert_eq!(rig.init(None), Ok(identity(101, 0)));
-    assert_eq!(rig.enlist(producer, &[A0], V2), Err(InvalidProducerIdMapping));
+    assert_eq!(
+        rig.enlist(producer, &[A0], V2),
+        Err(InvalidProducerIdMapping)
+    );
 }
 
 #[test]
