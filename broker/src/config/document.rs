@@ -33,7 +33,7 @@ The broker does not start with an unknown name, or with a value that is not allo
 
 /// The broker's settings, by what somebody looks for. Each belongs to the first area that names it, or the
 /// beginning of its name.
-const AREAS: [(&str, &[&str]); 10] = [
+const AREAS: [(&str, &[&str]); 11] = [
     (
         "Addresses",
         &["listen", "advertised.", "kafka.", "http.listen"],
@@ -66,6 +66,7 @@ const AREAS: [(&str, &[&str]); 10] = [
         ],
     ),
     ("Groups and their offsets", &["offset", "group."]),
+    ("Transactions", &["transaction"]),
     ("Metrics", &["metrics."]),
 ];
 

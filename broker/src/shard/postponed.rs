@@ -57,6 +57,7 @@ impl ShardState {
         let tried = to_open.len();
         self.open(to_open).await;
         self.start_coordinators();
+        self.start_transaction_coordinators();
         self.raise_leader_epochs();
         let opened = tried.saturating_sub(self.postponed.partitions.borrow().len());
         if opened > 0 {

@@ -96,7 +96,11 @@ impl Step<'_> {
 }
 
 impl Entry {
-    pub(super) fn new(timeout_ms: i32, step: &mut Step<'_>) -> Result<Self, NoSpareId> {
+    pub(super) fn new(
+        timeout_ms: i32,
+        connected: Instant,
+        step: &mut Step<'_>,
+    ) -> Result<Self, NoSpareId> {
         let mut entry = Self {
             current: step.new_producer()?,
             last: None,
@@ -107,7 +111,7 @@ impl Entry {
             started_ms: None,
             updated_ms: step.moment.unix_millis,
             due: step.moment.now,
-            newest_connection: None,
+            newest_connection: Some(connected),
         };
         entry.enter(Phase::Empty, step);
         Ok(entry)

@@ -64,11 +64,15 @@ pub(super) fn decide_unknown(
     step: &mut Step<'_>,
 ) -> Result<Entry, Halt> {
     let error = match *command {
-        Command::Init { timeout_ms, .. } => {
+        Command::Init {
+            timeout_ms,
+            connected,
+            ..
+        } => {
             check_timeout(timeout_ms, step.config)?;
             let max = step.config.ids_max;
             if ids < max {
-                return Ok(Entry::new(timeout_ms, step)?);
+                return Ok(Entry::new(timeout_ms, connected, step)?);
             }
             TransactionError::TooManyIds { max }
         }
@@ -99,8 +103,8 @@ impl Entry {
             Command::Init {
                 current,
                 timeout_ms,
-                ..
-            } => self.init(current, timeout_ms, step),
+                connected,
+            } => self.init(current, timeout_ms, connected, step),
             Command::Enlist {
                 producer,
                 ref partitions,
@@ -156,6 +160,7 @@ impl Entry {
         &mut self,
         by: Option<Identity>,
         timeout_ms: i32,
+        connected: Instant,
         step: &mut Step<'_>,
     ) -> Result<Answer, Halt> {
         check_timeout(timeout_ms, step.config)?;
@@ -179,6 +184,8 @@ impl Entry {
         }
         self.last = by;
         self.timeout_ms = timeout_ms;
+        // However old it is: a standby may have connected long ago.
+        self.newest_connection = Some(connected);
         self.hand_over(step)
     }
 

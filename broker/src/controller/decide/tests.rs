@@ -497,6 +497,23 @@ fn the_clusters_own_topics_keep_their_number_of_partitions() {
 }
 
 #[test]
+fn the_topic_of_transactions_stays_and_stays_durable() {
+    let (image, _) = create(&image_of_brokers(&[1]), &[topic(TRANSACTIONS_TOPIC)]);
+    let own = image.topic(TRANSACTIONS_TOPIC).unwrap();
+    let alter = |name, value| AlterTopic {
+        name: TRANSACTIONS_TOPIC.to_owned(),
+        changes: config_changes(&[(name, Some(value))]),
+    };
+    assert!(check_internal(own, &alter("segment.ms", "60000")).is_ok());
+    for (name, value) in [("durability", "written"), ("cleanup.policy", "delete")] {
+        let checked = check_internal(own, &alter(name, value));
+        assert_eq!(refusal(&checked).0, ErrorCode::InvalidTopicException);
+    }
+    let by_name = TopicSelector::Name(TRANSACTIONS_TOPIC.to_owned());
+    assert_eq!(delete_topics(&image, &[by_name]).records, []);
+}
+
+#[test]
 fn validating_more_partitions_checks_all_and_adds_none() {
     let (image, _) = create(&image_of_brokers(&[1]), &[topic("a"), topic("b")]);
     let command = Command::CreatePartitions {

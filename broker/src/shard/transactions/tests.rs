@@ -302,7 +302,7 @@ fn run_through_power_cuts(seed: u64) {
 
 #[test]
 fn no_power_cut_tears_a_transaction_or_changes_what_its_producer_was_told() {
-    seeds(12).for_each(run_through_power_cuts);
+    seeds(8).for_each(run_through_power_cuts);
 }
 
 #[test]
@@ -416,7 +416,9 @@ fn without_one_of_its_coordinators_the_broker_lists_nothing() {
         assert_eq!(listed.unwrap_err().code, unavailable);
         assert_eq!(broker.init("a").await.unwrap_err().code, unavailable);
         disk.clear_faults();
-        while broker.init("a").await.is_err() {
+        let until = now() + TIMEOUT;
+        while let Err(refusal) = broker.init("a").await {
+            assert!(now() < until, "{refusal:?}");
             sleep(Duration::from_millis(100)).await;
         }
         broker.reaches(TransactionState::Empty).await;

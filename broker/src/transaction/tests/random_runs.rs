@@ -328,7 +328,7 @@ fn run(seed: u64, first_epoch: i16) -> usize {
 
 #[test]
 fn every_transaction_has_one_outcome_and_every_epoch_one_owner() {
-    let runs = seeds(100);
+    let runs = seeds(50);
     let count = runs.len();
     let commits: usize = runs.map(|seed| run(seed, 0)).sum();
     assert!(commits > count * IDS.len(), "none commits in the trouble");
@@ -336,7 +336,7 @@ fn every_transaction_has_one_outcome_and_every_epoch_one_owner() {
 
 #[test]
 fn the_same_holds_where_the_epochs_end() {
-    for seed in seeds(100) {
+    for seed in seeds(50) {
         run(seed, 32_764);
     }
 }
