@@ -40,4 +40,5 @@ mod startup_refusals;
 mod stopping;
 mod subscribe;
 mod timestamps;
+mod transaction_requests;
 mod transactions;

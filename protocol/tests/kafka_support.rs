@@ -52,7 +52,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "Waits for the end of the transaction before, for 500 ms at most. 4 and 5 are for brokers"
         }
         KafkaApi::WriteTxnMarkers => {
-            "Only to abort. A transaction that its coordinator still has is aborted in all of its partitions"
+            "Only to abort, in at most 2,000 partitions. A transaction that its coordinator still has is aborted in all of its partitions"
         }
         KafkaApi::ListTransactions => {
             "Patterns are of RE2's kind. With `kafka.shard.listeners` a node answers for its own cores"

@@ -6,8 +6,7 @@ use std::time::Duration;
 use corelog_protocol::kafka::messages::fetch::FetchPartition;
 use corelog_protocol::kafka::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, ListGroupsRequest,
-    ListGroupsResponse, MetadataResponse, ProduceRequest, SaslHandshakeRequest,
-    SaslHandshakeResponse,
+    ListGroupsResponse, MetadataResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{Compression, ErrorCode};

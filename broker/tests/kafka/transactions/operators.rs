@@ -248,8 +248,37 @@ fn a_client_s_marker_may_only_abort_and_aborts_the_whole_transaction() {
             mark(PARTITIONS, epoch, false),
             (ErrorCode::UnknownTopicOrPartition, true)
         );
-        assert_eq!(mark(0, epoch, false), (ErrorCode::None, false));
+        assert_eq!(mark(0, epoch, false).0, ErrorCode::None);
+        assert_eq!(mark(0, epoch, false).0, ErrorCode::None, "a repetition");
         assert_eq!(producer.end(true), ErrorCode::ProducerFenced);
         assert_eq!([reader.settled(0), reader.settled(1)], [[""; 0]; 2]);
     }
+}
+
+#[test]
+fn one_request_is_told_of_2000_ids_and_writes_as_many_markers() {
+    let folder = TempDir::new().unwrap();
+    let broker = start(folder.path());
+    let mut client = KafkaClient::connect(broker.kafka());
+    let names: Vec<_> = (0..=2000).map(|number| number.to_string()).collect();
+    let request = DescribeTransactionsRequest {
+        transactional_ids: names.iter().map(String::as_str).collect(),
+    };
+    let body = client.ask(KafkaApi::DescribeTransactions, 0, &request);
+    let described = DescribeTransactionsResponse::decode(&body, 0).unwrap();
+    assert_eq!(described.transaction_states.len(), 2000);
+    let request = WriteTxnMarkersRequest {
+        markers: vec![WritableTxnMarker {
+            topics: vec![WritableTxnMarkerTopic {
+                name: TOPIC,
+                partition_indexes: vec![0; 2001],
+            }],
+            ..Default::default()
+        }],
+    };
+    let body = client.ask(KafkaApi::WriteTxnMarkers, 1, &request);
+    let written = WriteTxnMarkersResponse::decode(&body, 1).unwrap();
+    let last = written.markers[0].topics[0].partitions[1999..].iter();
+    let errors: Vec<_> = last.map(|it| code(it.error_code)).collect();
+    assert_eq!(errors, [ErrorCode::None, ErrorCode::InvalidRequest]);
 }

@@ -14,15 +14,23 @@ use super::{error_of, identity, partition};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 
+/// Markers that one request may have written: each of them asks a partition and every coordinator.
+const MARKERS_MAX: usize = 2000;
+
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: WriteTxnMarkersRequest<'_> = call.decode()?;
+    let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in &request.markers {
         let mut topics = Vec::with_capacity(marker.topics.len());
         for topic in &marker.topics {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for &partition_index in &topic.partition_indexes {
-                let error = abort(call, marker, topic.name, partition_index).await;
+                asked += 1;
+                let error = match asked <= MARKERS_MAX {
+                    true => abort(call, marker, topic.name, partition_index).await,
+                    false => ErrorCode::InvalidRequest,
+                };
                 partitions.push(WritableTxnMarkerPartitionResult {
                     partition_index,
                     error_code: call.code(error),
@@ -54,6 +62,8 @@ async fn abort(call: &Call, marker: &WritableTxnMarker<'_>, topic: &str, index: 
         return ErrorCode::InvalidProducerEpoch;
     };
     match error_of(&router.abort_transaction(partition, producer).await) {
+        // Nothing is open, perhaps because this request is a repetition. Kafka takes such a marker, to no effect.
+        ErrorCode::InvalidTxnState => ErrorCode::None,
         // Kafka's tools ask a partition's leader, and know only the errors of one.
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::CoordinatorLoadInProgress
