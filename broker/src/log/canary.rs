@@ -39,6 +39,8 @@ canaries! {
     SourcesRemovedBeforeSwap,
     /// Compaction remembers how far it came before it has come there.
     FirstDirtyBeforeSwap,
+    /// Compaction lets a marker go although a batch of its transaction is left.
+    MarkerCompactedBeforeItsRecords,
     /// A checkpoint remembers batches of producers that are in memory only.
     ProducersAheadOfCheckpoint,
     /// A start does not mind the producers of batches that no checkpoint covers.

@@ -1,6 +1,6 @@
 //! One compaction of one log: the shell around [`Round`].
 
-use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_protocol::record::BatchView;
@@ -9,6 +9,7 @@ use corelog_protocol::{Offset, Timestamp};
 use super::Compaction;
 use super::cleaned::Output;
 use super::key_map::KeyMap;
+use super::last_batches::LastBatches;
 use super::plan::{ClosedSegment, GroupLimits, groups};
 use super::rewrite::{Outcome, Round};
 use super::scratch::Scratch;
@@ -18,6 +19,7 @@ use super::swap::swap;
 use crate::log::canary::{Canary, is_planted};
 use crate::log::options::CompactionConfig;
 use crate::log::partition::{PartitionLog, first_dirty};
+use crate::log::producers::Run;
 use crate::log::segments::Segment;
 use crate::runtime::{Charge, unix_millis, yield_now};
 
@@ -27,8 +29,6 @@ const TURN_BYTES: usize = 64 << 10;
 const SMALLEST_MAP: usize = 256 << 10;
 /// Sources of one segment, all open at a time.
 const LARGEST_GROUP: usize = 64;
-/// Put behind a segment's base offset: the aborted transactions that end in it.
-const ABORTED: &str = ".txnindex";
 
 /// What is compacted, and by which rules.
 pub(super) struct Job<'a> {
@@ -45,12 +45,12 @@ pub(super) struct Job<'a> {
 
 impl Job<'_> {
     /// Compacts from the first dirty offset on, as far as the key map reaches.
-    pub(super) async fn run(mut self) -> Result<(), Stop> {
-        self.find_aborted().await?;
+    pub(super) async fn run(self) -> Result<(), Stop> {
         let end = self.closed.last().map_or(self.first_dirty, |last| last.end);
         let (map, _charge) = self.take_map(end).await?;
         let now = Timestamp::new(unix_millis());
-        let mut round = Round::new(map, self.first_dirty, now, self.config.delete_retention);
+        let (last_batches, retention) = (self.last_batches(end), self.config.delete_retention);
+        let mut round = Round::new(map, last_batches, self.first_dirty, now, retention);
         let mut turn = Turn::default();
         let mut scratch = Scratch::take(&self.compaction.resources.memory).await?;
         self.note_keys(&mut round, end, &mut scratch, &mut turn)
@@ -58,7 +58,7 @@ impl Job<'_> {
         let fill = round.map().fill_percent();
         self.compaction.map_fill_percent.set(fill);
         if is_planted(Canary::FirstDirtyBeforeSwap) {
-            self.remember(round.end()).await?;
+            self.remember(&round).await?;
         }
         let reached = self.closed.iter().take_while(|it| it.base < round.end());
         let reached = reached.count();
@@ -72,28 +72,49 @@ impl Job<'_> {
             }
         };
         for group in groups(&self.closed[..reached], limits) {
-            self.rewrite(&mut round, &self.segments[group], &mut scratch, &mut turn)
+            self.rewrite(&mut round, group, &mut scratch, &mut turn)
                 .await?;
         }
-        self.remember(round.end()).await
+        self.remember(&round).await
     }
 
-    /// Looks which segments have a list of aborted transactions, `<base>.txnindex`. Nothing here writes
-    /// one; a folder that was taken over may hold some.
-    async fn find_aborted(&mut self) -> Result<(), Stop> {
-        let folder = self.log.folder();
-        let entries = self.compaction.resources.storage.list(folder).await;
-        let entries = entries.map_err(|error| {
-            tracing::warn!(path = %folder.display(), "not compacted now: {error}");
-            Stop::Ended
-        })?;
-        let names = entries.iter().map(|entry| entry.name.as_str());
-        let bases = names.filter_map(|name| name.strip_suffix(ABORTED)?.parse().ok());
-        let bases: BTreeSet<_> = bases.filter_map(Offset::from_sentinel).collect();
-        for closed in &mut self.closed {
-            closed.has_aborted = bases.contains(&closed.base);
+    /// Where the producers stand that the log remembers.
+    fn last_batches(&self, end: Offset) -> LastBatches {
+        let mut last_batches = LastBatches::default();
+        for producer in self.log.state().producers().iter() {
+            let last_record = producer.runs().last().map(Run::last_offset);
+            last_batches.remember((producer.id(), producer.epoch()), last_record, end);
         }
+        last_batches
+    }
+
+    /// Tells the round which transactions of a segment were aborted. Their markers may be anywhere
+    /// behind it, in the active segment too.
+    async fn find_aborted(&self, round: &mut Round, closed: &ClosedSegment) -> Result<(), Stop> {
+        let aborted = self.log.aborted_within(closed.base, closed.end).await;
+        let aborted = aborted.map_err(|error| Stop::no_list(self.log.folder(), &error))?;
+        let aborted = aborted.iter();
+        round.expect_aborted(aborted.map(|it| (it.producer_id, it.first_offset..=it.last_offset)));
         Ok(())
+    }
+
+    /// Ends the round where the clean part holds a transaction that was passed over when it was
+    /// compacted: its records are not superseded yet, and would outlive their tombstones. The next
+    /// round takes the whole log for dirty.
+    async fn check_clean_part(&self, round: &Round, batch: &BatchView<'_>) -> Result<(), Stop> {
+        let is_first = batch.is_transactional() && !round.met_transactions();
+        if !is_first || batch.base_offset() >= self.first_dirty {
+            return Ok(());
+        }
+        let (storage, folder) = (&self.compaction.resources.storage, self.log.folder());
+        let _nobody_cuts = self.log.rearranging.acquire(1).await;
+        if !first_dirty::leaves_transactions_out(storage, folder).await {
+            return Ok(());
+        }
+        let forgotten = first_dirty::forget(storage, folder).await;
+        forgotten.map_err(|error| Stop::failed("remove", folder, &error))?;
+        self.log.compaction.set_first_dirty(Offset::ZERO);
+        Err(Stop::Ended)
     }
 
     /// A map with room for every offset there is, or as much as the configuration and the memory
@@ -132,6 +153,7 @@ impl Job<'_> {
             if closed.end <= self.first_dirty {
                 continue;
             }
+            self.find_aborted(round, closed).await?;
             self.compaction.shard_segments.indexes.load(segment).await;
             let from = segment.index.borrow().position_before(self.first_dirty);
             let mut source = Source::open(self.compaction, segment, from).await?;
@@ -162,17 +184,18 @@ impl Job<'_> {
     async fn rewrite(
         &self,
         round: &mut Round,
-        sources: &[Rc<Segment>],
+        group: Range<usize>,
         scratch: &mut Scratch<'_>,
         turn: &mut Turn,
     ) -> Result<(), Stop> {
+        let sources = &self.segments[group.clone()];
         if sources.iter().all(|source| source.size() == 0) {
             return Ok(());
         }
         let largest = sources.iter().map(|source| source.size()).sum();
         let interval = self.log.state().config().index_interval_bytes;
         let mut output = Output::new(self.compaction, self.log, &sources[0], largest, interval);
-        let filled = self.fill(round, sources, &mut output, scratch, turn);
+        let filled = self.fill(round, group, &mut output, scratch, turn);
         let finished = match filled.await {
             Ok(()) => output.finish().await,
             Err(stop) => Err(stop),
@@ -192,11 +215,12 @@ impl Job<'_> {
     async fn fill(
         &self,
         round: &mut Round,
-        sources: &[Rc<Segment>],
+        group: Range<usize>,
         output: &mut Output<'_>,
         scratch: &mut Scratch<'_>,
         turn: &mut Turn,
     ) -> Result<(), Stop> {
+        let (sources, closed) = (&self.segments[group.clone()], &self.closed[group]);
         // Empty ones may follow, in a folder that was taken over.
         let last = sources.iter().rposition(|source| source.size() > 0);
         if sources.len() > 1 {
@@ -204,12 +228,14 @@ impl Job<'_> {
         }
         let mut out = Vec::new();
         for (n, segment) in sources.iter().enumerate() {
+            self.find_aborted(round, &closed[n]).await?;
             let mut source = Source::open(self.compaction, segment, 0).await?;
             while let Some(run) = source.next().await? {
                 let mut rest = &run.bytes[..];
                 while !rest.is_empty() {
                     let position = run.position + (run.bytes.len() - rest.len()) as u64;
                     let (batch, after) = read_batch(segment, position, rest)?;
+                    self.check_clean_part(round, &batch).await?;
                     let ends = position + batch.size_in_bytes() as u64 == segment.size();
                     let is_last = ends && Some(n) == last;
                     let outcome = scratch
@@ -259,13 +285,14 @@ impl Job<'_> {
         }
     }
 
-    async fn remember(&self, end: Offset) -> Result<(), Stop> {
-        let folder = self.log.folder();
+    async fn remember(&self, round: &Round) -> Result<(), Stop> {
+        let (storage, folder) = (&self.compaction.resources.storage, self.log.folder());
+        let end = round.end();
         let _nobody_cuts = self.log.rearranging.acquire(1).await;
         if self.log.state().cuts() != self.cuts {
             return Err(Stop::Ended);
         }
-        let written = first_dirty::write(&self.compaction.resources.storage, folder, end).await;
+        let written = first_dirty::write(storage, folder, end, round.met_transactions()).await;
         written.map_err(|error| Stop::failed("write", folder, &error))?;
         self.log.compaction.set_first_dirty(end);
         Ok(())

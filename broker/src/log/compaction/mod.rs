@@ -7,7 +7,9 @@
 //!
 //! - Only closed segments are touched that lie wholly below the last checkpoint that was *written*:
 //!   they have their exact length, are synced, and no replay reads them. And below the offset that
-//!   the caller gives, which is the high watermark.
+//!   the caller gives and the first transaction that is not decided: the last stable offset.
+//! - A segment that was rewritten has no list of aborted transactions. A round goes from the first
+//!   segment upwards, so the records that the lists of its sources spoke of are gone by then.
 //! - Memory comes from the shard's pool: the key map, two steps to read, two to write, and room for
 //!   one batch decompressed. Each is bounded by a part of the pool, however small that is.
 //! - A batch that cannot be read stops the compaction of its log, once and for all, and nothing else.
@@ -20,6 +22,7 @@ mod clean;
 mod cleaned;
 mod key_hash;
 mod key_map;
+mod last_batches;
 mod pace;
 mod plan;
 mod rewrite;
@@ -27,6 +30,7 @@ mod scratch;
 mod source;
 mod stop;
 mod swap;
+mod transactions;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -249,6 +253,8 @@ impl Compaction {
             let logs = self.logs.all().into_iter().filter_map(|log| {
                 let checkpointed = log.state().checkpointed().segment_base;
                 let readable = readable(log.id())?;
+                let unstable = log.first_unstable_offset();
+                let readable = unstable.map_or(readable, |first| first.min(readable));
                 Some((log, checkpointed, readable))
             });
             logs.collect()
@@ -310,7 +316,6 @@ impl Compaction {
                     end,
                     bytes: segment.size(),
                     index_bytes: largest_index(segment.size(), index_interval_bytes),
-                    has_aborted: false,
                 });
             }
             Candidate {

@@ -9,23 +9,24 @@
 //! - A tombstone that is the newest of its key stays until its batch's delete horizon; a batch gets
 //!   its horizon when it is compacted for the first time (KIP-534). Its older values are gone by
 //!   then: they have lower offsets, and segments are replaced in order.
-//! - Transactional batches and control batches stay as they are and supersede nothing: whether a
-//!   transaction was aborted is not known here. A tombstone behind one of them stays too, since what
-//!   it deletes may be in there.
-//! - The last batch of a producer stays, empty if need be: its sequence is what the next one is
-//!   checked against. So does the last batch of what becomes a segment, so that a segment always ends
-//!   where its sources ended.
+//! - Records of a committed transaction are like any others. Those of an aborted one supersede
+//!   nothing and go, also behind the end of the round: the new segment has no list that would hide
+//!   them.
+//! - A marker is never compared by key. It stays while a batch of its transaction is left, and from
+//!   then on until its delete horizon, for readers who have that batch already.
+//! - The last batch or marker of a producer stays, empty if need be (`last_batches`). So does the last
+//!   batch of what becomes a segment, so that a segment always ends where its sources ended.
 
-use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use corelog_protocol::record::{BatchView, Filter, FilterError, Record, empty_batch};
+use corelog_protocol::record::{BatchView, EndMarker, Filter, FilterError, Record, empty_batch};
 use corelog_protocol::{Offset, ProducerId, Timestamp};
 
 use super::key_map::KeyMap;
-
-/// Producers whose last batch is remembered. Of the others every batch keeps its header.
-const PRODUCERS: usize = 64 << 10;
+use super::last_batches::LastBatches;
+use super::transactions::Transactions;
+use crate::log::canary::{Canary, is_planted};
 
 /// What became of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,15 +47,16 @@ pub(super) struct Round {
     end: Offset,
     now: Timestamp,
     delete_retention: Duration,
-    /// The base offset of the last batch of a producer in the dirty section.
-    producers: HashMap<ProducerId, Offset>,
-    transactions_seen: bool,
+    last_batches: LastBatches,
+    transactions: Transactions,
+    met_transactions: bool,
     filter: Filter,
 }
 
 impl Round {
     pub(super) fn new(
         map: KeyMap,
+        last_batches: LastBatches,
         first_dirty: Offset,
         now: Timestamp,
         delete_retention: Duration,
@@ -65,8 +67,9 @@ impl Round {
             end: first_dirty,
             now,
             delete_retention,
-            producers: HashMap::new(),
-            transactions_seen: false,
+            last_batches,
+            transactions: Transactions::default(),
+            met_transactions: false,
             filter: Filter::new(),
         }
     }
@@ -78,6 +81,20 @@ impl Round {
     /// The end of what this round compacts.
     pub(super) fn end(&self) -> Offset {
         self.end
+    }
+
+    /// Whether the second pass came by a batch of a transaction.
+    pub(super) fn met_transactions(&self) -> bool {
+        self.met_transactions
+    }
+
+    /// Before a segment is read, in either pass: the aborted transactions that overlap it, each from
+    /// its first offset to its marker.
+    pub(super) fn expect_aborted(
+        &mut self,
+        aborted: impl Iterator<Item = (ProducerId, RangeInclusive<Offset>)>,
+    ) {
+        self.transactions.expect(aborted);
     }
 
     /// Gives back the memory kept from one batch for the next.
@@ -95,12 +112,8 @@ impl Round {
         if batch.next_offset() <= self.first_dirty {
             return Ok(true);
         }
-        if let Some(producer) = batch.producer_id()
-            && (self.producers.len() < PRODUCERS || self.producers.contains_key(&producer))
-        {
-            self.producers.insert(producer, batch.base_offset());
-        }
-        if batch.is_transactional() || batch.is_control() {
+        self.last_batches.note(batch);
+        if batch.is_control() || self.transactions.is_aborted(batch) {
             self.end = batch.next_offset();
             return Ok(true);
         }
@@ -135,23 +148,68 @@ impl Round {
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, FilterError> {
-        if batch.is_transactional() || batch.is_control() {
-            self.transactions_seen = true;
+        self.met_transactions |= batch.is_transactional();
+        let must_stay = is_last || self.last_batches.includes(batch);
+        if batch.is_control() {
+            let outcome = self.rewrite_control(batch, must_stay, limit, out)?;
+            self.transactions.end(batch);
+            return Ok(outcome);
+        }
+        let outcome = match self.transactions.is_aborted(batch) {
+            true => without_records(batch, must_stay, out),
+            false => self.rewrite_records(batch, must_stay, limit, out)?,
+        };
+        if outcome != Outcome::Gone {
+            self.transactions.batch_stays(batch);
+        }
+        Ok(outcome)
+    }
+
+    fn rewrite_control(
+        &mut self,
+        batch: &BatchView<'_>,
+        must_stay: bool,
+        limit: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, FilterError> {
+        let is_needed = self.transactions.has_batch_left(batch)
+            && !is_planted(Canary::MarkerCompactedBeforeItsRecords);
+        if is_needed || batch.base_offset() >= self.end {
             return Ok(Outcome::Unchanged);
         }
+        if batch.record_count() == 0 {
+            return Ok(without_records(batch, must_stay, out));
+        }
+        if EndMarker::of(batch).is_none() {
+            // Another broker's control record, of which nothing is known.
+            return Ok(Outcome::Unchanged);
+        }
+        match batch.delete_horizon() {
+            Some(horizon) if horizon <= self.now => Ok(without_records(batch, must_stay, out)),
+            Some(_) => Ok(Outcome::Unchanged),
+            None => {
+                self.filter.select(batch, limit, |_| true)?;
+                self.filter.write(batch, Some(self.new_horizon()), out)?;
+                Ok(Outcome::Rewritten)
+            }
+        }
+    }
+
+    fn rewrite_records(
+        &mut self,
+        batch: &BatchView<'_>,
+        must_stay: bool,
+        limit: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<Outcome, FilterError> {
         if batch.base_offset() >= self.end {
             return Ok(Outcome::Unchanged);
         }
-        let must_stay = is_last || self.is_last_of_its_producer(batch);
         if batch.record_count() == 0 {
-            return Ok(match must_stay {
-                true => Outcome::Unchanged,
-                false => Outcome::Gone,
-            });
+            return Ok(without_records(batch, must_stay, out));
         }
         let horizon = batch.delete_horizon();
-        let tombstones_go =
-            horizon.is_some_and(|horizon| horizon <= self.now) && !self.transactions_seen;
+        let tombstones_go = horizon.is_some_and(|horizon| horizon <= self.now);
         let (map, end) = (&self.map, self.end);
         let stays = |record: &Record<'_>| {
             let Some(key) = record.key.filter(|_| record.offset < end) else {
@@ -162,17 +220,10 @@ impl Round {
         };
         let survivors = self.filter.select(batch, limit, stays)?;
         if survivors.kept == 0 {
-            if !must_stay {
-                return Ok(Outcome::Gone);
-            }
-            empty_batch(batch, out);
-            return Ok(Outcome::Rewritten);
+            return Ok(without_records(batch, must_stay, out));
         }
         let new_horizon = (survivors.tombstones && horizon.is_none() && batch.next_offset() <= end)
-            .then(|| {
-                let retention = i64::try_from(self.delete_retention.as_millis());
-                self.now.saturating_add(retention.unwrap_or(i64::MAX))
-            });
+            .then(|| self.new_horizon());
         if survivors.removed == 0 && new_horizon.is_none() {
             return Ok(Outcome::Unchanged);
         }
@@ -180,12 +231,22 @@ impl Round {
         Ok(Outcome::Rewritten)
     }
 
-    fn is_last_of_its_producer(&self, batch: &BatchView<'_>) -> bool {
-        batch.producer_id().is_some_and(|producer| {
-            let last = self.producers.get(&producer);
-            last.is_none_or(|last| *last <= batch.base_offset())
-        })
+    fn new_horizon(&self) -> Timestamp {
+        let retention = i64::try_from(self.delete_retention.as_millis());
+        self.now.saturating_add(retention.unwrap_or(i64::MAX))
     }
+}
+
+/// What becomes of a batch of which no record stays.
+fn without_records(batch: &BatchView<'_>, must_stay: bool, out: &mut Vec<u8>) -> Outcome {
+    if !must_stay {
+        return Outcome::Gone;
+    }
+    if batch.record_count() == 0 {
+        return Outcome::Unchanged;
+    }
+    empty_batch(batch, out);
+    Outcome::Rewritten
 }
 
 #[cfg(test)]

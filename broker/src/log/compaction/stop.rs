@@ -39,6 +39,13 @@ impl Stop {
         }
     }
 
+    /// A list of aborted transactions cannot be read. Without it aborted records would pass for
+    /// committed ones, so the round ends; the next one asks again.
+    pub(super) fn no_list(folder: &Path, error: &dyn std::error::Error) -> Stop {
+        tracing::warn!(path = %folder.display(), "not compacted now: {error}");
+        Stop::Ended
+    }
+
     /// Of an operation that changes the disk.
     pub(super) fn failed(operation: &'static str, path: &Path, error: &io::Error) -> Stop {
         if error.kind() == io::ErrorKind::StorageFull {

@@ -3,8 +3,9 @@
 //!
 //! 1. `<base>.log.cleaned` is written, cut to its length and synced.
 //! 2. It is renamed to `<base>.log.swap`, and the folder is synced. From here on the new one counts.
-//! 3. The logs of the sources but the first are removed, and the indexes and checksums of all. The
-//!    folder is synced, so that none of them comes back beside the new log.
+//! 3. The logs of the sources but the first are removed, and the indexes, checksums and lists of
+//!    aborted transactions of all. The folder is synced, so that none of them comes back beside the
+//!    new log: an entry whose marker is gone would hide its producer's next transaction.
 //! 4. `.log.swap` takes the name of the first source's log. The folder is synced.
 //! 5. The new indexes and checksums are written; a log is right without.
 //!
@@ -13,7 +14,8 @@
 //! segments it replaces. Kafka's names and Kafka's order (`LogSegments`, `UnifiedLog.replaceSegments`).
 //!
 //! Readers go on meanwhile: the sources' files are held open until the new segment has taken their
-//! place in memory, which happens in one step with the end of the last rename.
+//! place in memory, which happens in one step with the end of the last rename. Who needs the file of a
+//! list waits for that.
 
 use std::cell::Cell;
 use std::io;
@@ -146,7 +148,7 @@ fn replace_segments(
     segment
 }
 
-/// Removes the logs of the sources but the first, and the indexes and checksums of all, durably.
+/// Removes the logs of the sources but the first, and what lies beside any of them, durably.
 async fn remove_sources(
     storage: &Storage,
     folder: &Path,

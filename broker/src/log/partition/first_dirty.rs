@@ -5,6 +5,10 @@
 //! data folder; here each partition has its own, so that a topic that is created anew under an old
 //! name can never inherit an offset. It is a cache: if it is missing or makes no sense, everything
 //! counts as dirty, and is compacted once more.
+//!
+//! Version 1 has the same lines, and says that the transactions below the offset were compacted too.
+//! Below an offset of version 0 there are none, or a broker that did not know their outcome left them
+//! as they were.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,16 +32,32 @@ pub(crate) async fn read(
     log_start: Offset,
     closed_end: Offset,
 ) -> Option<Offset> {
-    let bytes = storage.read_file(&path(folder), LARGEST_FILE).await.ok()?;
-    let offset = decode(std::str::from_utf8(&bytes).ok()?)?;
+    let (offset, _) = load(storage, folder).await?;
     (offset <= closed_end).then_some(offset.max(log_start))
 }
 
-/// Remembers an offset, durably.
-pub(crate) async fn write(storage: &Storage, folder: &Path, offset: Offset) -> io::Result<()> {
+/// Whether an offset is remembered that says nothing of the transactions below it.
+pub(crate) async fn leaves_transactions_out(storage: &Storage, folder: &Path) -> bool {
+    let found = load(storage, folder).await;
+    found.is_some_and(|(_, with_transactions)| !with_transactions)
+}
+
+async fn load(storage: &Storage, folder: &Path) -> Option<(Offset, bool)> {
+    let bytes = storage.read_file(&path(folder), LARGEST_FILE).await.ok()?;
+    decode(std::str::from_utf8(&bytes).ok()?)
+}
+
+/// Remembers an offset durably, and whether transactions were compacted below it.
+pub(crate) async fn write(
+    storage: &Storage,
+    folder: &Path,
+    offset: Offset,
+    with_transactions: bool,
+) -> io::Result<()> {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     let (topic, partition) = name.rsplit_once('-').unwrap_or((&name, "0"));
-    let text = format!("0\n1\n{topic} {partition} {offset}\n");
+    let version = u8::from(with_transactions);
+    let text = format!("{version}\n1\n{topic} {partition} {offset}\n");
     storage
         .replace_if_room(&path(folder), text.as_bytes())
         .await
@@ -51,9 +71,14 @@ pub(crate) async fn forget(storage: &Storage, folder: &Path) -> io::Result<()> {
     }
 }
 
-fn decode(text: &str) -> Option<Offset> {
+fn decode(text: &str) -> Option<(Offset, bool)> {
     let mut lines = text.lines();
-    if lines.next() != Some("0") || lines.next() != Some("1") {
+    let with_transactions = match lines.next()? {
+        "0" => false,
+        "1" => true,
+        _ => return None,
+    };
+    if lines.next() != Some("1") {
         return None;
     }
     let mut words = lines.next()?.split(' ').skip(2);
@@ -61,7 +86,7 @@ fn decode(text: &str) -> Option<Offset> {
     if words.next().is_some() || lines.next().is_some() {
         return None;
     }
-    Offset::from_sentinel(offset)
+    Some((Offset::from_sentinel(offset)?, with_transactions))
 }
 
 #[cfg(test)]
@@ -83,7 +108,9 @@ mod tests {
                 read(&storage, folder, start, end)
             };
             assert_eq!(between(0, 100).await, None, "missing");
-            write(&storage, folder, Offset::new(42)).await.unwrap();
+            write(&storage, folder, Offset::new(42), false)
+                .await
+                .unwrap();
             let bytes = storage.read_file(&path(folder), 100).await.unwrap();
             assert_eq!(bytes, b"0\n1\nmy-topic 3 42\n");
             assert_eq!(between(0, 100).await, Some(Offset::new(42)));
@@ -93,10 +120,16 @@ mod tests {
                 "the log begins later"
             );
             assert_eq!(between(0, 41).await, None, "behind what is closed");
+            assert!(leaves_transactions_out(&storage, folder).await);
+            write(&storage, folder, Offset::new(50), true)
+                .await
+                .unwrap();
+            assert_eq!(between(0, 100).await, Some(Offset::new(50)));
+            assert!(!leaves_transactions_out(&storage, folder).await);
             for text in [
                 "",
                 "0\n1\n",
-                "1\n1\na 0 5\n",
+                "2\n1\na 0 5\n",
                 "0\n2\na 0 5\nb 0 6\n",
                 "0\n1\na 0 -5\n",
             ] {

@@ -400,3 +400,4 @@ fn assert_is_caught(canary: Canary, is_its_fault: impl Fn(&Fault) -> bool) {
 }
 
 mod edges;
+mod transactions;

@@ -114,7 +114,7 @@ impl PartitionLog {
         }
         self.compaction.set_first_dirty(base);
         let (storage, folder) = (&self.resources.storage, self.folder());
-        let written = match first_dirty::write(storage, folder, base).await {
+        let written = match first_dirty::write(storage, folder, base, false).await {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 first_dirty::forget(storage, folder).await
             }

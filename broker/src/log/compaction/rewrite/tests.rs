@@ -1,10 +1,9 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use corelog_protocol::record::{
-    Attributes, BatchBuilder, BatchHeader, ProducerStamp, patch_base_offset, split_batches,
-};
+use std::collections::BTreeMap;
+
+use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset, split_batches};
 use corelog_protocol::{Compression, LeaderEpoch, ProducerEpoch, Sequence};
-use zerocopy::FromBytes;
 
 use super::*;
 use crate::log::compaction::key_hash::HashKey;
@@ -19,6 +18,9 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 struct Log {
     bytes: Vec<u8>,
     next: i64,
+    /// What the log remembers of a producer: its epoch, and its last record in it.
+    producers: BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>,
+    aborted: Vec<(ProducerId, RangeInclusive<Offset>)>,
 }
 
 impl Log {
@@ -34,6 +36,10 @@ impl Log {
         patch_base_offset(&mut batch, Offset::new(self.next), LeaderEpoch::ZERO);
         self.next += records.len() as i64;
         self.bytes.extend(batch);
+        if let Some(ProducerStamp { id, epoch, .. }) = producer {
+            let last = Offset::new(self.next - 1);
+            self.producers.insert(id, (epoch, Some(last)));
+        }
     }
 
     fn with(batches: &[&[(&str, Option<&str>)]]) -> Log {
@@ -52,7 +58,13 @@ impl Log {
     /// The same with so many bytes for the key map; also how far it came.
     fn compact_with(&self, first_dirty: i64, now: i64, map_bytes: usize) -> (Log, i64) {
         let map = KeyMap::new(map_bytes, 0.9, HashKey(1, 2));
-        let mut round = Round::new(map, Offset::new(first_dirty), Timestamp::new(now), DAY);
+        let mut last_batches = LastBatches::default();
+        for (&id, &(epoch, last)) in &self.producers {
+            last_batches.remember((id, epoch), last, Offset::new(self.next));
+        }
+        let (first_dirty, now) = (Offset::new(first_dirty), Timestamp::new(now));
+        let mut round = Round::new(map, last_batches, first_dirty, now, DAY);
+        round.expect_aborted(self.aborted.iter().cloned());
         let batches: Vec<_> = split_batches(&self.bytes).map(Result::unwrap).collect();
         if batches
             .iter()
@@ -75,6 +87,8 @@ impl Log {
             Log {
                 bytes,
                 next: self.next,
+                producers: self.producers.clone(),
+                aborted: Vec::new(),
             },
             end,
         )
@@ -234,34 +248,26 @@ fn the_last_batch_of_a_producer_stays_for_its_sequence() {
 }
 
 #[test]
-fn transactions_stay_whole_and_delete_nothing() {
-    let transactional = producer(9, 0).map(|stamp| ProducerStamp {
-        transactional: true,
-        ..stamp
-    });
-    let mut log = Log::with(&[&[("a", Some("1"))]]);
-    log.push(&[("a", Some("2")), ("b", Some("1"))], transactional);
-    log.push(&[("commit", None)], transactional);
-    let at = log.bytes.len()
-        - split_batches(&log.bytes)
-            .last()
-            .unwrap()
-            .unwrap()
-            .size_in_bytes();
-    let marker = BatchHeader::mut_from_prefix(&mut log.bytes[at..])
-        .unwrap()
-        .0;
-    let attributes = Attributes::from_bits(marker.attributes.get()).with_control(true);
-    marker.attributes.set(attributes.bits());
-    let crc = crc32c::crc32c(&log.bytes[at + 21..]);
-    log.bytes[at + 17..at + 21].copy_from_slice(&crc.to_be_bytes());
-    log.push(&[("b", None), ("c", Some("1"))], None);
-    let first = log.compact(0, NOW);
-    assert_eq!(first.offsets(), [0, 1, 2, 3, 4, 5]);
-    let later = first.compact(6, NOW + 48 * 3600 * 1000);
-    assert_eq!(
-        later.offsets(),
-        [0, 1, 2, 3, 4, 5],
-        "what it deletes is still there"
-    );
+fn a_producer_that_writes_no_more_keeps_one_header_until_it_is_forgotten() {
+    let mut log = Log::default();
+    log.push(&[("a", Some("1"))], producer(7, 0));
+    log.push(&[("b", Some("1"))], producer(7, 1));
+    log.push(&[("a", Some("2")), ("b", Some("2"))], None);
+    let mut compacted = log.compact(2, NOW);
+    assert_eq!(compacted.batches(), [(1, 1, 0), (2, 3, 2)]);
+    compacted.producers.clear();
+    assert_eq!(compacted.compact(4, NOW).batches(), [(2, 3, 2)]);
 }
+
+#[test]
+fn a_batch_behind_the_closed_segments_does_not_stand_for_its_producer() {
+    let mut log = Log::default();
+    log.push(&[("a", Some("1"))], producer(7, 0));
+    log.push(&[("a", Some("2"))], producer(7, 1));
+    log.push(&[("a", Some("3"))], None);
+    let later = (ProducerEpoch::ZERO, Some(Offset::new(100)));
+    log.producers.insert(ProducerId::new(7), later);
+    assert_eq!(log.compact(0, NOW).batches(), [(1, 1, 0), (2, 2, 1)]);
+}
+
+mod transactions;

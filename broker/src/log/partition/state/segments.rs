@@ -69,5 +69,10 @@ impl LogState {
             }
         }
         self.segments.insert(by.base_offset(), Rc::clone(by));
+        // The tail may still cache their aborted records, which no list hides any more.
+        let end = self.segment_behind(by.base_offset());
+        let end = end.expect("the active segment follows a closed one");
+        let cached = &mut self.tail.batches;
+        cached.drain(..cached.partition_point(|batch| batch.base_offset < end));
     }
 }

@@ -409,33 +409,6 @@ fn a_closed_segment_without_records_stops_no_compaction_whenever_it_is_killed() 
 }
 
 #[test]
-fn a_list_of_aborted_transactions_keeps_its_segment_apart() {
-    let mut simulator = Simulator::new(11);
-    let disk = storage(&simulator);
-    let files = simulator.disk();
-    simulator.run(async {
-        let (rig, models) = filled(disk, 1).await;
-        let third = segment_path(&rig, 2);
-        let list = third.with_extension("txnindex");
-        files.put(&list, b"a list").unwrap();
-        let log = &rig.logs[&0];
-        log.set_config(LogConfig {
-            segment_bytes: 1 << 20,
-            ..config()
-        });
-        compact_all(&rig).await;
-        check_now(&rig, &models).await;
-        assert_eq!(segment_path(&rig, 1), third);
-        let left = log.state().segments().len();
-        assert_eq!(
-            left, 3,
-            "what lies before it, what lies behind it, and the active one"
-        );
-        assert_eq!(files.contents(&list).unwrap(), b"a list");
-    });
-}
-
-#[test]
 fn a_small_memory_bounds_what_a_compaction_holds() {
     const MEMORY: usize = 2 << 20;
     let mut simulator = Simulator::new(12);
