@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use corelog_protocol::record::BatchHeader;
+use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
 use super::checkpoint::format as checkpoint;
@@ -14,11 +14,15 @@ use super::journal::{begun_blocks, format};
 use super::paths;
 use super::producers::{BeforeCut, Producers};
 use super::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
+use super::transactions::ENTRY_BYTES;
 use super::{PartitionStart, Suspect, TopicPartition};
 
 pub use super::journal::format::{ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES};
 pub use super::segments::base_offset_of;
 pub use super::segments::checksums::{Checksums, EXTENSION as CHECKSUMS_EXTENSION};
+pub use super::transactions::{
+    Aborted, Checkpointed, EXTENSION as ABORTED_EXTENSION, Scan, Summary,
+};
 /// Journal groups start at multiples of this many bytes.
 pub use crate::runtime::BLOCK;
 
@@ -65,6 +69,8 @@ pub struct PartitionPlace {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The idempotent producers that the log remembers.
     pub producers: RememberedProducers,
+    /// Its lists of aborted transactions. The open ones stand with their producers.
+    pub transactions: Checkpointed,
 }
 
 /// What a log remembers of idempotent producers, in the bytes of a checkpoint.
@@ -83,6 +89,10 @@ pub struct RememberedProducer {
     /// First sequence, first offset and last offset of its last runs, the oldest first: batches that
     /// follow each other in both are one.
     pub runs: Vec<(Sequence, Offset, Offset)>,
+    /// The epoch of the coordinator that wrote its last marker.
+    pub coordinator_epoch: Option<i32>,
+    /// The first offset of its open transaction.
+    pub open_since: Option<Offset>,
 }
 
 impl RememberedProducers {
@@ -93,6 +103,8 @@ impl RememberedProducers {
             id: producer.id(),
             epoch: producer.epoch(),
             last_active_ms: producer.last_active_ms(),
+            coordinator_epoch: producer.coordinator_epoch(),
+            open_since: producer.open_since(),
             runs: producer
                 .runs()
                 .iter()
@@ -118,9 +130,18 @@ impl ProducersOfLog {
         ProducersOfLog { producers, end }
     }
 
-    /// Takes note of the next batch behind those.
-    pub fn note(&mut self, header: &BatchHeader, now_ms: i64) {
-        self.producers.note_on_disk(header, None, now_ms);
+    /// Takes note of the next batch behind those, and of the marker that it holds.
+    pub fn note(&mut self, header: &BatchHeader, marker: Option<&EndMarker>, now_ms: i64) {
+        self.producers.note_on_disk(header, marker, now_ms);
+    }
+
+    /// Of the producers that `others` knows, forgets what was known and takes its word.
+    pub fn replace_by(&mut self, others: ProducersOfLog) {
+        let before = BeforeCut {
+            found: others.producers,
+            ..BeforeCut::default()
+        };
+        self.producers.cut_back(self.end, before);
     }
 
     /// What is remembered.
@@ -143,6 +164,7 @@ impl Checkpoint {
                 block_crc: start.block_crc,
                 epochs: start.epochs,
                 producers: RememberedProducers(start.producers),
+                transactions: start.transactions,
             };
             (id, place)
         });
@@ -182,7 +204,7 @@ impl Checkpoint {
             block_crc: place.block_crc,
             epochs: place.epochs.clone(),
             producers: place.producers.0.clone(),
-            transactions: super::transactions::Checkpointed::default(),
+            transactions: place.transactions.clone(),
         };
         checkpoint.partitions.insert(id, start);
         Ok(checkpoint.encode())
@@ -347,6 +369,13 @@ pub fn time_entries(bytes: &[u8]) -> (impl Iterator<Item = TimeEntry>, usize) {
             relative_offset: u32::from_be_bytes([i, j, k, l]),
         });
     (entries, rest.len())
+}
+
+/// The entries of a `.txnindex` file, and how many bytes behind them are no whole entry. `None` stands for one
+/// of an unknown version, or with a negative number.
+pub fn aborted_entries(bytes: &[u8]) -> (impl Iterator<Item = Option<Aborted>>, usize) {
+    let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
+    (entries.iter().map(Aborted::decode), rest.len())
 }
 
 /// Makes the index files of one segment from its batches.

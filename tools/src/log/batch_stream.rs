@@ -1,14 +1,24 @@
 //! Batches as they come by in a stream of bytes, each with the CRC that its bytes give.
 //!
-//! Nothing of a batch is kept but its header, so memory does not depend on what lengths the bytes
-//! claim.
+//! Nothing of a batch is kept but its header and the marker that it holds, so memory does not depend
+//! on what lengths the bytes claim.
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
 
 use corelog_protocol::record::{
-    Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CRC_COVERS_FROM,
+    Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, BatchView,
+    CRC_COVERS_FROM, EndMarker,
 };
 use corelog_protocol::{LeaderEpoch, Offset};
 use crc32c::crc32c_append;
 use zerocopy::FromBytes;
+
+use super::sequential::SequentialFile;
+
+/// A control batch beyond this is no marker.
+const LARGEST_MARKER: usize = 4096;
 
 /// A batch that went by. No CRC covers its base offset, which may be any.
 #[derive(Debug, Clone)]
@@ -18,6 +28,8 @@ pub(crate) struct Batch {
     pub(crate) header: BatchHeader,
     /// What its bytes give.
     pub(crate) crc: u32,
+    /// The end of a transaction, if it is an intact batch that holds one.
+    pub(crate) marker: Option<EndMarker>,
 }
 
 impl Batch {
@@ -75,6 +87,8 @@ pub(crate) struct BatchStream {
     /// Bytes of the batch under way that went by.
     seen: usize,
     under_way: Option<Batch>,
+    /// Its bytes so far, if it may be a marker.
+    control: Vec<u8>,
 }
 
 impl BatchStream {
@@ -86,6 +100,7 @@ impl BatchStream {
             head: [0; BATCH_HEADER_BYTES],
             seen: 0,
             under_way: None,
+            control: Vec::new(),
         }
     }
 
@@ -102,12 +117,18 @@ impl BatchStream {
                     let left = batch.size - self.seen;
                     let (part, rest) = bytes.split_at(left.min(bytes.len()));
                     batch.crc = crc32c_append(batch.crc, part);
+                    if !self.control.is_empty() {
+                        self.control.extend_from_slice(part);
+                    }
                     self.seen += part.len();
                     self.under_way = Some(batch);
                     rest
                 }
             };
-            if let Some(batch) = self.under_way.take_if(|batch| batch.size == self.seen) {
+            if let Some(mut batch) = self.under_way.take_if(|batch| batch.size == self.seen) {
+                if !self.control.is_empty() {
+                    batch.marker = self.take_marker().filter(|_| batch.is_intact());
+                }
                 each(&batch);
                 self.position = batch.end();
                 self.seen = 0;
@@ -131,14 +152,28 @@ impl BatchStream {
                 }
                 other => other.map_err(|reason| self.broken(reason))?,
             };
+            let is_control = Attributes::from_bits(header.attributes.get()).is_control();
+            if is_control && size <= LARGEST_MARKER {
+                self.control.extend_from_slice(&self.head);
+            }
             self.under_way = Some(Batch {
                 position: self.position,
                 size,
                 header,
                 crc: crc32c_append(0, &self.head[CRC_COVERS_FROM..]),
+                marker: None,
             });
         }
         Ok(rest)
+    }
+
+    fn take_marker(&mut self) -> Option<EndMarker> {
+        // A wrong base offset may be put right later, and says nothing of the marker.
+        self.control[..size_of::<i64>()].fill(0);
+        let parsed = BatchView::parse(&self.control).ok();
+        let marker = parsed.and_then(|(batch, _)| EndMarker::of(&batch));
+        self.control.clear();
+        marker
     }
 
     /// The bytes have ended: fine only between two batches.
@@ -162,6 +197,24 @@ impl BatchStream {
     }
 }
 
+/// Looks at the batches in a part of a file, up to its end or to bytes that are no batch.
+pub(crate) fn each_batch(
+    path: &Path,
+    part: Range<u64>,
+    mut look: impl FnMut(&Batch),
+) -> io::Result<()> {
+    let mut stream = BatchStream::new(part.start, part.end);
+    let mut pieces = SequentialFile::open(path, part)?;
+    while let Some(piece) = pieces.next()? {
+        let fed = stream.feed(&piece, &mut look);
+        pieces.done(piece);
+        if fed.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Of a header with offsets that cannot be: with another base offset all would be well.
 fn is_only_misplaced(header: &BatchHeader) -> bool {
     let mut placed = header.clone();
@@ -174,7 +227,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use corelog_protocol::record::{BatchBuilder, patch_base_offset};
-    use corelog_protocol::{Compression, Timestamp};
+    use corelog_protocol::{Compression, ProducerEpoch, ProducerId, Timestamp, TransactionOutcome};
 
     use super::*;
 
@@ -210,6 +263,28 @@ mod tests {
             stream.finish().unwrap();
             let offsets: Vec<_> = found.iter().map(|(_, offset)| *offset).collect();
             assert_eq!(offsets, [0, 1, 2], "step {step}");
+        }
+    }
+
+    #[test]
+    fn a_marker_is_read_however_the_bytes_are_cut_and_only_if_it_is_intact() {
+        let marker = EndMarker {
+            producer_id: ProducerId::new(7),
+            producer_epoch: ProducerEpoch::new(2),
+            outcome: TransactionOutcome::Abort,
+            coordinator_epoch: 5,
+        };
+        let whole = marker.batch(Timestamp::new(1));
+        let mut damaged = whole.to_vec();
+        damaged[69] ^= 1;
+        let bytes = [&whole[..], &damaged, &three_batches(), &whole].concat();
+        for step in [1, 61, 70, 1000] {
+            let mut stream = BatchStream::new(0, bytes.len() as u64);
+            let mut found = Vec::new();
+            for part in bytes.chunks(step) {
+                stream.feed(part, |batch| found.push(batch.marker)).unwrap();
+            }
+            assert_eq!(found, [Some(marker), None, None, None, None, Some(marker)]);
         }
     }
 

@@ -3,6 +3,7 @@
 //! Nothing here trusts a length that the bytes claim: files are read in pieces of a fixed size, and
 //! what is kept in memory has a bound. Formats: `broker/docs/on_disk_format.md`.
 
+mod aborted_list;
 pub(crate) mod arguments;
 mod batch_search;
 mod batch_stream;

@@ -67,6 +67,13 @@ pub(crate) struct SegmentFile {
     pub(crate) bytes: u64,
 }
 
+impl SegmentFile {
+    /// A compaction wrote it to take the place of others.
+    pub(crate) fn is_swap(&self) -> bool {
+        self.path.extension().is_some_and(|it| it == "swap")
+    }
+}
+
 impl PartitionFolder {
     pub(crate) fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or(self.path.as_os_str());

@@ -8,7 +8,7 @@ use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 
 /// Kafka's text files.
 pub(crate) const LARGEST_TEXT: u64 = 16 << 20;
-/// `.index` and `.timeindex`.
+/// `.index`, `.timeindex` and `.txnindex`.
 pub(crate) const LARGEST_INDEX: u64 = 64 << 20;
 /// Checkpoints and saved blocks.
 pub(crate) const LARGEST_CHECKPOINT: u64 = 64 << 30;

@@ -4,24 +4,26 @@ use corelog_protocol::{Offset, ProducerId};
 use crc32c::crc32c_append;
 
 /// Of the file beside a segment.
-pub(crate) const EXTENSION: &str = "txnindex";
+pub const EXTENSION: &str = "txnindex";
 /// A version, which is 0, and four numbers.
 pub(crate) const ENTRY_BYTES: usize = 34;
 
 /// One entry of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Aborted {
-    pub(crate) producer_id: ProducerId,
+pub struct Aborted {
+    /// Whose it was.
+    pub producer_id: ProducerId,
     /// Of its first batch.
-    pub(crate) first_offset: Offset,
+    pub first_offset: Offset,
     /// Of its marker.
-    pub(crate) last_offset: Offset,
+    pub last_offset: Offset,
     /// No transaction that ends later begins below this.
-    pub(crate) last_stable_offset: Offset,
+    pub last_stable_offset: Offset,
 }
 
 impl Aborted {
-    pub(crate) fn encode(&self) -> [u8; ENTRY_BYTES] {
+    /// Its bytes in a list.
+    pub fn encode(&self) -> [u8; ENTRY_BYTES] {
         let numbers = [
             self.producer_id.get(),
             self.first_offset.get(),
@@ -49,17 +51,25 @@ impl Aborted {
 /// What a checkpoint says of a list: enough to know whether a file holds it, who needs it, and from
 /// which batches it can be made anew. The default is that of a list without entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Summary {
-    pub(crate) entries: u32,
+pub struct Summary {
+    /// How many it has.
+    pub entries: u32,
     /// CRC-32C of their bytes.
-    pub(crate) crc: u32,
+    pub crc: u32,
     /// No transaction that was open at one of its markers begins below this.
-    pub(crate) since: Offset,
+    pub since: Offset,
     /// Of the last marker.
-    pub(crate) last_offset: Offset,
+    pub last_offset: Offset,
 }
 
 impl Summary {
+    /// Of a list with these entries.
+    pub fn of(entries: &[Aborted]) -> Summary {
+        let mut summary = Summary::default();
+        entries.iter().for_each(|aborted| summary.push(aborted));
+        summary
+    }
+
     /// Takes the next entry in.
     pub(crate) fn push(&mut self, aborted: &Aborted) {
         if self.entries == 0 {

@@ -9,11 +9,11 @@ use crate::field_reader::FieldReader;
 
 /// The open ones stand with their producers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Checkpointed {
+pub struct Checkpointed {
     /// Nothing at or behind it belongs to a transaction.
-    pub(crate) end: Offset,
+    pub end: Offset,
     /// The lists of aborted transactions, by the base offset of their segment.
-    pub(crate) lists: BTreeMap<Offset, Summary>,
+    pub lists: BTreeMap<Offset, Summary>,
 }
 
 impl Checkpointed {

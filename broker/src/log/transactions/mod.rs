@@ -24,10 +24,12 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::canary::{Canary, is_planted};
-pub(crate) use aborted::{Aborted, ENTRY_BYTES, EXTENSION, Summary};
-pub(crate) use checkpointed::Checkpointed;
+pub(crate) use aborted::ENTRY_BYTES;
+pub use aborted::{Aborted, EXTENSION, Summary};
+pub use checkpointed::Checkpointed;
 pub(crate) use list::{AbortedList, Unfiled};
-pub(crate) use open::{Ended, OpenTransactions, Scan, ending};
+pub use open::Scan;
+pub(crate) use open::{Ended, OpenTransactions, ending};
 #[cfg(test)]
 pub(crate) use tests::example_transactions;
 

@@ -79,7 +79,7 @@ pub(crate) fn ending(header: &BatchHeader, held: Option<&EndMarker>) -> Option<E
 
 /// Finds the transactions in batches that are read in order, without remembering any other producer.
 #[derive(Debug, Default)]
-pub(crate) struct Scan {
+pub struct Scan {
     /// The epoch of each one's last batch, and the offset of its first.
     by_producer: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
     open: OpenTransactions,
@@ -88,11 +88,7 @@ pub(crate) struct Scan {
 
 impl Scan {
     /// Takes the next batch, and the marker that it holds. Returns the transaction that it aborts.
-    pub(crate) fn note(
-        &mut self,
-        header: &BatchHeader,
-        marker: Option<&EndMarker>,
-    ) -> Option<Aborted> {
+    pub fn note(&mut self, header: &BatchHeader, marker: Option<&EndMarker>) -> Option<Aborted> {
         let attributes = Attributes::from_bits(header.attributes.get());
         if !attributes.is_transactional() {
             return None;
@@ -119,7 +115,7 @@ impl Scan {
     }
 
     /// Producer, epoch and first offset of those that no marker has ended, by producer.
-    pub(crate) fn open(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch, Offset)> {
+    pub fn open(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch, Offset)> {
         let open = self.by_producer.iter();
         open.map(|(id, (epoch, first_offset))| (*id, *epoch, *first_offset))
     }

@@ -4,6 +4,7 @@ mod journal;
 mod lines;
 mod segment;
 mod small;
+mod transactions;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -63,6 +64,7 @@ fn dump(path: &Path, arguments: &DumpArguments, lines: &mut Lines) -> anyhow::Re
         "log" if base_offset_of(&name).is_some() => segment::dump(path, arguments, lines)?,
         "index" => small::offset_index(path, lines)?,
         "timeindex" => small::time_index(path, lines)?,
+        "txnindex" => transactions::list(path, lines)?,
         "checkpoint" => small::checkpoint(path, lines)?,
         "blocks" => small::blocks(path, lines)?,
         "journal" => journal::dump(path, lines)?,

@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use corelog_protocol::TimestampType;
 use corelog_protocol::record::{BatchView, Record};
+use corelog_protocol::{TimestampType, TransactionOutcome};
 use serde::Serialize;
 
 use super::lines::{Lines, readable};
@@ -39,6 +39,15 @@ struct BatchLine {
     delete_horizon: Option<i64>,
     crc: u32,
     is_valid: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    marker: Option<MarkerFields>,
+}
+
+/// What the marker that ends a transaction says beside its batch's header.
+#[derive(Serialize)]
+struct MarkerFields {
+    outcome: &'static str,
+    coordinator_epoch: i32,
 }
 
 impl BatchLine {
@@ -71,6 +80,13 @@ impl BatchLine {
             delete_horizon: attributes.has_delete_horizon().then_some(base_timestamp),
             crc: header.crc.get(),
             is_valid: batch.is_intact(),
+            marker: batch.marker.map(|marker| MarkerFields {
+                outcome: match marker.outcome {
+                    TransactionOutcome::Abort => "abort",
+                    TransactionOutcome::Commit => "commit",
+                },
+                coordinator_epoch: marker.coordinator_epoch,
+            }),
         }
     }
 }
@@ -100,6 +116,10 @@ impl Display for BatchLine {
             self.crc,
             self.is_valid,
         )?;
+        if let Some(marker) = &self.marker {
+            let (outcome, epoch) = (marker.outcome.to_uppercase(), marker.coordinator_epoch);
+            write!(f, " endTxnMarker: {outcome} coordinatorEpoch: {epoch}")?;
+        }
         match self.delete_horizon {
             Some(horizon) => write!(f, " deleteHorizon: {horizon}"),
             None => Ok(()),

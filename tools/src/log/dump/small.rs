@@ -10,11 +10,16 @@ use corelog_broker::log::inspect::{
 use serde::Serialize;
 
 use super::lines::Lines;
+use super::transactions::named_lists;
 use crate::log::place::segment_of;
 use crate::log::small_file::{LARGEST_CHECKPOINT, LARGEST_INDEX, LARGEST_TEXT, read_bounded};
 
 /// A file that cannot be read is told, and the dump goes on with the next one.
-fn read(path: &Path, largest: u64, lines: &mut Lines) -> anyhow::Result<Option<Vec<u8>>> {
+pub(super) fn read(
+    path: &Path,
+    largest: u64,
+    lines: &mut Lines,
+) -> anyhow::Result<Option<Vec<u8>>> {
     lines.begin(path)?;
     match read_bounded(path, largest) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -85,7 +90,7 @@ pub(super) fn time_index(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
     no_rest(path, rest, lines)
 }
 
-fn no_rest(path: &Path, rest: usize, lines: &mut Lines) -> anyhow::Result<()> {
+pub(super) fn no_rest(path: &Path, rest: usize, lines: &mut Lines) -> anyhow::Result<()> {
     if rest > 0 {
         lines.damage(&format!("its last {rest} bytes are no whole entry"))?;
     }
@@ -182,6 +187,9 @@ struct ProducerLine {
     last_active_ms: i64,
     /// First sequence, first offset, last offset.
     runs: Vec<(i32, i64, i64)>,
+    coordinator_epoch: Option<i32>,
+    /// The first offset of its open transaction.
+    open_since: Option<i64>,
 }
 
 impl ProducerLine {
@@ -191,6 +199,8 @@ impl ProducerLine {
             producer_id: producer.id.get(),
             producer_epoch: producer.epoch.get(),
             last_active_ms: producer.last_active_ms,
+            coordinator_epoch: producer.coordinator_epoch,
+            open_since: producer.open_since.map(|offset| offset.get()),
             runs: runs
                 .map(|(sequence, first, last)| (sequence.get(), first.get(), last.get()))
                 .collect(),
@@ -204,7 +214,14 @@ impl Display for ProducerLine {
             f,
             "producer: {} epoch: {} lastActive: {} runs: {:?}",
             self.producer_id, self.producer_epoch, self.last_active_ms, self.runs
-        )
+        )?;
+        if let Some(epoch) = self.coordinator_epoch {
+            write!(f, " coordinatorEpoch: {epoch}")?;
+        }
+        match self.open_since {
+            Some(offset) => write!(f, " currentTxnFirstOffset: {offset}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -247,6 +264,7 @@ pub(super) fn checkpoint(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
         for producer in place.producers.list() {
             lines.item("producer", &ProducerLine::of(producer))?;
         }
+        named_lists(place, lines)?;
     }
     for suspect in checkpoint.suspects {
         let line = SuspectLine {

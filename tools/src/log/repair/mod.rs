@@ -5,9 +5,11 @@
 //! left to the next start, which knows the journal.
 
 mod checkpoints;
+mod mend;
 mod partition;
 mod producers;
 mod quarantine;
+mod transactions;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

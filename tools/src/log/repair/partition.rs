@@ -1,24 +1,28 @@
 //! Mending one partition's folder.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::Context;
 use corelog_broker::log::TopicPartition;
-use corelog_broker::log::inspect::{BLOCK, PartitionPlace};
-use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex};
+use corelog_broker::log::inspect::{Aborted, BLOCK, Checkpointed, PartitionPlace};
+use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId};
 
 use super::checkpoints::Checkpoints;
+use super::mend::{Freedom, mend, problems};
 use super::producers::remembered;
-use super::quarantine::{Act, Quarantine, cut, keep_parts, reindex, replace, take_out};
+use super::quarantine::{Act, Quarantine, reindex, replace, take_out};
+use super::transactions::{Follower, List};
 use super::{Left, Step, segments_of};
+use crate::log::aborted_list;
 use crate::log::headers::{self, Headers};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::small_file::{
     LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
 };
-use crate::log::survey::{Field, Fix, LogSurvey, Survey, survey};
+use crate::log::survey::{LogSurvey, Survey, survey};
 use crate::log::swap::{Fate, SettledLog, Swap};
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
@@ -34,15 +38,14 @@ pub(super) struct Repair<'a> {
     pub(super) left: &'a mut Vec<Left>,
 }
 
-/// How far a segment may be changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Freedom {
-    /// Everything: nobody else says what it holds.
-    Full,
-    /// It is closed, and no checkpoint names a place in it.
-    Closed,
-    /// A checkpoint names a place in it, or it lies behind.
-    IndexesOnly,
+/// A log as it is when its segments are mended.
+#[derive(Default)]
+struct Mended {
+    /// Base offset and length of its last segment.
+    last: Option<(Offset, u64)>,
+    transactions: Checkpointed,
+    /// Who has a transaction open at its end, and since which offset.
+    open: BTreeMap<ProducerId, Offset>,
 }
 
 impl Repair<'_> {
@@ -101,14 +104,12 @@ impl Repair<'_> {
             None if known.is_for_the_replay() => Freedom::IndexesOnly,
             None => Freedom::Full,
         };
-        let standing = survey(log.segments.iter());
-        let mut last = None;
-        for (segment, found) in log.segments.iter().zip(&standing.segments) {
-            let freedom = freedom(segment.base_offset);
-            if let Some(kept) = self.segment(segment, found, freedom, &quarantine)? {
-                last = Some((segment.base_offset, kept));
-            }
-        }
+        let mut standing = survey(log.segments.iter());
+        let has_list = |segment| aborted_list::path_of(segment).exists();
+        let has_transactions = standing.has_transactions || log.segments.iter().any(has_list);
+        let follower = (has_transactions && (accept || !known.is_for_the_replay()))
+            .then(|| Follower::new(place, !accept));
+        let mended = self.segments(&log.segments, &mut standing, freedom, follower, &quarantine)?;
         // Not from headers that are not what was written.
         let are_believed = standing
             .segments
@@ -125,7 +126,68 @@ impl Repair<'_> {
             let kept = kept.map(|segment| (segment.base_offset, segment.path.as_path()));
             let kept: Vec<_> = kept.filter(|(_, path)| path.exists()).collect();
             let standing = (&standing, &kept[..]);
-            self.accept((id, place), checkpoints, standing, last, &quarantine)?;
+            self.accept((id, place), checkpoints, standing, mended, &quarantine)?;
+        }
+        Ok(())
+    }
+
+    /// Mends the segments and their lists of aborted transactions. A log without transactions needs no
+    /// `follower`.
+    fn segments(
+        &mut self,
+        segments: &[SegmentFile],
+        standing: &mut LogSurvey,
+        freedom: impl Fn(Offset) -> Freedom,
+        mut follower: Option<Follower<'_>>,
+        quarantine: &Quarantine,
+    ) -> anyhow::Result<Mended> {
+        let mut mended = Mended::default();
+        for (n, (segment, found)) in segments.iter().zip(&mut standing.segments).enumerate() {
+            let (base, end) = (segment.base_offset, segments.get(n + 1));
+            let end = end.map(|next| next.base_offset);
+            let list = follower.as_mut().map(|it| it.segment(segment, found, end));
+            let list = list.transpose();
+            let list = list.with_context(|| format!("cannot read {}", segment.path.display()))?;
+            let Some(length) = self.segment(segment, found, freedom(base), quarantine)? else {
+                continue;
+            };
+            mended.last = Some((base, length));
+            let is_whole = found.is_whole(segment.bytes);
+            let is_left = found.unreadable.is_some()
+                || (freedom(base) == Freedom::IndexesOnly && !is_whole)
+                // The next start removes the list of the segment that it replaces.
+                || (segment.is_swap() && is_whole);
+            if let Some(list) = list.filter(|_| !is_left) {
+                self.list(segment, &list, is_whole, quarantine)?;
+                if list.summary.entries > 0 {
+                    mended.transactions.lists.insert(base, list.summary);
+                }
+            }
+        }
+        if let Some(follower) = follower {
+            mended.transactions.end = standing.next_offset;
+            mended.open = follower.open();
+        }
+        Ok(mended)
+    }
+
+    /// The list of aborted transactions of a segment that is whole, or mended by now.
+    fn list(
+        &mut self,
+        segment: &SegmentFile,
+        list: &List,
+        was_whole: bool,
+        quarantine: &Quarantine,
+    ) -> anyhow::Result<()> {
+        let path = aborted_list::path_of(segment);
+        let is_written = match &list.problem {
+            Some(problem) => self.step(&path, format!("write it anew from the batches: {problem}")),
+            // The broker must not append to the file that the quarantine has under a second name.
+            None => !was_whole && self.apply,
+        };
+        if is_written {
+            let bytes: Vec<u8> = list.entries.iter().flat_map(Aborted::encode).collect();
+            quarantine.replace_list(&path, &bytes)?;
         }
         Ok(())
     }
@@ -214,8 +276,8 @@ impl Repair<'_> {
         if self.step(&segment.path, what) {
             quarantine.perform(&acts)?;
         }
-        let is_gone = found.parts.is_empty() && freedom == Freedom::Closed;
-        Ok((!is_gone).then(|| found.kept_bytes()))
+        let is_gone = found.is_lost() && freedom == Freedom::Closed;
+        Ok((!is_gone).then(|| found.mended_bytes()))
     }
 
     /// The checksums of a segment in which nothing else is wrong.
@@ -285,10 +347,10 @@ impl Repair<'_> {
         (id, known): (TopicPartition, Option<&PartitionPlace>),
         checkpoints: &Checkpoints,
         (standing, kept): (&LogSurvey, &[(Offset, &Path)]),
-        last: Option<(Offset, u64)>,
+        mended: Mended,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
-        let (segment_base, position) = last.unwrap_or((Offset::ZERO, 0));
+        let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
         if checkpoints.suspicion(id).is_none() {
             // Nobody knows of it: a broker takes over what is there. Or all is as it is known.
             let Some(known) = known else { return Ok(()) };
@@ -301,11 +363,17 @@ impl Repair<'_> {
         let first = first.map_or(Offset::ZERO, |segment| segment.base_offset);
         let log_start = known.map_or(first, |known| known.log_start.max(first));
         let log_start = log_start.min(standing.next_offset);
-        let what = format!(
+        let mut what = format!(
             "serve it with what its segments hold, offsets {log_start} up to, but not including, \
              {}",
             standing.next_offset
         );
+        if let Some((id, first)) = mended.open.iter().min_by_key(|(_, first)| **first) {
+            what.push_str(&format!(
+                "; transactions without a marker: {}, the earliest that of producer {id} from offset {first}",
+                mended.open.len()
+            ));
+        }
         if !self.step(&self.folder.path.clone(), what) {
             return Ok(());
         }
@@ -322,82 +390,11 @@ impl Repair<'_> {
             log_start,
             block_crc: begun_block_crc(&segment, position)?,
             epochs: standing.epochs.clone(),
-            producers: remembered(kept.iter().copied(), known, standing.next_offset)?,
+            producers: remembered(kept, known, standing.next_offset, &mended.open)?,
+            transactions: mended.transactions,
         };
         checkpoints.accept(id, &place, quarantine)
     }
-}
-
-/// What is to be done with a segment that cannot stay as it is, in words and in steps.
-fn mend(
-    segment: &SegmentFile,
-    found: &Survey,
-    freedom: Freedom,
-    quarantine: &Path,
-) -> (String, Vec<Act>) {
-    let lost = segment.bytes - found.kept_bytes();
-    let quarantine = quarantine.display();
-    let problem = found.problem();
-    // A swap takes the name of the log that it was to replace.
-    let is_swap = segment.path.extension().is_some_and(|it| it == "swap");
-    let log = match is_swap {
-        true => segment.path.with_extension(""),
-        false => segment.path.clone(),
-    };
-    if found.parts.is_empty() && (is_swap || freedom == Freedom::Closed) {
-        let what = format!("move it to {quarantine}: {problem}");
-        return (what, take_out(segment));
-    }
-    if found.is_cut() && found.fixes.is_empty() && freedom == Freedom::Full && !is_swap {
-        let position = found.first_lost();
-        let what = format!(
-            "cut its last {lost} bytes, from byte {position} on, and keep them in {quarantine}: \
-             {problem}"
-        );
-        return (what, cut(segment, position));
-    }
-    let mut what = format!("move it to {quarantine} and keep ");
-    what.push_str(&match lost {
-        0 => "all of it".to_owned(),
-        _ => format!("all of it but {lost} bytes: {problem}"),
-    });
-    if is_swap {
-        what.push_str("; it takes the place of the segments it was to replace");
-    }
-    if !found.fixes.is_empty() {
-        what.push_str("; ");
-        what.push_str(&fixes(&found.fixes));
-    }
-    (what, keep_parts(segment, &log, &found.parts, &found.fixes))
-}
-
-fn problems(found: &Survey) -> String {
-    match found.problem() {
-        "" => fixes(&found.fixes),
-        problem => problem.to_owned(),
-    }
-}
-
-/// What is put right in headers, the first ones word for word.
-fn fixes(fixes: &[Fix]) -> String {
-    const MOST: usize = 5;
-    let mut told: Vec<String> = fixes.iter().take(MOST).map(fix).collect();
-    if let more @ 1.. = fixes.len().saturating_sub(MOST) {
-        told.push(format!("and {more} more"));
-    }
-    told.join("; ")
-}
-
-fn fix(fix: &Fix) -> String {
-    let (field, from, to) = match fix.field {
-        Field::BaseOffset { from, to } => ("base offset", from, to),
-        Field::LeaderEpoch { from, to } => ("leader epoch", from.into(), to.into()),
-    };
-    format!(
-        "the batch at byte {} has {field} {from} where those before and behind it leave only {to}: \
-         one bit of it is wrong",
-        fix.position
-    )
 }
 
 /// The checksum by which a start knows the block that the log ends in.

@@ -1,23 +1,25 @@
-//! What a mended log remembers of idempotent producers.
+//! What a mended log remembers of idempotent producers and their open transactions.
 
-use std::io;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 use corelog_broker::log::inspect::{PartitionPlace, ProducersOfLog, RememberedProducers};
-use corelog_protocol::Offset;
-use corelog_protocol::record::BatchHeader;
+use corelog_protocol::{Offset, ProducerId};
 
-use crate::log::batch_stream::BatchStream;
-use crate::log::sequential::SequentialFile;
+use crate::log::batch_stream::{Batch, each_batch};
 
 /// What the checkpoint says, as far as the log still reaches, and the batches that the segments hold
 /// behind that. Without it a retry of one of them would be appended again.
-pub(super) fn remembered<'a>(
-    segments: impl Iterator<Item = (Offset, &'a Path)>,
+///
+/// `open` are the transactions that have no marker in the log. If the log ends before the checkpoint,
+/// that may know them for ended, and their producers are what their batches say.
+pub(super) fn remembered(
+    segments: &[(Offset, &Path)],
     known: Option<&PartitionPlace>,
     end: Offset,
+    open: &BTreeMap<ProducerId, Offset>,
 ) -> anyhow::Result<RememberedProducers> {
     let (checkpointed, from) = match known {
         Some(place) => (place.producers.clone(), place.next_offset),
@@ -29,27 +31,31 @@ pub(super) fn remembered<'a>(
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     });
     let mut producers = ProducersOfLog::new(&checkpointed, end);
-    for (_, path) in segments.filter(|(base, _)| *base >= first_segment) {
-        let read = each_batch(path, |header, base_offset| {
-            if base_offset >= from {
-                producers.note(header, now_ms);
+    let behind = segments.partition_point(|(base, _)| *base < first_segment);
+    read(&segments[behind..], |batch| {
+        if batch.base_offset() >= from {
+            producers.note(&batch.header, batch.marker.as_ref(), now_ms);
+        }
+    })?;
+    if end < from && !open.is_empty() {
+        let mut reopened = ProducersOfLog::new(&RememberedProducers::default(), end);
+        read(segments, |batch| {
+            let id = ProducerId::from_sentinel(batch.header.producer_id.get());
+            let first = id.and_then(|id| open.get(&id));
+            if first.is_some_and(|first| batch.base_offset() >= *first) {
+                reopened.note(&batch.header, None, now_ms);
             }
-        });
-        read.with_context(|| format!("cannot read {}", path.display()))?;
+        })?;
+        producers.replace_by(reopened);
     }
     Ok(producers.finish())
 }
 
-fn each_batch(path: &Path, mut look: impl FnMut(&BatchHeader, Offset)) -> io::Result<()> {
-    let bytes = std::fs::metadata(path)?.len();
-    let mut pieces = SequentialFile::open(path, 0..bytes)?;
-    let mut stream = BatchStream::new(0, bytes);
-    while let Some(piece) = pieces.next()? {
-        let fed = stream.feed(&piece, |batch| look(&batch.header, batch.base_offset()));
-        pieces.done(piece);
-        if fed.is_err() {
-            break;
-        }
+fn read(segments: &[(Offset, &Path)], mut look: impl FnMut(&Batch)) -> anyhow::Result<()> {
+    for (_, path) in segments {
+        let read = path.metadata();
+        let read = read.and_then(|file| each_batch(path, 0..file.len(), &mut look));
+        read.with_context(|| format!("cannot read {}", path.display()))?;
     }
     Ok(())
 }
@@ -60,6 +66,7 @@ mod tests {
 
     use std::fs;
 
+    use corelog_broker::log::inspect::Checkpointed;
     use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset};
     use corelog_protocol::{
         Compression, LeaderEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -100,11 +107,9 @@ mod tests {
         let second = folder.path().join("00000000000000000003.log");
         fs::write(&first, [batch(7, 0), batch(8, 1), batch(7, 2)].concat()).unwrap();
         fs::write(&second, [batch(9, 3), batch(7, 4)].concat()).unwrap();
-        let segments = || {
-            let segments = [(Offset::ZERO, &*first), (Offset::new(3), &*second)];
-            segments.into_iter()
-        };
-        let all = remembered(segments(), None, Offset::new(5)).unwrap();
+        let segments = [(Offset::ZERO, &*first), (Offset::new(3), &*second)];
+        let none = BTreeMap::new();
+        let all = remembered(&segments, None, Offset::new(5), &none).unwrap();
         assert_eq!(told(&all), [(7, vec![0, 2, 4]), (8, vec![1]), (9, vec![3])]);
 
         // A checkpoint that knew the first segment: only the second one is read behind it.
@@ -116,13 +121,14 @@ mod tests {
             log_start: Offset::ZERO,
             block_crc: 0,
             epochs: Vec::new(),
-            producers: remembered(segments().take(1), None, Offset::new(3)).unwrap(),
+            transactions: Checkpointed::default(),
+            producers: remembered(&segments[..1], None, Offset::new(3), &none).unwrap(),
         };
-        let later = remembered(segments(), Some(&known), Offset::new(5)).unwrap();
+        let later = remembered(&segments, Some(&known), Offset::new(5), &none).unwrap();
         assert_eq!(told(&later), told(&all));
 
         // What the log lost of the checkpointed part is not remembered either.
-        let cut = remembered(segments().take(0), Some(&known), Offset::new(1)).unwrap();
+        let cut = remembered(&[], Some(&known), Offset::new(1), &none).unwrap();
         assert_eq!(told(&cut), [(7, vec![0])]);
     }
 }

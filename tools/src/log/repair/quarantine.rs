@@ -6,6 +6,8 @@
 //!
 //! - The indexes leave first, and what else speaks of the log's bytes. They are caches; beside another
 //!   log than their own they would lie.
+//! - The list of aborted transactions is no cache: it says which markers were lost. It gets a second name in
+//!   the quarantine and stays, until the log is mended and a new list takes its place.
 //! - A log that is to be replaced gets a second name in the quarantine and keeps its own. The new one
 //!   is written beside it and takes the name in one step. There is always a log of that name, the old
 //!   one or the new one.
@@ -21,8 +23,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 
+use crate::log::aborted_list;
 use crate::log::place::SegmentFile;
-use crate::log::survey::{Field, Fix, indexes_of};
+use crate::log::survey::{Field, Fix, Restored, Survey, indexes_of};
 
 const INDEXES: [&str; 2] = ["index", "timeindex"];
 /// What lies beside a log and speaks of its bytes: it goes before they change.
@@ -43,12 +46,13 @@ pub(super) enum Act {
     /// Cuts these bytes off. They are in the quarantine.
     Cut(PathBuf, u64),
     /// Writes a file that takes the place of `to` when it is whole: parts of `from`, with some headers
-    /// put right.
+    /// put right and some markers between them.
     Replace {
         from: PathBuf,
         to: PathBuf,
         parts: Vec<Range<u64>>,
         fixes: Vec<Fix>,
+        restored: Vec<Restored>,
     },
     /// Removes a file that has a second name in the quarantine.
     Remove(PathBuf),
@@ -59,6 +63,10 @@ pub(super) enum Act {
 /// Takes a log and what lies beside it out of service.
 pub(super) fn take_out(segment: &SegmentFile) -> Vec<Act> {
     let mut acts = without_companions(&segment.path);
+    // That of a swap's name belongs to the segment which it was to replace.
+    if !segment.is_swap() {
+        acts.push(Act::Take(aborted_list::path_of(segment)));
+    }
     acts.push(Act::Take(segment.path.clone()));
     acts
 }
@@ -67,6 +75,7 @@ pub(super) fn take_out(segment: &SegmentFile) -> Vec<Act> {
 pub(super) fn cut(segment: &SegmentFile, position: u64) -> Vec<Act> {
     let mut acts = without_companions(&segment.path);
     acts.extend([
+        Act::Keep(aborted_list::path_of(segment)),
         Act::KeepEnd(segment.path.clone(), position),
         Act::Cut(segment.path.clone(), position),
         Act::WriteIndexes(segment.path.clone(), segment.base_offset),
@@ -75,13 +84,9 @@ pub(super) fn cut(segment: &SegmentFile, position: u64) -> Vec<Act> {
 }
 
 /// Replaces the log `to` by parts of a file, which may be another one; that one goes then.
-pub(super) fn keep_parts(
-    from: &SegmentFile,
-    to: &Path,
-    parts: &[Range<u64>],
-    fixes: &[Fix],
-) -> Vec<Act> {
-    let mut acts = vec![Act::Keep(from.path.clone())];
+pub(super) fn keep_parts(from: &SegmentFile, to: &Path, found: &Survey) -> Vec<Act> {
+    let list = aborted_list::path_of(from);
+    let mut acts = vec![Act::Keep(from.path.clone()), Act::Keep(list)];
     if from.path != to {
         acts.push(Act::Keep(to.to_owned()));
     }
@@ -89,8 +94,9 @@ pub(super) fn keep_parts(
     acts.push(Act::Replace {
         from: from.path.clone(),
         to: to.to_owned(),
-        parts: parts.to_vec(),
-        fixes: fixes.to_vec(),
+        parts: found.parts.clone(),
+        fixes: found.fixes.clone(),
+        restored: found.restored.clone(),
     });
     if from.path != to {
         acts.push(Act::Remove(from.path.clone()));
@@ -143,7 +149,8 @@ impl Quarantine {
                     to,
                     parts,
                     fixes,
-                } => replace_by_parts(from, to, parts, fixes)?,
+                    restored,
+                } => replace_by_parts(from, to, parts, fixes, restored)?,
                 Act::Remove(file) => {
                     let removed = fs::remove_file(file);
                     removed.with_context(|| format!("cannot remove {}", file.display()))?;
@@ -197,16 +204,30 @@ impl Quarantine {
         // Not every file system gives a file two names.
         if fs::hard_link(file, &place).is_err() {
             let all = 0..length_of(file)?;
-            copy_parts(file, std::slice::from_ref(&all), &[], &place)?;
+            copy_parts(file, std::slice::from_ref(&all), &[], &[], &place)?;
         }
         sync(&self.folder)
+    }
+
+    /// Gives a list of aborted transactions these bytes, or removes it if there are none. The old one is in
+    /// the quarantine, where mending its segment may have put it already.
+    pub(super) fn replace_list(&self, list: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+        let name = list.file_name().unwrap_or_default();
+        if !self.folder.join(name).exists() {
+            self.keep(list)?;
+        }
+        match (bytes.is_empty(), list.exists()) {
+            (false, _) => replace(list, bytes),
+            (true, true) => self.perform(&[Act::Remove(list.to_owned())]),
+            (true, false) => Ok(()),
+        }
     }
 
     fn keep_end(&self, file: &Path, position: u64) -> anyhow::Result<()> {
         let end = position..length_of(file)?;
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let place = self.place(&format!("{name}.from-byte-{position}"))?;
-        copy_parts(file, std::slice::from_ref(&end), &[], &place)?;
+        copy_parts(file, std::slice::from_ref(&end), &[], &[], &place)?;
         sync(&self.folder)
     }
 }
@@ -229,9 +250,10 @@ fn replace_by_parts(
     to: &Path,
     parts: &[Range<u64>],
     fixes: &[Fix],
+    restored: &[Restored],
 ) -> anyhow::Result<()> {
     let temporary = temporary(to);
-    copy_parts(from, parts, fixes, &temporary)?;
+    copy_parts(from, parts, fixes, restored, &temporary)?;
     fs::rename(&temporary, to).with_context(|| format!("cannot replace {}", to.display()))?;
     sync_parent(to)
 }
@@ -255,14 +277,25 @@ fn write_indexes(segment: &SegmentFile) -> anyhow::Result<()> {
 }
 
 /// Makes a file of parts of another one, durably.
-fn copy_parts(from: &Path, parts: &[Range<u64>], fixes: &[Fix], to: &Path) -> anyhow::Result<()> {
+fn copy_parts(
+    from: &Path,
+    parts: &[Range<u64>],
+    fixes: &[Fix],
+    restored: &[Restored],
+    to: &Path,
+) -> anyhow::Result<()> {
     let copy = || -> io::Result<()> {
         let source = File::open(from)?;
         let mut target = File::create(to)?;
         let mut bytes = vec![0; 4 << 20];
         let mut written = 0;
         let mut fixes = fixes.iter().peekable();
+        let mut restored = restored.iter().peekable();
         for part in parts {
+            while let Some(marker) = restored.next_if(|it| it.position <= part.start) {
+                target.write_all(&marker.bytes)?;
+                written += marker.bytes.len() as u64;
+            }
             let mut position = part.start;
             while position < part.end {
                 let left = usize::try_from(part.end - position).unwrap_or(usize::MAX);
@@ -276,6 +309,7 @@ fn copy_parts(from: &Path, parts: &[Range<u64>], fixes: &[Fix], to: &Path) -> an
             }
             written += part.end - part.start;
         }
+        restored.try_for_each(|marker| target.write_all(&marker.bytes))?;
         target.sync_all()
     };
     copy().with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))

@@ -11,7 +11,7 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use self::judge::{Judge, Seen, Verdict};
 use super::batch_search::{Search, find_batch, holds_batch};
-use super::batch_stream::{Batch, BatchStream, Broken};
+use super::batch_stream::{Batch, BatchStream, Broken, each_batch};
 use super::headers::{HeaderCheck, Headers};
 use super::place::SegmentFile;
 use super::sequential::SequentialFile;
@@ -29,6 +29,8 @@ pub(crate) struct LogSurvey {
     pub(crate) segments: Vec<Survey>,
     pub(crate) next_offset: Offset,
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+    /// Some batch belongs to a transaction.
+    pub(crate) has_transactions: bool,
 }
 
 /// One segment, read to its end.
@@ -40,6 +42,8 @@ pub(crate) struct Survey {
     pub(crate) parts: Vec<Range<u64>>,
     /// What is wrong in the header of some of those.
     pub(crate) fixes: Vec<Fix>,
+    /// Markers that were lost and are written again, in order. A repair fills it in.
+    pub(crate) restored: Vec<Restored>,
     /// The index files say what is not so.
     pub(crate) index_is_wrong: bool,
     /// What the segment's checksums say.
@@ -56,6 +60,15 @@ pub(crate) struct Fix {
     /// Where the batch begins in its segment.
     pub(crate) position: u64,
     pub(crate) field: Field,
+}
+
+/// An abort marker that is written again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Restored {
+    /// It goes before the part that begins here, or behind the last one.
+    pub(crate) position: u64,
+    pub(crate) offset: Offset,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// The fields that no CRC covers, with what they say and what they must say.
@@ -77,6 +90,17 @@ impl Survey {
 
     pub(crate) fn kept_bytes(&self) -> u64 {
         self.parts.iter().map(|part| part.end - part.start).sum()
+    }
+
+    /// Its length when it is mended.
+    pub(crate) fn mended_bytes(&self) -> u64 {
+        let markers = self.restored.iter().map(|it| it.bytes.len() as u64);
+        self.kept_bytes() + markers.sum::<u64>()
+    }
+
+    /// Nothing is left of it.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.mended_bytes() == 0
     }
 
     pub(crate) fn first_lost(&self) -> u64 {
@@ -163,6 +187,7 @@ pub(crate) fn survey<'a>(segments: impl Iterator<Item = &'a SegmentFile>) -> Log
             segments: Vec::new(),
             next_offset: Offset::ZERO,
             epochs: Vec::new(),
+            has_transactions: false,
         },
         ended_at: None,
     };
@@ -278,6 +303,7 @@ impl Surveyor {
     }
 
     fn hear(&mut self, number: usize, segment: &SegmentFile, batch: &Batch) {
+        self.log.has_transactions |= batch.attributes().is_transactional();
         self.judge.hear(Seen {
             segment: number,
             segment_base: segment.base_offset,
@@ -323,19 +349,11 @@ fn told(broken: &Broken) -> (u64, String) {
 /// The bytes of `.index` and `.timeindex` of a segment whose batches are whole.
 pub(crate) fn indexes_of(segment: &SegmentFile) -> io::Result<(Vec<u8>, Vec<u8>)> {
     let mut index = IndexBuilder::new(segment.base_offset, INDEX_INTERVAL_BYTES);
-    let mut pieces = SequentialFile::open(&segment.path, 0..segment.bytes)?;
-    let mut stream = BatchStream::new(0, segment.bytes);
-    while let Some(piece) = pieces.next()? {
-        let fed = stream.feed(&piece, |batch| {
-            let position = u32::try_from(batch.position).unwrap_or(u32::MAX);
-            let time = batch.header.max_timestamp.get();
-            index.observe(position, batch.size, batch.last_offset(), time);
-        });
-        pieces.done(piece);
-        if fed.is_err() {
-            break;
-        }
-    }
+    each_batch(&segment.path, 0..segment.bytes, |batch| {
+        let position = u32::try_from(batch.position).unwrap_or(u32::MAX);
+        let time = batch.header.max_timestamp.get();
+        index.observe(position, batch.size, batch.last_offset(), time);
+    })?;
     Ok(index.finish())
 }
 

@@ -1,5 +1,6 @@
 //! `corelog log verify`.
 
+mod aborted;
 pub(crate) mod finding;
 pub(crate) mod index;
 pub(crate) mod journal;
@@ -22,6 +23,7 @@ use self::index::IndexCheck;
 use self::journal::{JournalFolder, Known};
 use self::partition::{PartitionCheck, Totals};
 use self::progress::Progress;
+use super::aborted_list::Transactions;
 use super::arguments::VerifyArguments;
 use super::place::{DataFolder, NotALog, PartitionFolder, Place, segment_of, swap_of};
 use super::small_file::{LARGEST_CHECKPOINT, LARGEST_TEXT, leader_epochs, read_bounded, topic_id};
@@ -283,8 +285,10 @@ impl Verify<'_> {
             epochs: Vec::new(),
             end_is_lost: false,
             told: 0,
+            has_damaged_batches: false,
             is_compacted: false,
             is_compacted_by_us: false,
+            transactions: Transactions::default(),
         }
     }
 
@@ -342,6 +346,13 @@ impl Verify<'_> {
                         .segment(&segment, true),
                     None => self.lone_index(path, &mend),
                 }
+            }
+            "txnindex" => {
+                let Some(segment) = segment_of(&path.with_extension("log"))? else {
+                    return Err(NotALog::new(path, "cannot be checked without its segment").into());
+                };
+                self.check(Known::default(), &mend, false)
+                    .segment(&segment, true);
             }
             "checkpoint" => self.lone_checkpoint(path)?,
             _ if name == "leader-epoch-checkpoint" => {

@@ -8,10 +8,12 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::{LeaderEpoch, Offset};
 use serde::Serialize;
 
+use super::aborted;
 use super::finding::{Finding, Findings, Severity};
 use super::index::IndexCheck;
 use super::journal::Known;
 use super::progress::Progress;
+use crate::log::aborted_list::{ListCheck, Transactions};
 use crate::log::batch_search::{Search, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream, Broken};
 use crate::log::headers::{self, HeaderCheck, Headers};
@@ -65,6 +67,9 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) is_compacted: bool,
     /// Our compaction has been here. What it writes ends where its sources ended.
     pub(super) is_compacted_by_us: bool,
+    pub(super) transactions: Transactions,
+    /// Something that was told of a segment is damage.
+    pub(super) has_damaged_batches: bool,
 }
 
 impl PartitionCheck<'_> {
@@ -167,6 +172,7 @@ impl PartitionCheck<'_> {
     fn tell(&mut self, segment: &SegmentFile, position: u64, what: String) {
         self.told += 1;
         let severity = self.severity(segment, position);
+        self.has_damaged_batches |= severity == Severity::Damage;
         let mut finding = Finding::damage(&segment.path, what)
             .at(position)
             .with_severity(severity);
@@ -198,10 +204,12 @@ impl PartitionCheck<'_> {
         let told = self.told;
         let mut index = IndexCheck::load(&segment.path, base, &self.mend, self.findings);
         let mut headers = HeaderCheck::load(segment);
+        let mut list = ListCheck::load(segment, self.known.place, true);
         let mut start = 0;
         let mut end = 0;
         while start < segment.bytes {
-            let broken = match self.stream(segment, start, (&mut index, &mut headers), &mut end) {
+            let checks = (&mut index, &mut headers, &mut list);
+            let broken = match self.stream(segment, start, checks, &mut end) {
                 Ok(None) => break,
                 Ok(Some(broken)) => broken,
                 Err(error) => {
@@ -216,6 +224,7 @@ impl PartitionCheck<'_> {
             }
         }
         index.finish(end, self.findings);
+        self.aborted_list(segment, list);
         match headers.finish() {
             Headers::AsWritten => {}
             Headers::Unreadable(problem) => {
@@ -237,12 +246,24 @@ impl PartitionCheck<'_> {
         }
     }
 
+    fn aborted_list(&mut self, segment: &SegmentFile, list: ListCheck) {
+        // Damaged batches, here or before, may have been markers. The list beside a swap is that of the
+        // segment which it replaces, and goes with that one.
+        let is_moot = self.has_damaged_batches || segment.is_swap();
+        if is_moot || self.known.is_for_the_replay() {
+            return;
+        }
+        if let Some(finding) = aborted::finding(segment, list.finish(), self.known.place) {
+            self.findings.add(finding.mended_by(&self.mend));
+        }
+    }
+
     /// Reads on from `start`, up to the end or to bytes that are no batch.
     fn stream(
         &mut self,
         segment: &SegmentFile,
         start: u64,
-        (index, headers): (&mut IndexCheck, &mut HeaderCheck),
+        (index, headers, list): (&mut IndexCheck, &mut HeaderCheck, &mut ListCheck),
         end: &mut u64,
     ) -> std::io::Result<Option<Broken>> {
         let mut file = SequentialFile::open(&segment.path, start..segment.bytes)?;
@@ -253,6 +274,9 @@ impl PartitionCheck<'_> {
                 headers.observe(batch);
                 if !batch.is_out_of_range() {
                     index.observe(batch, self.findings);
+                }
+                if batch.is_intact() && !batch.is_out_of_range() {
+                    list.observe(&mut self.transactions, batch);
                 }
                 *end = batch.end();
             });

@@ -1,0 +1,99 @@
+//! What is done with one damaged segment, in words and in steps.
+
+use std::path::Path;
+
+use super::quarantine::{Act, cut, keep_parts, take_out};
+use crate::log::place::SegmentFile;
+use crate::log::survey::{Field, Fix, Survey};
+
+/// How far a segment may be changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freedom {
+    /// Everything: nobody else says what it holds.
+    Full,
+    /// It is closed, and no checkpoint names a place in it.
+    Closed,
+    /// A checkpoint names a place in it, or it lies behind.
+    IndexesOnly,
+}
+
+/// What is to be done with a segment that cannot stay as it is, in words and in steps.
+pub(super) fn mend(
+    segment: &SegmentFile,
+    found: &Survey,
+    freedom: Freedom,
+    quarantine: &Path,
+) -> (String, Vec<Act>) {
+    let lost = segment.bytes - found.kept_bytes();
+    let quarantine = quarantine.display();
+    let problem = found.problem();
+    // A swap takes the name of the log that it was to replace.
+    let is_swap = segment.is_swap();
+    let log = match is_swap {
+        true => segment.path.with_extension(""),
+        false => segment.path.clone(),
+    };
+    if found.is_lost() && (is_swap || freedom == Freedom::Closed) {
+        let what = format!("move it to {quarantine}: {problem}");
+        return (what, take_out(segment));
+    }
+    let is_cut = found.is_cut() && found.fixes.is_empty() && found.restored.is_empty();
+    if is_cut && freedom == Freedom::Full && !is_swap {
+        let position = found.first_lost();
+        let what = format!(
+            "cut its last {lost} bytes, from byte {position} on, and keep them in {quarantine}: \
+             {problem}"
+        );
+        return (what, cut(segment, position));
+    }
+    let mut what = format!("move it to {quarantine} and keep ");
+    what.push_str(&match lost {
+        0 => "all of it".to_owned(),
+        _ => format!("all of it but {lost} bytes: {problem}"),
+    });
+    if is_swap {
+        what.push_str("; it takes the place of the segments it was to replace");
+    }
+    if !found.fixes.is_empty() {
+        what.push_str("; ");
+        what.push_str(&fixes(&found.fixes));
+    }
+    if let Some(first) = found.restored.first() {
+        what.push_str(&format!(
+            "; write the abort markers among them again, as its list of aborted transactions has them: {}, \
+             from offset {} on",
+            found.restored.len(),
+            first.offset
+        ));
+    }
+    (what, keep_parts(segment, &log, found))
+}
+
+pub(super) fn problems(found: &Survey) -> String {
+    match found.problem() {
+        "" => fixes(&found.fixes),
+        problem => problem.to_owned(),
+    }
+}
+
+/// What is put right in headers, the first ones word for word.
+fn fixes(fixes: &[Fix]) -> String {
+    const MOST: usize = 5;
+    let mut told: Vec<String> = fixes.iter().take(MOST).map(fix).collect();
+    if let more @ 1.. = fixes.len().saturating_sub(MOST) {
+        told.push(format!("and {more} more"));
+    }
+    told.join("; ")
+}
+
+fn fix(fix: &Fix) -> String {
+    let (field, from, to) = match fix.field {
+        Field::BaseOffset { from, to } => ("base offset", from, to),
+        Field::LeaderEpoch { from, to } => ("leader epoch", from.into(), to.into()),
+    };
+    format!(
+        "the batch at byte {} has {field} {from} where those before and behind it leave only {to}: \
+         one bit of it is wrong",
+        fix.position
+    )
+}

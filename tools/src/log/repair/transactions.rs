@@ -1,0 +1,154 @@
+//! The transactions of a log as it will be when it is mended: its lists of aborted ones, and who has one open.
+//!
+//! An abort marker among the bytes that are lost is written again, from its entry in the list. Without it
+//! the aborted records would count with their producer's next transaction.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use corelog_broker::log::inspect::{Aborted, PartitionPlace, Summary};
+use corelog_protocol::record::{EndMarker, patch_base_offset};
+use corelog_protocol::{LeaderEpoch, Offset, ProducerId, Timestamp, TransactionOutcome};
+
+use crate::log::aborted_list::{ListCheck, Transactions};
+use crate::log::batch_stream::{Batch, BatchStream, each_batch};
+use crate::log::place::SegmentFile;
+use crate::log::survey::{Field, Restored, Survey};
+
+/// The list of one segment.
+#[derive(Debug, Default)]
+pub(super) struct List {
+    /// What is wrong with its file.
+    pub(super) problem: Option<String>,
+    /// What the file is to hold, if it is wrong or its segment is mended.
+    pub(super) entries: Vec<Aborted>,
+    /// Of the file, once it is right.
+    pub(super) summary: Summary,
+}
+
+/// Goes through the batches that are kept, segment after segment.
+pub(super) struct Follower<'a> {
+    /// What a checkpoint says of the log.
+    place: Option<&'a PartitionPlace>,
+    /// Nothing behind that place is the repair's to judge.
+    ends_there: bool,
+    transactions: Transactions,
+    /// Of the last batch.
+    last: Option<(LeaderEpoch, Timestamp)>,
+}
+
+impl<'a> Follower<'a> {
+    pub(super) fn new(place: Option<&'a PartitionPlace>, ends_there: bool) -> Follower<'a> {
+        Follower {
+            place,
+            ends_there,
+            transactions: Transactions::default(),
+            last: None,
+        }
+    }
+
+    /// Who has a transaction open behind the segments so far, and since which offset.
+    pub(super) fn open(&self) -> BTreeMap<ProducerId, Offset> {
+        let open = self.transactions.open();
+        open.map(|(id, _, first)| (id, first)).collect()
+    }
+
+    /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back. The next
+    /// segment begins at `end`; what the last one has lost at its end was never ended.
+    pub(super) fn segment(
+        &mut self,
+        segment: &SegmentFile,
+        found: &mut Survey,
+        end: Option<Offset>,
+    ) -> io::Result<List> {
+        let mut check = ListCheck::load(segment, self.place, self.ends_there);
+        let mut restored = Vec::new();
+        let mut fixes = found.fixes.iter().peekable();
+        let mut kept_to = 0;
+        for part in &found.parts {
+            each_batch(&segment.path, part.clone(), |batch| {
+                let mut batch = batch.clone();
+                while let Some(fix) = fixes.next_if(|fix| fix.position == batch.position) {
+                    match fix.field {
+                        Field::BaseOffset { to, .. } => batch.header.base_offset.set(to),
+                        Field::LeaderEpoch { to, .. } => {
+                            batch.header.partition_leader_epoch.set(to)
+                        }
+                    }
+                }
+                if batch.position > kept_to {
+                    let lost = segment.base_offset..batch.base_offset();
+                    self.restore(&mut check, lost, batch.position, &mut restored);
+                }
+                kept_to = batch.end();
+                self.observe(&mut check, &batch);
+            })?;
+        }
+        if let Some(end) = end.filter(|_| kept_to < segment.bytes) {
+            let lost = segment.base_offset..end;
+            self.restore(&mut check, lost, segment.bytes, &mut restored);
+        }
+        found.restored = restored;
+        let verdict = check.finish();
+        if verdict.problem.is_none() && found.is_whole(segment.bytes) {
+            return Ok(List {
+                summary: verdict.summary,
+                ..List::default()
+            });
+        }
+        Ok(List {
+            problem: verdict.problem,
+            summary: Summary::of(&verdict.right),
+            entries: verdict.right,
+        })
+    }
+
+    fn observe(&mut self, check: &mut ListCheck, batch: &Batch) {
+        let time = Timestamp::new(batch.header.max_timestamp.get());
+        self.last = Some((batch.epoch().unwrap_or(LeaderEpoch::ZERO), time));
+        check.observe(&mut self.transactions, batch);
+    }
+
+    /// Bytes before `position` are lost, and with them those of these offsets that have not gone by.
+    fn restore(
+        &mut self,
+        check: &mut ListCheck,
+        offsets: std::ops::Range<Offset>,
+        position: u64,
+        restored: &mut Vec<Restored>,
+    ) {
+        let from = offsets.start.max(self.transactions.next_offset());
+        let awaited = check.awaited().iter().copied();
+        let awaited = awaited.take_while(|it| it.last_offset < offsets.end);
+        let lost: Vec<_> = awaited.filter(|it| it.last_offset >= from).collect();
+        for entry in lost {
+            let Some(bytes) = self.marker_of(&entry) else {
+                continue;
+            };
+            let mut stream = BatchStream::new(0, bytes.len() as u64);
+            let fed = stream.feed(&bytes, |batch| self.observe(check, batch));
+            fed.expect("a marker is a batch");
+            restored.push(Restored {
+                position,
+                offset: entry.last_offset,
+                bytes,
+            });
+        }
+    }
+
+    /// The marker of an entry, if records of its transaction are kept.
+    fn marker_of(&self, entry: &Aborted) -> Option<Vec<u8>> {
+        let mut open = self.transactions.open();
+        let (_, producer_epoch, _) = open.find(|(id, ..)| *id == entry.producer_id)?;
+        let (leader_epoch, time) = self.last?;
+        let marker = EndMarker {
+            producer_id: entry.producer_id,
+            producer_epoch,
+            outcome: TransactionOutcome::Abort,
+            coordinator_epoch: -1,
+        };
+        let mut bytes = marker.batch(time).to_vec();
+        patch_base_offset(&mut bytes, entry.last_offset, leader_epoch);
+        Some(bytes)
+    }
+}

@@ -1,0 +1,30 @@
+//! What is said of a segment's list of aborted transactions.
+
+use corelog_broker::log::inspect::{PartitionPlace, Summary};
+
+use super::finding::Finding;
+use crate::log::aborted_list::{Verdict, path_of};
+use crate::log::place::SegmentFile;
+
+/// A list that the batches contradict is damage. One that only the checkpoint contradicts is not: a
+/// compaction or a repair has changed it since.
+pub(super) fn finding(
+    segment: &SegmentFile,
+    verdict: Verdict,
+    place: Option<&PartitionPlace>,
+) -> Option<Finding> {
+    if let Some(problem) = verdict.problem {
+        return Some(Finding::damage(&path_of(segment), problem));
+    }
+    let named = place?.transactions.lists.get(&segment.base_offset);
+    let named = named.copied().unwrap_or_default();
+    let told = |it: Summary| format!("{} entries with CRC {:#010x}", it.entries, it.crc);
+    (named != verdict.summary).then(|| {
+        let what = format!(
+            "it holds {}, and the checkpoint says {}; the broker makes it anew from the batches",
+            told(verdict.summary),
+            told(named)
+        );
+        Finding::note(&path_of(segment), what)
+    })
+}
