@@ -291,7 +291,8 @@ impl Assignment {
     }
 
     pub(super) fn first_position(&self, partition: &TopicPartition) -> Option<Offset> {
-        self.partitions.get(partition)?.first_position
+        let first = self.partitions.get(partition)?.first_position;
+        first.or_else(|| self.position(partition))
     }
 
     /// Notes how far `poll` has come.

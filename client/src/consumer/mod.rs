@@ -398,7 +398,7 @@ impl Consumer {
         self.shared.assignment().progress()
     }
 
-    /// Where a partition stood before anything of it was polled; none if nothing was.
+    /// Where a partition stood before anything of it was polled; none while that is being looked up.
     pub(crate) fn first_position(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.assignment().first_position(partition)
     }

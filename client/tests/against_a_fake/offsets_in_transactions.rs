@@ -317,6 +317,20 @@ async fn a_run_that_fails_or_is_dropped_halfway_leaves_its_records_to_the_next()
 }
 
 #[tokio::test]
+async fn a_partition_that_could_not_be_read_is_tried_again_by_the_next_run() {
+    let broker = broker().await;
+    broker.change(|state| state.script.damage_reads = true);
+    let mut transform = transform(&broker, 0).await;
+    let error = bill_all(&broker, &mut transform).await.unwrap_err();
+    assert!(error.to_string().contains("is damaged"), "{error}");
+    broker.change(|state| state.script.damage_reads = false);
+    // What was fetched before the damage was mended may stop one more run.
+    if bill_all(&broker, &mut transform).await.is_err() {
+        bill_all(&broker, &mut transform).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_transform_whose_output_is_always_refused_stops() {
     let broker = broker().await;
     let mut transform = transform(&broker, 0).await;
