@@ -18,6 +18,7 @@ final class TransactionTools {
         Checks.check("transactions-in-kafka-transactions", TransactionTools::shown);
         Checks.check("transactions-aborted-by-kafka-transactions", () -> ended(false));
         Checks.check("transactions-terminated-by-kafka-transactions", () -> ended(true));
+        Checks.check("transactions-hanging-found-by-kafka-transactions", TransactionTools::hanging);
         Checks.check("transactions-of-the-message-copier", TransactionTools::copier);
         Checks.check("transactions-in-kafka-dump-log", Duration.ofMinutes(2), TransactionTools::dumped);
     }
@@ -87,6 +88,36 @@ final class TransactionTools {
             }
         } finally {
             producer.close(Duration.ZERO);
+        }
+    }
+
+    /** The coordinator's records are lost while a transaction is open. The tool finds it, and its abort frees the readers. */
+    private static void hanging() throws Exception {
+        var folder = Checks.folder();
+        Producer<byte[], byte[]> producer;
+        try (var broker = BrokerProcess.corelog(folder, "127.0.0.1:0", "transaction.state.log.num.partitions=1")) {
+            Records.send(List.of(Transactions.record("hanging", 0, "before")), "bootstrap.servers", broker.address);
+            producer = producer("hanging", "bootstrap.servers", broker.address);
+            Transactions.beginWith(producer, "hanging", "open", 1);
+            Records.send(List.of(Transactions.record("hanging", 0, "behind")), "bootstrap.servers", broker.address);
+        }
+        producer.close(Duration.ZERO);
+        var data = folder.resolve("corelog");
+        Files.write(data.resolve("data/__transaction_state-0/00000000000000000000.log"), new byte[0]);
+        var repair = new ProcessBuilder(System.getenv("CORELOG"), "log", "repair", "--partition", "__transaction_state-0",
+                "--accept", "--apply", data.toString()).redirectErrorStream(true).start();
+        var told = new String(repair.getInputStream().readAllBytes());
+        Checks.isTrue(repair.waitFor() == 0, told);
+
+        try (var broker = BrokerProcess.corelog(folder, "127.0.0.1:0")) {
+            Object[] find = {"--bootstrap-server", broker.address, "find-hanging", "--max-transaction-timeout", 0, "--topic", "hanging"};
+            // Topic, partition, producer id, epoch, epoch of the coordinator, first offset.
+            Tools.says(Tool.run("TransactionsCommand", find), "^hanging\\s+0\\s+\\d+\\s+0\\s+-1\\s+1\\s");
+            Tool.run("TransactionsCommand", "--bootstrap-server", broker.address, "abort", "--topic", "hanging",
+                    "--partition", 0, "--start-offset", 1);
+            var read = Records.read("hanging", 0, 2, Client.and(Transactions.COMMITTED, "bootstrap.servers", broker.address));
+            Checks.equal(Records.values(read), List.of("before", "behind"));
+            Checks.equal(all(Tool.run("TransactionsCommand", find), "^(hanging)"), List.of());
         }
     }
 
