@@ -36,6 +36,8 @@ pub(crate) struct Options {
     pub(crate) advertised_port: u16,
     /// After which consumers that fall silent are taken for dead, if not the broker's default.
     pub(crate) session: Option<Duration>,
+    /// Between two looks for something to compact, if not the broker's default.
+    pub(crate) cleaner_backoff: Option<Duration>,
 }
 
 impl Options {
@@ -47,6 +49,7 @@ impl Options {
             serves_kafka: false,
             advertised_port: 0,
             session: None,
+            cleaner_backoff: None,
         }
     }
 }
@@ -74,6 +77,9 @@ impl Embedded {
             log_segment_delete_step_bytes: ByteSize::gib(2),
             ..BrokerConfig::default()
         };
+        if let Some(backoff) = options.cleaner_backoff {
+            config.log_cleaner_backoff = backoff;
+        }
         if let Some(session) = options.session {
             config.group_consumer_session_timeout = session;
             config.group_consumer_min_session_timeout = session;

@@ -20,6 +20,9 @@ const CALL: &str = "--serve-broker";
 /// How long a broker may take to end by itself.
 const STOPPING: Duration = Duration::from_secs(30);
 
+/// Shorter than the time between two kills, so that some of them meet a compaction.
+const CLEANER_BACKOFF: Duration = Duration::from_millis(500);
+
 /// What the broker is started with, each time.
 pub(super) struct Setup {
     pub(super) folder: PathBuf,
@@ -169,6 +172,7 @@ fn serve(arguments: &[OsString]) -> Result<()> {
         session: Some(Duration::from_millis(
             number(session_ms).context("session")?,
         )),
+        cleaner_backoff: Some(CLEANER_BACKOFF),
         ..Options::new(folder.into(), cores.context("cores")?)
     })?;
     println!("{}", broker.servers());

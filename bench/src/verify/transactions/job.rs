@@ -50,7 +50,11 @@ pub(super) async fn work(run: &Run, owner: Owner, link: &Link) -> Result<Ending>
             run.events().processed += 1;
             // An output that is written again goes elsewhere, most likely.
             let partition = PartitionIndex::new(random.random_range(0..run.plan.partitions));
-            let made = ProducerRecord::to(Topic::Outputs.name()).partition(partition);
+            // Compaction must not hide an output that is there twice.
+            let key = rand::random::<u128>().to_le_bytes();
+            let made = ProducerRecord::to(Topic::Outputs.name())
+                .partition(partition)
+                .key(&key[..]);
             output
                 .send(made.value(value_of(&mut payloads, number)))
                 .await?;

@@ -14,6 +14,7 @@
 //! | `client` | the thread of one of them, which can be stopped, continued and crashed |
 //! | `seat` | who has a transactional id, and what befalls it |
 //! | `reader` | consumers at `read_committed` |
+//! | `topics` | their settings |
 //! | `proxy` | late bytes |
 //! | `outages` | when the broker is killed, and which requests are late |
 //! | `report` | the verdict, and what has to have happened for one |
@@ -27,13 +28,14 @@ mod proxy;
 mod reader;
 mod report;
 mod seat;
+mod topics;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use corelog_client::{Admin, ClientConfig, Durability, NewTopic, PartitionIndex, TopicPartition};
+use corelog_client::{ClientConfig, PartitionIndex, TopicPartition};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
@@ -50,6 +52,7 @@ use proxy::Proxy;
 use reader::Reader;
 use report::Events;
 use seat::Role;
+use topics::Topic;
 
 pub(crate) use report::TransactionsReport;
 
@@ -59,23 +62,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// `transaction.timeout.ms` of all clients, and the session time-out of the jobs. Every start of the broker sets the
 /// sessions' clocks back, so they have to be shorter than the time between two kills.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Small, so that transactions and the lists of aborted ones span segments.
-const SEGMENT_BYTES: usize = 1 << 20;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Topic {
-    Lists,
-    Outputs,
-}
-
-impl Topic {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Lists => "lists",
-            Self::Outputs => "outputs",
-        }
-    }
-}
 
 /// What all tasks and threads of a run share.
 struct Run {
@@ -196,7 +182,7 @@ pub(crate) fn run(plan: VerifyPlan) -> Result<TransactionsReport> {
 }
 
 async fn verify(run: &Arc<Run>, broker: BrokerProcess, progress: &Progress) -> Result<()> {
-    create_topics(run).await?;
+    topics::create(run).await?;
     progress.step("appending, processing and disturbing", run.plan.duration);
     let lists = tokio::spawn(reader::read_along(Arc::clone(run), Topic::Lists));
     let outputs = tokio::spawn(reader::read_along(Arc::clone(run), Topic::Outputs));
@@ -233,33 +219,6 @@ async fn verify(run: &Arc<Run>, broker: BrokerProcess, progress: &Progress) -> R
         reader.read_to_the_end(run).await?;
     }
     broker.stop()
-}
-
-async fn create_topics(run: &Run) -> Result<()> {
-    let admin = Admin::new(&run.config()).await;
-    let admin = admin.context("cannot reach the broker")?;
-    // Transactions are to be durable whatever their topics are: one has the least that there is, one the most.
-    let topics = [
-        (Topic::Lists, Durability::Memory),
-        (Topic::Outputs, Durability::Sync),
-    ];
-    let topics = topics.map(|(topic, durability)| NewTopic {
-        name: topic.name().to_owned(),
-        partitions: Some(run.plan.partitions),
-        replication_factor: None,
-        configs: vec![
-            (
-                "durability".to_owned(),
-                run.plan.durability.unwrap_or(durability).to_string(),
-            ),
-            ("segment.bytes".to_owned(), SEGMENT_BYTES.to_string()),
-        ],
-    });
-    let created = admin.create_topics(&topics).await;
-    for topic in created.context("cannot create the topics")? {
-        topic.context("cannot create a topic")?;
-    }
-    Ok(())
 }
 
 /// Ends the load when it has lasted long enough and, within patience, all has happened that is to be proved.
