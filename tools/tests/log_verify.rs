@@ -378,8 +378,8 @@ fn an_index_must_tell_the_truth() {
 #[test]
 fn foreign_files_are_noted_and_are_no_damage() {
     let (_folder, partition) = partition();
+    fs::write(partition.join("00000000000000001000.txnindex"), b"").unwrap();
     for name in [
-        "00000000000000001000.txnindex",
         "00000000000000003000.snapshot",
         "leftover.txt",
         "00000000000000000500.log.deleted",
