@@ -28,7 +28,7 @@ LOADS = {
     "16 KiB batches, `written`": "--workload produce --durability written --batch-size 16KiB --record-size 100",
     "64 KiB batches, `sync`": "--workload produce --durability sync --batch-size 64KiB",
     "`written`": "--workload consume",
-    "one at a time, `memory`": "--workload commit-latency --durability memory --rate 5000",
+    "5,000 a second, `memory`": "--workload commit-latency --durability memory --rate 5000",
 }
 
 
