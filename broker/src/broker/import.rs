@@ -28,13 +28,13 @@ use crate::log::{
     DATA_FOLDER, LOG_START_CHECKPOINT, LogStarts, PARTITION_METADATA, Recovered, TopicPartition,
     encode_log_start, owner_named_in, read_log_starts,
 };
-use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::runtime::{Behind, Storage, is_full};
 use crate::shard::OffsetsTopicOptions;
 
 const LARGEST_METADATA: usize = 4096;
 /// Topics of Kafka's own that mean nothing here.
-const OF_KAFKA_ALONE: [&str; 3] = [METADATA, "__transaction_state", "__share_group_state"];
+const OF_KAFKA_ALONE: [&str; 3] = [METADATA, TRANSACTIONS_TOPIC, "__share_group_state"];
 /// Kafka deletes by its broker's settings where a topic has none, and those are not in its data folder.
 const KEEP_ALL: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
 /// Where in `import/` the folders lie whose topics are there already.

@@ -167,6 +167,8 @@ config_table! {
         /// Idempotent producers that the partitions of one shard remember, to tell a retry from a
         /// new record; one counts once for every partition it writes to, and takes about 150 bytes.
         /// At the bound those idle the longest are forgotten: a retry of theirs would be appended.
+        /// None is forgotten while its transaction is open; when those are fifteen sixteenths of the
+        /// bound, no further transaction is opened.
         "shard.producers.max" =>
             shard_producers_max: usize = 100_000,
             Allowed::integer(1_000, 1_000_000);

@@ -44,8 +44,8 @@ config_table! {
             segment_jitter_ms: Duration = Duration::ZERO,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS);
 
-        /// The largest size of a segment's offset index; a segment whose index is full is closed. Less
-        /// than 4096 is as much as 4096.
+        /// The largest size of a segment's offset index, and of its list of aborted transactions; a
+        /// segment is closed when one of them is full. Less than 4096 is as much as 4096.
         "segment.index.bytes" as "log.index.size.max.bytes" =>
             segment_index_bytes: ByteSize = ByteSize::mib(10),
             Allowed::bytes(ByteSize::bytes(4), LARGEST_FILE);

@@ -36,7 +36,7 @@ pub(crate) use producer::Producer;
 use producer::Pushed;
 pub(crate) use run::Run;
 #[cfg(test)]
-pub(crate) use tests::example_producers;
+pub(crate) use tests::{example_producers, example_producers_in_transactions};
 
 /// Runs of a producer that are remembered: what clients rely on when they have up to five requests
 /// under way.

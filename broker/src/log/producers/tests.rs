@@ -1,8 +1,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::Bytes;
-use corelog_protocol::record::{BatchBuilder, BatchView, ProducerStamp, patch_log_append_time};
-use corelog_protocol::{Compression, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelog_protocol::record::{
+    BatchBuilder, BatchView, EndMarker, ProducerStamp, coordinator_batch, patch_log_append_time,
+};
+use corelog_protocol::{
+    Compression, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TransactionOutcome,
+};
 use proptest::prelude::*;
 
 use super::{BeforeCut, Producers, is_coherent};
@@ -17,6 +21,35 @@ pub(crate) fn example_producers() -> Bytes {
     let (stamped, _) = BatchView::parse(&stamped).unwrap();
     producers.note(stamped.header(), Offset::new(188), 1_700_000_001_000);
     producers.encode_at(Offset::new(190))
+}
+
+/// The same, and one with a transaction open, and one of whom only a marker is left.
+pub(crate) fn example_producers_in_transactions() -> Bytes {
+    let mut producers = Producers::decode(&example_producers(), i64::MIN);
+    open(&mut producers, 11, 135);
+    end(&mut producers, 12, 4, 140);
+    producers.encode_at(Offset::new(190))
+}
+
+/// A transaction of epoch 0 begins.
+fn open(producers: &mut Producers, id: i64, offset: i64) {
+    let bytes = coordinator_batch(
+        &batch(id, 0, 0, 1),
+        ProducerId::new(id),
+        ProducerEpoch::ZERO,
+    );
+    let (batch, _) = BatchView::parse(&bytes).unwrap();
+    producers.note(batch.header(), Offset::new(offset), 1_700_000_002_000);
+}
+
+fn end(producers: &mut Producers, id: i64, epoch: i16, offset: i64) {
+    let marker = EndMarker {
+        producer_id: ProducerId::new(id),
+        producer_epoch: ProducerEpoch::new(epoch),
+        outcome: TransactionOutcome::Commit,
+        coordinator_epoch: 6,
+    };
+    producers.note_marker(&marker, Offset::new(offset), 1_700_000_003_000);
 }
 
 fn batch(id: i64, epoch: i16, sequence: i32, records: usize) -> Vec<u8> {
@@ -199,6 +232,24 @@ fn who_is_idle_is_forgotten_and_the_others_are_still_found() {
         let found = producers.get(ProducerId::new(id)).map(|it| it.id().get());
         assert_eq!(found, is_known.then_some(id));
     }
+}
+
+/// Its marker may be lost, and then nobody could end the transaction.
+#[test]
+fn who_was_forgotten_behind_an_unwritten_marker_is_told_with_its_transaction_open() {
+    let mut producers = Producers::default();
+    open(&mut producers, 1, 0);
+    open(&mut producers, 2, 1);
+    producers.written(Offset::new(2));
+    end(&mut producers, 1, i16::MAX, 2);
+    end(&mut producers, 2, 1, 3);
+    assert_eq!(producers.forget_idle(i64::MAX, 0), 1);
+    let open_at = |end| {
+        let earlier = Producers::decode(&producers.encode_at(Offset::new(end)), i64::MAX);
+        let open = earlier.iter().filter_map(|it| it.open_since());
+        open.map(Offset::get).collect::<Vec<_>>()
+    };
+    assert_eq!([2, 3, 4].map(open_at), [vec![0, 1], vec![1], vec![]]);
 }
 
 /// One batch of a random run: whose, whether a new epoch begins with it, and its records.

@@ -6,6 +6,7 @@
 use std::mem::offset_of;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_MAGIC, BatchHeader, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
@@ -14,12 +15,15 @@ use crate::log::checkpoint::format::{self as checkpoint, Checkpoint};
 use crate::log::journal::begun_blocks;
 use crate::log::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
 use crate::log::partition::folder;
-use crate::log::producers::{PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers};
+use crate::log::producers::{
+    PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
+    example_producers_in_transactions,
+};
 use crate::log::segments::checksums::{self, Checksums};
 use crate::log::segments::{
     LARGEST_SEGMENT, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
 };
-use crate::log::transactions::example_transactions;
+use crate::log::transactions::{self, Checkpointed, example_transactions};
 use crate::log::{Generation, PartitionStart, TopicPartition};
 use crate::runtime::BLOCK;
 
@@ -64,6 +68,10 @@ fn constants() -> Vec<(String, String)> {
     }
     add(".index: entry bytes", OFFSET_ENTRY_BYTES.to_string());
     add(".timeindex: entry bytes", TIME_ENTRY_BYTES.to_string());
+    add(
+        ".txnindex: entry bytes",
+        transactions::ENTRY_BYTES.to_string(),
+    );
     add(".checksums: extension", checksums::EXTENSION.to_owned());
     add(".checksums: magic", text(&checksums::MAGIC));
     add(".checksums: version", checksums::FORMAT_VERSION.to_string());
@@ -189,8 +197,7 @@ const GENERATION: Generation = Generation {
     salt: 0x0102_0304_0506_0708,
 };
 
-#[test]
-fn a_checkpoint_is_what_it_was() {
+fn checkpoint_with(producers: Bytes, transactions: Checkpointed) -> Checkpoint {
     let start = PartitionStart {
         applied_sequence: 12,
         segment_base: Offset::new(100),
@@ -202,16 +209,29 @@ fn a_checkpoint_is_what_it_was() {
             (LeaderEpoch::new(1), Offset::new(50)),
             (LeaderEpoch::new(4), Offset::new(150)),
         ],
-        producers: example_producers(),
-        transactions: example_transactions(),
+        producers,
+        transactions,
     };
-    let checkpoint = Checkpoint {
+    Checkpoint {
         generation: GENERATION,
         covered_sequence: 11,
         flushed_sequence: 12,
         partitions: [(id(0), start)].into(),
         suspects: [(id(2), "group 9 is damaged".to_owned())].into(),
-    };
+    }
+}
+
+#[test]
+fn a_checkpoint_of_format_3_is_read_as_one_without_transactions() {
+    let bytes = std::fs::read(fixture_path("format-3.checkpoint")).unwrap();
+    assert_eq!(checkpoint::other_format(&bytes), None);
+    let expected = checkpoint_with(example_producers(), Checkpointed::default());
+    assert_eq!(Checkpoint::decode(&bytes), Ok(expected));
+}
+
+#[test]
+fn a_checkpoint_is_what_it_was() {
+    let checkpoint = checkpoint_with(example_producers_in_transactions(), example_transactions());
     let committed = assert_fixture("start.checkpoint", &checkpoint.encode());
     assert_eq!(Checkpoint::decode(&committed), Ok(checkpoint));
 }

@@ -23,4 +23,5 @@ mod recreated;
 mod rig;
 mod rooms;
 mod suspects;
+mod transactions;
 mod workload;

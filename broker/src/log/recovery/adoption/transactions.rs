@@ -11,18 +11,15 @@ use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
 
 use super::{Adoption, Found, Whole};
 use crate::log::LogError;
+use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::runtime::unix_millis;
-
-/// How the folders of the topic begin in which coordinators keep their transactions.
-const COORDINATORS_FOLDER: &str = "__transaction_state-";
 
 impl Adoption<'_> {
     /// Another broker's coordinator would take its producers' ids, and its open transactions, for ours.
     pub(super) fn refuse_coordinators_state(&self, found: &Found) -> Result<(), LogError> {
         let name = self.folder.file_name().and_then(|name| name.to_str());
-        let number = name.and_then(|name| name.strip_prefix(COORDINATORS_FOLDER));
-        let is_coordinators = number.is_some_and(|number| number.parse::<u32>().is_ok());
-        if !is_coordinators || found.next_offset == Offset::ZERO {
+        let topic = name.and_then(|name| Some(name.rsplit_once('-')?.0));
+        if topic != Some(TRANSACTIONS_TOPIC) || found.next_offset == Offset::ZERO {
             return Ok(());
         }
         Err(self.suspect(format!(

@@ -1,0 +1,334 @@
+//! The machine stops while transactions are written and ended, again and again, at every durability; logs are
+//! cut back, lose their beginning, or are compacted, and somebody spoils their lists. A reader of committed
+//! records must get those and no others, and what it was shown as decided must stay so.
+//!
+//! The story behind the canaries: a broker that lets readers past a marker which a power cut then takes has
+//! shown a transaction that may still be aborted. One that loses a list at a checkpoint, or an open
+//! transaction at a start, shows aborted records. One that keeps a list for a compacted segment hides committed
+//! records, once the marker is gone that would have ended the hiding.
+
+mod history;
+mod lists;
+mod open;
+mod taken_over;
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use corelog_protocol::{Durability, Offset};
+use futures_util::FutureExt;
+use futures_util::future::select_all;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::rig::{EPOCH, Rig, small_options, start, storage};
+use super::workload::seeds;
+use crate::log::canary::{Canary, plant};
+use crate::log::transactions::EXTENSION;
+use crate::log::{CompactionConfig, LogConfig, PartitionLog, ShardLog};
+use crate::runtime::{SimulatedDisk, Simulator, Storage, sleep};
+use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
+
+const SEEDS: u64 = 200;
+
+/// What happens to a log beside appends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    CutBack,
+    StartMoved,
+    Compacted,
+}
+
+/// One partition, through all starts.
+struct Partition {
+    config: LogConfig,
+    fate: Fate,
+    history: RefCell<History>,
+    /// A reader was shown transactions as decided whose markers lie below this.
+    decided: Cell<i64>,
+    /// Counts the beginnings and the ends of cuts.
+    cuts: Cell<u64>,
+}
+
+impl Partition {
+    fn new(random: &mut StdRng) -> Partition {
+        use Durability::{Memory, Sync, Written};
+        let fates = [Fate::CutBack, Fate::StartMoved, Fate::Compacted];
+        let fate = *fates.choose(random).unwrap();
+        let config = LogConfig {
+            durability: *[Memory, Written, Sync].choose(random).unwrap(),
+            segment_bytes: match fate {
+                Fate::Compacted => 4 << 10,
+                _ => 512 << 10,
+            },
+            segment_index_bytes: *[200, 1 << 20].choose(random).unwrap(),
+            file_delete_delay: Duration::from_millis(10),
+            compaction: (fate == Fate::Compacted).then(|| CompactionConfig {
+                min_dirty_ratio: 0.01,
+                delete_retention: Duration::ZERO,
+                ..CompactionConfig::default()
+            }),
+            ..LogConfig::default()
+        };
+        Partition {
+            config,
+            fate,
+            history: RefCell::default(),
+            decided: Cell::new(0),
+            cuts: Cell::new(0),
+        }
+    }
+
+    /// What a log that is flushed holds is what was sent, as far as it reaches.
+    async fn check(&self, log: &PartitionLog) -> Result<(), String> {
+        let (end, decided) = (log.log_end_offset().get(), self.decided.get());
+        if end < decided {
+            return Err(format!(
+                "markers below {decided} were acted on, and the log ends at {end}"
+            ));
+        }
+        self.history.borrow_mut().truncate(end);
+        let history = self.history.borrow().clone();
+        history.check_producers(log)?;
+        check_reads(log, &history, 3000).await
+    }
+
+    /// Where readers of committed records end.
+    fn stable(&self, log: &PartitionLog) -> Offset {
+        let readable = log.end_offset_at(self.config.durability);
+        readable.min(log.first_unstable_offset().unwrap_or(readable))
+    }
+
+    async fn write(&self, log: &PartitionLog, shard: &ShardLog, mut random: StdRng) -> String {
+        loop {
+            match (random.random_range(0..100), self.fate) {
+                (0..80, _) => self.append(log, &mut random).await,
+                (80..92, _) => sleep(Duration::from_micros(random.random_range(1..5000))).await,
+                (92..95, _) => shard.checkpoint_now().await.unwrap(),
+                (95..98, _) => drop(log.roll_idle()),
+                (_, Fate::StartMoved) => {
+                    let to = random.random_range(0..=log.log_end_offset().get());
+                    log.advance_log_start(Offset::new(to)).await.unwrap();
+                }
+                (_, Fate::CutBack) => {
+                    if let Err(fault) = self.cut(log, &mut random).await {
+                        return format!("after a cut: {fault}");
+                    }
+                }
+                (_, Fate::Compacted) => {}
+            }
+        }
+    }
+
+    async fn append(&self, log: &PartitionLog, random: &mut StdRng) {
+        let id = random.random_range(0..4);
+        let producer = self.history.borrow().producer(id);
+        let kinds: &[Kind] = match producer.open_since {
+            None => &[
+                Kind::Plain,
+                Kind::Transactional,
+                Kind::Transactional,
+                Kind::Unsequenced,
+            ],
+            Some(_) => &[Kind::Transactional, Kind::Unsequenced, COMMIT, ABORT, ABORT],
+        };
+        let kind = *kinds.choose(random).unwrap();
+        let epoch = match (kind, random.random_range(0..10)) {
+            (Kind::Marker(_), 0) => i16::MAX,
+            (Kind::Marker(_), 1..5) => producer.epoch + 1,
+            _ => producer.epoch,
+        };
+        let sent = Sent {
+            id,
+            epoch,
+            kind,
+            key: random.random_range(0..60),
+        };
+        let is_large = self.fate != Fate::Compacted && random.random_bool(0.02);
+        let value_bytes = if is_large {
+            140_000
+        } else {
+            random.random_range(1..200)
+        };
+        let batch = self.history.borrow_mut().send(sent, value_bytes);
+        let appended = log.append(&batch, log.log_end_offset(), EPOCH, None);
+        appended.await.unwrap();
+    }
+
+    async fn cut(&self, log: &PartitionLog, random: &mut StdRng) -> Result<(), String> {
+        let end = log.log_end_offset().get();
+        let to = random.random_range((end - 40).max(0)..=end);
+        self.cuts.set(self.cuts.get() + 1);
+        self.decided.set(self.decided.get().min(to));
+        log.flush().await.unwrap();
+        log.truncate(Offset::new(to)).await.unwrap();
+        self.check(log).await?;
+        self.cuts.set(self.cuts.get() + 1);
+        Ok(())
+    }
+
+    async fn read(&self, log: &PartitionLog, mut random: StdRng) -> String {
+        loop {
+            sleep(Duration::from_micros(random.random_range(1..1000))).await;
+            let (start, stable) = (log.log_start_offset().get(), self.stable(log).get());
+            let cuts = self.cuts.get();
+            if start >= stable || !cuts.is_multiple_of(2) {
+                continue;
+            }
+            let decided = self.history.borrow().decided_with(stable);
+            self.decided.set(self.decided.get().max(decided));
+            let from = random.random_range(start..stable);
+            let seen = read_committed(log, from, stable, random.random_range(1..8000)).await;
+            if self.cuts.get() != cuts || log.log_start_offset().get() > from {
+                continue; // it read what is no longer there
+            }
+            let checked = seen.map_err(|error| error.to_string()).and_then(|seen| {
+                let history = self.history.borrow();
+                history.check_seen(from, &seen, self.fate == Fate::Compacted)
+            });
+            if let Err(fault) = checked {
+                return format!(
+                    "a read from {from} of a log that is {:?}: {fault}",
+                    self.fate
+                );
+            }
+        }
+    }
+}
+
+async fn start_checked(disk: &Storage, partitions: &[Partition]) -> Result<Rig, String> {
+    let configs: Vec<_> = partitions.iter().map(|it| it.config.clone()).collect();
+    let rig = start(disk.clone(), small_options(), &configs).await;
+    for (partition, log) in partitions.iter().zip(rig.logs.values()) {
+        partition.cuts.set(0); // the machine may have stopped during one
+        partition.check(log).await?;
+    }
+    Ok(rig)
+}
+
+/// Starts, checks, and works until the machine stops or something is wrong.
+async fn round(disk: &Storage, partitions: &[Partition], mut random: StdRng) -> String {
+    let rig = match start_checked(disk, partitions).await {
+        Ok(rig) => rig,
+        Err(fault) => return format!("after a start: {fault}"),
+    };
+    let logs = || partitions.iter().zip(rig.logs.values());
+    let compact = async {
+        loop {
+            let readable = |id| {
+                let (partition, log) = logs().find(|(_, log)| log.id() == id)?;
+                Some(partition.stable(log))
+            };
+            rig.shard.compact_next(readable).await.unwrap();
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let mut tasks = vec![compact.boxed_local()];
+    for (partition, log) in logs() {
+        let mut seeded = || StdRng::seed_from_u64(random.random());
+        tasks.push(partition.write(log, &rig.shard, seeded()).boxed_local());
+        tasks.push(partition.read(log, seeded()).boxed_local());
+    }
+    select_all(tasks).await.0
+}
+
+/// Empties, lengthens or damages some of the lists.
+fn spoil_lists(disk: &SimulatedDisk, random: &mut StdRng) {
+    for (path, length) in disk.files() {
+        if length == 0 || path.extension().is_none_or(|it| it != EXTENSION) {
+            continue;
+        }
+        match random.random_range(0..8) {
+            0 => disk.put(&path, &[]).unwrap(),
+            1 => disk.put(&path, &vec![0; length as usize + 34]).unwrap(),
+            2 | 3 => disk
+                .flip_bit(&path, random.random_range(0..length), 0)
+                .unwrap(),
+            _ => {}
+        }
+    }
+}
+
+fn run_seed(seed: u64) -> Result<(), String> {
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut simulator = Simulator::new(seed);
+    let disk = storage(&simulator);
+    let count = random.random_range(1..3);
+    let partitions: Vec<_> = (0..count).map(|_| Partition::new(&mut random)).collect();
+    let spoils_lists = random.random_bool(0.3);
+    for number in 0..random.random_range(2..5) {
+        let duration = Duration::from_millis(random.random_range(1..300));
+        let round = round(&disk, &partitions, StdRng::seed_from_u64(random.random()));
+        if let Some(fault) = simulator.run_until(duration, round) {
+            return Err(format!("seed {seed}, round {number}: {fault}"));
+        }
+        match random.random_bool(0.7) {
+            true => simulator.crash(),
+            false => simulator.kill(),
+        }
+        if spoils_lists {
+            spoil_lists(&simulator.disk(), &mut random);
+        }
+    }
+    let checked = simulator.run(async {
+        let rig = start_checked(&disk, &partitions).await?;
+        rig.shard.close().await.unwrap();
+        start_checked(&disk, &partitions).await.map(drop)
+    });
+    checked.map_err(|fault| format!("seed {seed}, at the end: {fault}"))
+}
+
+#[test]
+fn readers_get_what_is_committed_whenever_the_machine_stops() {
+    for seed in seeds(SEEDS / 5) {
+        run_seed(seed).unwrap_or_else(|fault| panic!("{fault}"));
+    }
+}
+
+#[test]
+fn a_log_that_is_stable_past_an_unflushed_marker_is_caught() {
+    assert_is_caught(Canary::StablePastUnflushedMarker, "were acted on");
+}
+
+#[test]
+fn a_checkpoint_that_loses_a_list_is_caught() {
+    assert_is_caught(Canary::AbortedListLostAtCheckpoint, "is not committed");
+}
+
+#[test]
+fn a_start_that_loses_an_open_transaction_is_caught() {
+    assert_is_caught(Canary::OpenTransactionLostAtReplay, "after a start");
+}
+
+#[test]
+fn a_compacted_segment_with_an_old_list_is_caught() {
+    assert_is_caught(
+        Canary::OldListWithNewSegment,
+        "is committed, and is not read",
+    );
+}
+
+/// Some seed shows this fault with the planted bug, and none without it.
+fn assert_is_caught(canary: Canary, fault: &str) {
+    plant(Some(canary));
+    let caught = (0..SEEDS).find(|seed| run_seed(*seed).is_err_and(|it| it.contains(fault)));
+    plant(None);
+    let seed = caught.unwrap_or_else(|| panic!("no seed caught {canary:?}"));
+    assert_eq!(run_seed(seed), Ok(()), "without the bug");
+}
+
+/// Appends batches of these producers, all of epoch 0.
+async fn append_all(log: &PartitionLog, history: &mut History, batches: &[(i64, Kind)]) {
+    for &(id, kind) in batches {
+        let sent = Sent {
+            id,
+            epoch: 0,
+            kind,
+            key: 0,
+        };
+        let batch = history.send(sent, 10);
+        let appended = log.append(&batch, log.log_end_offset(), EPOCH, None);
+        appended.await.unwrap();
+    }
+}

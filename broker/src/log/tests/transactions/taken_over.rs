@@ -1,0 +1,153 @@
+//! Transactions in folders that another broker wrote.
+
+use std::path::Path;
+
+use corelog_protocol::record::patch_base_offset;
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::history::Kind::{Plain, Transactional};
+use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
+use super::lists::{bytes_of, list};
+use crate::log::checkpoint::format::Checkpoint;
+use crate::log::tests::rig::{Rig, partition, small_options, start, storage};
+use crate::log::transactions::Checkpointed;
+use crate::log::{LogConfig, LogError, ShardFile};
+use crate::runtime::{Simulator, Storage};
+
+/// The bytes of the next segment.
+fn segment(history: &mut History, batches: &[(i64, Kind)]) -> Vec<u8> {
+    let stored = |&(id, kind): &(i64, Kind)| {
+        let offset = Offset::new(history.end());
+        let sent = Sent {
+            id,
+            epoch: 3,
+            kind,
+            key: 0,
+        };
+        let mut batch = history.send(sent, 10).to_vec();
+        patch_base_offset(&mut batch, offset, LeaderEpoch::new(5));
+        batch
+    };
+    batches.iter().flat_map(stored).collect()
+}
+
+/// A broker ran here, and two segments were laid beside in which producers 1 and 4 have transactions open.
+/// Returns what the log holds once they are aborted.
+fn foreign_folder(simulator: &mut Simulator) -> History {
+    let disk = storage(simulator);
+    simulator.run(async { drop(start(disk, small_options(), &[]).await) });
+    simulator.kill();
+    let (platter, mut history) = (simulator.disk(), History::default());
+    let first = [
+        (2, Transactional),
+        (1, Transactional),
+        (2, ABORT),
+        (3, Plain),
+    ];
+    let first = segment(&mut history, &first);
+    let second = [(2, Transactional), (4, Transactional), (2, COMMIT)];
+    let second = segment(&mut history, &second);
+    let torn = [&second[..], &second[..40]].concat();
+    platter.put(&list(0).with_extension("log"), &first).unwrap();
+    platter.put(&list(4).with_extension("log"), &torn).unwrap();
+    segment(&mut history, &[(1, ABORT), (4, ABORT)]);
+    history
+}
+
+async fn assert_is_served(disk: &Storage, history: &History) -> Rig {
+    let rig = start(disk.clone(), small_options(), &[LogConfig::default()]).await;
+    let log = &rig.logs[&0];
+    assert_eq!(log.log_end_offset().get(), history.end());
+    assert_eq!(log.first_unstable_offset(), None);
+    assert_eq!(log.known_producers(), 0, "their ids are given out again");
+    for max_bytes in [1, 1 << 20] {
+        check_reads(log, history, max_bytes).await.unwrap();
+    }
+    rig
+}
+
+#[test]
+fn open_transactions_are_aborted_and_the_lists_are_what_the_batches_say() {
+    let right = bytes_of(&[[2, 0, 2, 1]]);
+    for theirs in [None, Some(right.clone()), Some(bytes_of(&[[3, 0, 2, 1]]))] {
+        let mut simulator = Simulator::new(1);
+        let history = foreign_folder(&mut simulator);
+        let (disk, platter) = (storage(&simulator), simulator.disk());
+        if let Some(theirs) = theirs {
+            platter.put(&list(0), &theirs).unwrap();
+        }
+        platter.put(&list(4), &bytes_of(&[[2, 4, 6, 1]])).unwrap();
+        simulator.run(async {
+            drop(start(disk.clone(), small_options(), &[LogConfig::default()]).await)
+        });
+        simulator.crash();
+        let ours = bytes_of(&[[1, 1, 7, 5], [4, 5, 8, 9]]);
+        let found = [0, 4, 7].map(|base| platter.contents(&list(base)));
+        assert_eq!(found, [Some(right.clone()), None, Some(ours)]);
+        simulator.run(async { drop(assert_is_served(&disk, &history).await) });
+    }
+}
+
+#[test]
+fn the_power_may_go_between_any_two_steps_of_taking_over() {
+    let mut simulator = Simulator::new(2);
+    let history = foreign_folder(&mut simulator);
+    let (disk, restore) = (storage(&simulator), simulator.disk().snapshot());
+    for steps in 1.. {
+        restore();
+        let has_started = simulator
+            .run_steps(steps, assert_is_served(&disk, &history))
+            .is_some();
+        simulator.crash();
+        simulator.run(async { drop(assert_is_served(&disk, &history).await) });
+        simulator.kill();
+        if has_started {
+            assert!(steps > 50, "a start of {steps} steps");
+            break;
+        }
+    }
+}
+
+/// A checkpoint of format 3 names no list, and Kafka's lie in the folders that were taken over then.
+#[test]
+fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
+    let mut simulator = Simulator::new(3);
+    let history = foreign_folder(&mut simulator);
+    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let serve_and_close = async || {
+        let rig = assert_is_served(&disk, &history).await;
+        rig.shard.close().await.unwrap();
+        let path = ShardFile::Checkpoint.path(rig.logs[&0].resources.shard);
+        (
+            Checkpoint::decode(&platter.contents(&path).unwrap()).unwrap(),
+            path,
+        )
+    };
+    let (mut checkpoint, path) = simulator.run(serve_and_close());
+    let start = checkpoint.partitions.get_mut(&partition(0)).unwrap();
+    let named = std::mem::replace(&mut start.transactions, Checkpointed::default());
+    platter.put(&path, &checkpoint.encode()).unwrap();
+    let (checkpoint, _) = simulator.run(serve_and_close());
+    assert_eq!(checkpoint.partitions[&partition(0)].transactions, named);
+}
+
+#[test]
+fn the_transactions_of_another_broker_s_coordinator_are_refused() {
+    let mut simulator = Simulator::new(4);
+    let (disk, platter) = (storage(&simulator), simulator.disk());
+    let path = Path::new("data/__transaction_state-7/00000000000000000000.log");
+    let theirs = segment(&mut History::default(), &[(1, Plain)]);
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[]).await;
+        platter.put(path, &theirs).unwrap();
+        let (id, config) = (partition(7), LogConfig::default());
+        let opened = rig
+            .shard
+            .open_partition(id, "__transaction_state-7", config, None);
+        let Err(LogError::Suspect { reason, .. }) = opened.await else {
+            panic!("it was not refused");
+        };
+        assert!(reason.contains("move the folder away"), "{reason}");
+    });
+    assert_eq!(platter.contents(path), Some(theirs));
+}
