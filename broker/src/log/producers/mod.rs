@@ -70,7 +70,7 @@ enum Before {
 pub(crate) struct BeforeCut {
     /// As they were there.
     pub(crate) found: Producers,
-    /// Those who have something of a transaction behind the cut, found or not.
+    /// Those of them whose transactions were looked for, found or not.
     pub(crate) in_transactions: BTreeSet<ProducerId>,
 }
 

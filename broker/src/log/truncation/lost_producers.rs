@@ -11,7 +11,7 @@ use corelog_protocol::{Offset, ProducerId};
 
 use crate::log::ReadError;
 use crate::log::partition::PartitionLog;
-use crate::log::producers::{BeforeCut, Producers};
+use crate::log::producers::{BeforeCut, Producer, Producers};
 use crate::runtime::unix_millis;
 
 type Ids = BTreeSet<ProducerId>;
@@ -20,22 +20,27 @@ impl PartitionLog {
     /// What the log would keep of the producers whom its memory cannot take back to `end`, where a batch
     /// begins.
     pub(super) async fn producers_before_cut(&self, end: Offset) -> Result<BeforeCut, ReadError> {
-        let in_transactions = self.in_transactions_from(end).await?;
+        let mut in_transactions = self.in_transactions_from(end).await?;
+        let emptied = self.with_producers(|producers| {
+            let emptied = Ids::from_iter(producers.emptied_by_cut(end));
+            let had_any =
+                |it: &&Producer| it.open_since().is_some() || it.coordinator_epoch().is_some();
+            let had_any = producers.iter().filter(had_any).map(Producer::id);
+            in_transactions.extend(had_any.filter(|id| emptied.contains(id)));
+            emptied
+        });
         let since = self.last_transactions_since(&in_transactions, end).await?;
-        let mut found = self.producers_within(since, end, &in_transactions).await?;
-        let emptied = self.state().producers().emptied_by_cut(end);
-        let mut missing = &Ids::from_iter(emptied) - &in_transactions;
+        let (mut found, _) = self.producers_within(since, end, &in_transactions).await?;
         // Of the others, the batches in the last segment that holds any.
+        let mut missing = &emptied - &in_transactions;
         for segment in self.segments().iter().rev() {
             if missing.is_empty() {
                 break;
             }
             let (from, until) = (segment.base_offset, segment.end_offset.min(end));
-            let here = self.producers_within(from, until, &missing).await?;
-            for producer in here.into_producers() {
-                missing.remove(&producer.id());
-                found.insert(producer);
-            }
+            let (here, seen) = self.producers_within(from, until, &missing).await?;
+            missing = &missing - &seen;
+            here.into_producers().for_each(|it| found.insert(it));
         }
         Ok(BeforeCut {
             found,
@@ -66,9 +71,10 @@ impl PartitionLog {
             let until = segment.end_offset.min(end);
             since = segment.base_offset.min(end);
             let read = self.each_batch(since, until, |batch, _| {
-                let without = match batch.is_control() {
-                    true => &mut without_marker,
-                    false => &mut without_records,
+                let without = match batch.base_sequence() {
+                    _ if batch.is_control() => &mut without_marker,
+                    Some(_) => &mut without_records,
+                    None => return,
                 };
                 if let Some(id) = batch.producer_id() {
                     without.remove(&id);
@@ -79,20 +85,23 @@ impl PartitionLog {
         Ok(since)
     }
 
+    /// What these batches tell of the wanted producers, and who has one among them: also one of whom its
+    /// last marker leaves nothing.
     async fn producers_within(
         &self,
         from: Offset,
         until: Offset,
         wanted: &Ids,
-    ) -> Result<Producers, ReadError> {
+    ) -> Result<(Producers, Ids), ReadError> {
         let now = unix_millis();
-        let mut found = Producers::default();
+        let (mut found, mut seen) = (Producers::default(), Ids::new());
         let read = self.each_batch(from, until, |batch, marker| {
-            if batch.producer_id().is_some_and(|id| wanted.contains(&id)) {
+            if let Some(id) = batch.producer_id().filter(|id| wanted.contains(id)) {
                 found.note_on_disk(batch.header(), marker, now);
+                seen.insert(id);
             }
         });
         read.await?;
-        Ok(found)
+        Ok((found, seen))
     }
 }
