@@ -92,7 +92,7 @@ impl Job<'_> {
     /// behind it, in the active segment too.
     async fn find_aborted(&self, round: &mut Round, closed: &ClosedSegment) -> Result<(), Stop> {
         let aborted = self.log.aborted_within(closed.base, closed.end).await;
-        let aborted = aborted.map_err(|error| Stop::no_list(self.log.folder(), &error))?;
+        let aborted = aborted.map_err(Stop::no_list)?;
         let aborted = aborted.iter();
         round.expect_aborted(aborted.map(|it| (it.producer_id, it.first_offset..=it.last_offset)));
         Ok(())

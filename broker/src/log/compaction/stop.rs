@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::log::LogFailure;
 use crate::log::segments::Segment;
+use crate::log::{LogFailure, ReadError};
 
 #[derive(Debug)]
 pub(super) enum Stop {
@@ -39,11 +39,22 @@ impl Stop {
         }
     }
 
-    /// A list of aborted transactions cannot be read. Without it aborted records would pass for
-    /// committed ones, so the round ends; the next one asks again.
-    pub(super) fn no_list(folder: &Path, error: &dyn std::error::Error) -> Stop {
-        tracing::warn!(path = %folder.display(), "not compacted now: {error}");
-        Stop::Ended
+    /// A list of aborted transactions is wrong and cannot be made anew. Without it aborted records would
+    /// pass for committed ones.
+    pub(super) fn no_list(error: ReadError) -> Stop {
+        let needed = "a list of aborted transactions has to be made from it";
+        match error {
+            // The log's start has moved meanwhile.
+            ReadError::OutOfRange { .. } => Stop::Ended,
+            ReadError::Corrupt {
+                path,
+                position,
+                reason,
+            } => Stop::uncleanable(&path, position, format!("{needed}: {reason}")),
+            ReadError::Io { path, source } => {
+                Stop::uncleanable(&path, 0, format!("{needed}: {source}"))
+            }
+        }
     }
 
     /// Of an operation that changes the disk.

@@ -84,3 +84,34 @@ fn transactions_that_an_earlier_compaction_left_out_are_compacted_with_the_rest(
         assert!(!first_dirty::leaves_transactions_out(storage, log.folder()).await);
     });
 }
+
+#[test]
+fn a_log_that_cannot_tell_what_was_aborted_is_not_compacted() {
+    let mut simulator = Simulator::new(1);
+    let (disk, files) = (storage(&simulator), simulator.disk());
+    simulator.run(async {
+        let rig = start(disk.clone(), small_options(), &[config()]).await;
+        let history = RefCell::default();
+        let writer = Writer(&rig.logs[&0], &history);
+        writer.records(None, value_of("a", Some("1"))).await;
+        writer.records(Some(ONE), value_of("a", Some("2"))).await;
+        writer.close_segment(&rig).await;
+        writer.end(ONE, Abort).await;
+        let of_marker = writer.0.active_segment().path().to_owned();
+        writer.close_segment(&rig).await;
+        rig.shard.close().await.unwrap();
+        let mut marker = files.contents(&of_marker).unwrap();
+        *marker.last_mut().unwrap() ^= 1;
+        files.put(&of_marker, &marker).unwrap();
+        files
+            .put(&of_marker.with_extension("txnindex"), b"damaged")
+            .unwrap();
+
+        let rig = start(disk, small_options(), &[config()]).await;
+        let log = &rig.logs[&0];
+        assert!(compact_once(&rig).await, "other logs get their turn");
+        assert!(log.compaction.uncleanable.get());
+        let first = log.read(Offset::ZERO, offset(1), 1).await.unwrap();
+        assert_eq!(first.next_offset, offset(1), "the committed value is there");
+    });
+}
