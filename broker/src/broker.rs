@@ -33,6 +33,8 @@
 //! 4. **The control thread,** which has shown the stop in `/health` until now, `ports.json`, and
 //!    the lock on the folder.
 
+#[cfg(test)]
+mod exactly_once;
 mod import;
 mod recovery_time;
 mod resources;

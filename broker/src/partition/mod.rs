@@ -13,7 +13,7 @@
 mod append_rules;
 mod batch_end;
 mod batches;
-mod canary;
+pub(crate) mod canary;
 mod delete_records;
 mod enlisting;
 mod leader_epochs;
@@ -38,8 +38,6 @@ mod waiting_fetch;
 
 pub(crate) use batch_end::{batch_end, next_offset};
 pub(crate) use batches::Batches;
-#[cfg(test)]
-pub(crate) use canary::{Canary, plant};
 pub(crate) use enlisting::{Claim, Question, Questions};
 pub(crate) use mailbox::Origin;
 pub(crate) use reply::ProduceReply;

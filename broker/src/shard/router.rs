@@ -78,13 +78,8 @@ impl Router {
     ///
     /// The order of calls is the order of offsets: the place in line is settled when this
     /// returns, and the future only waits for the answer. See [`PendingProduce::crowded`] for
-    /// what the caller owes in return.
-    pub(crate) fn produce(&self, command: ProduceCommand<impl Into<Batches>>) -> PendingProduce {
-        self.produce_in(command, None)
-    }
-
-    /// As [`Router::produce`], of a request that may name a transactional id.
-    pub(crate) fn produce_in(
+    /// what the caller owes in return. A request that names a transactional id has a `sender`.
+    pub(crate) fn produce(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
         sender: Option<Sender>,

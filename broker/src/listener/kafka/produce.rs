@@ -148,7 +148,7 @@ impl Line<'_> {
             batches: self.call.body.slice_ref(records),
             deadline: self.deadline,
         };
-        let pending = router.produce_in(command, sender);
+        let pending = router.produce(command, sender);
         if let Some(crowded) = pending.crowded() {
             self.call.connection.flow.hold_back_until(crowded);
         }

@@ -56,7 +56,7 @@ pub(super) fn start(
             batches,
             deadline,
         };
-        let produce = router.produce_in(command, sender.clone());
+        let produce = router.produce(command, sender.clone());
         if let Some(crowded) = produce.crowded() {
             connection.flow.hold_back_until(crowded);
         }

@@ -160,7 +160,7 @@ impl Broker {
                 connected: now(),
             };
             let command = append_of(partition, batch_of(key, Some(producer)));
-            self.router.produce_in(command, Some(sender))
+            self.router.produce(command, Some(sender))
         });
         for outcome in join_all(produces).await {
             outcome.result.unwrap();
@@ -431,7 +431,7 @@ fn only_coordinators_write_to_their_topic() {
         let broker = Broker::start(&disk, 0).await;
         let produced = broker
             .router
-            .produce(append_of(LEDGER, batch_of("a", None)));
+            .produce(append_of(LEDGER, batch_of("a", None)), None);
         let refused = produced.await.result.unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidTopicException);
     });
@@ -456,7 +456,7 @@ fn a_clients_topic_of_the_same_name_is_left_to_the_client() {
         let refused = broker.init("a").await.unwrap_err();
         assert!(refused.message.contains("delete that topic"), "{refused:?}");
         let produce = append_of(partition_of(&clients, 0), batch_of("a", None));
-        broker.router.produce(produce).await.result.unwrap();
+        broker.router.produce(produce, None).await.result.unwrap();
     });
 }
 

@@ -31,6 +31,7 @@ pub(super) struct Rig {
 }
 
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all entries are records")]
 pub(super) enum Entry {
     /// With the producer in whose transaction it is.
     Record(GroupRecord, Option<Identity>),

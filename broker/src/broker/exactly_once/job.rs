@@ -1,0 +1,103 @@
+//! A job that reads `input`, and writes an output for each input in one transaction with its offsets.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use corelog_protocol::{IsolationLevel, PartitionIndex};
+
+use super::member::{Member, group};
+use super::model::Number;
+use super::producer::Producer;
+use super::readers::{Read, offset_of_the_group, read};
+use super::wire::Wire;
+use super::world::{Topic, World};
+use crate::group::coordinator::Commit;
+use crate::partition::Refusal;
+
+pub(super) const JOBS: u32 = 3;
+/// What it reads for one transaction.
+const READ_BYTES: usize = 12 << 10;
+
+/// Runs for ever; whenever it cannot go on, it begins anew, as another member.
+pub(super) async fn run(world: &Rc<World>, number: u32) {
+    loop {
+        let _ = run_once(world, number).await;
+        world.pause(100..5_000).await;
+    }
+}
+
+async fn run_once(world: &Rc<World>, number: u32) -> Result<(), Refusal> {
+    let mut producer = Producer::new(world, &format!("job-{number}")).await?;
+    let (mut member, wire) = (Member::new(world), Wire::new(world));
+    let mut positions: BTreeMap<i32, i64> = BTreeMap::new();
+    loop {
+        if member.keep_up().await {
+            positions.clear();
+        }
+        let mut is_idle = true;
+        for &partition in member.owned() {
+            let position = match positions.remove(&partition) {
+                Some(position) => Some(position),
+                None => offset_of_the_group(world, &wire, partition, true).await?,
+            };
+            let Some(position) = position else {
+                continue;
+            };
+            let (place, isolation) = ((Topic::Input, partition), IsolationLevel::ReadCommitted);
+            let found = read(world, &wire, place, position, isolation, READ_BYTES, false).await?;
+            if found.records.is_empty() {
+                positions.insert(partition, found.next);
+                continue;
+            }
+            is_idle = false;
+            let transaction = world.model().begin();
+            let written = process(world, &producer, &member, transaction, partition, &found).await;
+            // After an abort it asks the group where it stands.
+            if producer.end(transaction, written).await? {
+                positions.insert(partition, found.next);
+            }
+        }
+        if is_idle {
+            world.pause(1_000..5_000).await;
+        }
+    }
+}
+
+async fn process(
+    world: &World,
+    producer: &Producer,
+    member: &Member,
+    transaction: Number,
+    partition: i32,
+    found: &Read,
+) -> Result<(), Refusal> {
+    // A zombie: its partitions go to the others meanwhile.
+    let fall_asleep = async || {
+        if world.mishap(20) {
+            world.pause(15_000..50_000).await;
+        }
+    };
+    let inputs = |place: i32| {
+        let offsets = found.records.iter().map(|(offset, _)| *offset);
+        let here = offsets.filter(|offset| (offset % 2) as i32 == place);
+        here.map(|offset| Some((partition, offset)))
+            .collect::<Vec<_>>()
+    };
+    let writes = Topic::Output.places().map(|place| (place, inputs(place.1)));
+    let writes = writes.filter(|(_, inputs)| !inputs.is_empty());
+    producer.write(transaction, writes.collect()).await?;
+    fall_asleep().await;
+    let commit = Commit {
+        topic: Topic::Input.name().to_owned(),
+        topic_id: world.id((Topic::Input, partition)).topic_id,
+        partition: PartitionIndex::new(partition),
+        offset: found.next,
+        leader_epoch: None,
+        metadata: transaction.to_string(),
+    };
+    producer
+        .commit_offsets(&group(), member.claim(), vec![commit])
+        .await?;
+    fall_asleep().await;
+    Ok(())
+}

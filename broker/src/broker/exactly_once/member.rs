@@ -1,0 +1,183 @@
+//! A job's membership in its group, by either protocol.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_protocol::{ErrorCode, PartitionIndex};
+use uuid::Uuid;
+
+use super::wire::Wire;
+use super::world::{PARTITIONS, Topic, World};
+use crate::group::classic::{self, Assignment, HeartbeatRequest, JoinRequest, SyncRequest};
+use crate::group::consumer::{Heartbeat, HeartbeatEpoch, Partitions, TopicPartition};
+use crate::group::coordinator::{Answer, Claim, Command};
+use crate::group::{GroupId, MemberId};
+use crate::partition::Refusal;
+
+/// Shorter than some pauses of a job.
+pub(super) const SESSION: Duration = Duration::from_millis(20);
+
+pub(super) fn group() -> GroupId {
+    GroupId::new("jobs")
+}
+
+pub(super) async fn ask_group(
+    wire: &Wire,
+    command: impl Fn() -> Command,
+) -> Result<Answer, Refusal> {
+    let answer = wire.ask(|router, _| {
+        let command = command();
+        async move { router.group(group(), command, Duration::ZERO).await.result }
+    });
+    answer.await
+}
+
+pub(super) struct Member {
+    world: Rc<World>,
+    wire: Wire,
+    /// Its id, and its epoch or generation.
+    joined: Option<(MemberId, i32)>,
+    /// Partitions of `input`.
+    owned: BTreeSet<i32>,
+}
+
+impl Member {
+    pub(super) fn new(world: &Rc<World>) -> Self {
+        Self {
+            world: Rc::clone(world),
+            wire: Wire::new(world),
+            joined: None,
+            owned: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn owned(&self) -> &BTreeSet<i32> {
+        &self.owned
+    }
+
+    pub(super) fn claim(&self) -> Claim {
+        Claim {
+            member_id: self.joined.as_ref().map(|(id, _)| id.clone()),
+            instance_id: None,
+            epoch: self.joined.as_ref().map(|(_, epoch)| *epoch),
+        }
+    }
+
+    /// Between two transactions. True if others may have had its partitions since the last.
+    pub(super) async fn keep_up(&mut self) -> bool {
+        let changed = match self.world.is_classic {
+            true => self.keep_up_classic().await,
+            false => self.heartbeat().await,
+        };
+        self.world.model().counts.rebalances += u64::from(changed == Ok(true));
+        changed.unwrap_or_else(|refusal| {
+            if refusal.code != ErrorCode::RebalanceInProgress {
+                self.joined = None;
+            }
+            self.owned.clear();
+            true
+        })
+    }
+
+    async fn heartbeat(&mut self) -> Result<bool, Refusal> {
+        let input = self.world.id((Topic::Input, 0)).topic_id;
+        let (member_id, epoch) = match self.joined.clone() {
+            Some((id, epoch)) => (id, HeartbeatEpoch::At(epoch)),
+            None => (MemberId::new(self.uuid().to_string()), HeartbeatEpoch::Join),
+        };
+        let owned = self.owned.iter().map(|it| TopicPartition {
+            topic_id: input,
+            partition: PartitionIndex::new(*it),
+        });
+        let heartbeat = Heartbeat {
+            member_id,
+            epoch,
+            instance_id: None,
+            rack_id: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            rebalance_timeout_ms: Some(SESSION.as_millis() as i32),
+            subscribed_topic_names: Some([Topic::Input.name().to_owned()].into()),
+            subscribed_topic_regex: None,
+            server_assignor: None,
+            owned: Some(owned.collect::<Partitions>()),
+            classic: None,
+        };
+        let Answer::Heartbeat(reply) =
+            ask_group(&self.wire, || Command::Heartbeat(heartbeat.clone())).await?
+        else {
+            panic!("a heartbeat has another answer");
+        };
+        self.joined = Some((reply.member_id, reply.member_epoch));
+        let Some(assigned) = reply.assignment else {
+            return Ok(false);
+        };
+        let assigned = assigned.iter().map(|it| it.partition.get()).collect();
+        Ok(std::mem::replace(&mut self.owned, assigned) != self.owned)
+    }
+
+    async fn keep_up_classic(&mut self) -> Result<bool, Refusal> {
+        if let Some((member_id, generation)) = self.joined.clone() {
+            let heartbeat = HeartbeatRequest {
+                member_id,
+                instance_id: None,
+                generation,
+            };
+            match ask_group(&self.wire, || Command::ClassicHeartbeat(heartbeat.clone())).await {
+                Err(refusal) if refusal.code == ErrorCode::RebalanceInProgress => {}
+                answer => return answer.map(|_| false),
+            }
+        }
+        let join = JoinRequest {
+            member_id: self.claim().member_id,
+            instance_id: None,
+            client_id: String::new(),
+            client_host: String::new(),
+            session_timeout: SESSION,
+            rebalance_timeout: SESSION,
+            protocol_type: "jobs".to_owned(),
+            protocols: vec![classic::Protocol {
+                name: "in turn".to_owned(),
+                metadata: Bytes::new(),
+            }],
+            takes_member_id_first: false,
+            knows_skip_assignment: false,
+            reason: None,
+        };
+        let Answer::Joined(joined) =
+            ask_group(&self.wire, || Command::Join(join.clone(), self.uuid())).await?
+        else {
+            panic!("a join has another answer");
+        };
+        self.joined = Some((joined.member_id.clone(), joined.generation));
+        // Every generation moves the partitions on.
+        let count = joined.members.len() as i32;
+        let assignments = (0..).zip(joined.members).map(|(turn, member)| {
+            let own = (0..PARTITIONS).filter(|it| (it + joined.generation) % count == turn);
+            Assignment {
+                member_id: member.member_id,
+                assignment: own.map(|it| it as u8).collect(),
+            }
+        });
+        let sync = SyncRequest {
+            assignments: assignments.collect(),
+            member_id: joined.member_id,
+            instance_id: None,
+            generation: joined.generation,
+            protocol_type: None,
+            protocol: None,
+        };
+        let Answer::Synced(synced) = ask_group(&self.wire, || Command::Sync(sync.clone())).await?
+        else {
+            panic!("a sync has another answer");
+        };
+        self.owned = synced.assignment.iter().map(|it| i32::from(*it)).collect();
+        Ok(true)
+    }
+
+    fn uuid(&self) -> Uuid {
+        Uuid::from_u128(self.world.draw(0..u64::MAX).into())
+    }
+}

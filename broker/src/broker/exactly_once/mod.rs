@@ -1,0 +1,192 @@
+//! Transactions on a simulated machine of two shards, whose power goes, whose process dies and whose
+//! disk fails and fills up.
+//!
+//! Producers of both protocols write transactions to `input` and to the compacted `table`; two of them
+//! fight over one transactional id. Three jobs of one group read `input`, and write an output for each
+//! input together with their offsets. Clients outlive the broker, or die with it; their requests are
+//! lost or come late. Readers of both isolation levels look on all the time, and the [`model`] says
+//! what they may see.
+//!
+//! Every way to get this wrong passes the tests in which nothing fails at the wrong moment. The
+//! canaries show that these seeds find the moment.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod job;
+mod machine;
+mod member;
+mod model;
+mod producer;
+mod readers;
+mod wire;
+mod world;
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{join_all, select};
+
+use crate::runtime::sim::{Fault, Operation, seeds};
+use crate::runtime::{SimulatedDisk, Simulator, Storage, sleep, spawn};
+use crate::{group, log, partition, transaction};
+use machine::Broker;
+use world::World;
+
+const SEEDS: u64 = 30;
+/// Within so many seeds each planted bug shows.
+const SEEDS_OF_A_CANARY: u64 = 200;
+/// Three transactions before a producer needs a new id.
+const LATE_EPOCH: i16 = 32_764;
+/// In virtual time. Whatever ends at all has ended long before; hanging transactions have not.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[test]
+fn every_transaction_is_whole_and_every_input_has_one_output() {
+    run_seeds(0);
+}
+
+#[test]
+fn the_same_holds_when_epochs_run_out() {
+    run_seeds(LATE_EPOCH);
+}
+
+fn run_seeds(first_epoch: i16) {
+    let mut seen = model::Counts::default();
+    let seeds = seeds(SEEDS);
+    let count = seeds.len() as u64;
+    for seed in seeds {
+        let counts = run_seed(seed, first_epoch);
+        seen.add(&counts.unwrap_or_else(|fault| panic!("seed {seed}: {fault}")));
+    }
+    println!("{count} seeds: {seen:?}");
+    assert!(
+        count < SEEDS || seen.has_all(),
+        "too little happened: {seen:?}"
+    );
+}
+
+#[test]
+fn a_seed_takes_the_same_way_twice() {
+    assert_eq!(run_seed(1, 0), run_seed(1, 0));
+}
+
+macro_rules! caught {
+    ($($name:ident: $($module:ident)::+, $canary:ident;)+) => {$(
+        #[test]
+        fn $name() {
+            $($module)::+::canary::plant(Some($($module)::+::canary::Canary::$canary));
+            let caught = (0..SEEDS_OF_A_CANARY).find_map(|seed| Some((seed, run_seed(seed, 0).err()?)));
+            $($module)::+::canary::plant(None);
+            let (seed, fault) = caught.expect("no seed caught it");
+            println!("{}: seed {seed}: {fault}", stringify!($canary));
+            assert_eq!(run_seed(seed, 0).err(), None, "without the bug");
+        }
+    )+};
+}
+
+caught! {
+    markers_before_the_decision_is_durable_are_caught: transaction, MarkersBeforePrepareIsDurable;
+    a_batch_that_is_not_enlisted_is_caught: partition, EnlistingSkipped;
+    a_stable_offset_past_an_unflushed_marker_is_caught: log, StablePastUnflushedMarker;
+    an_aborted_list_lost_at_a_checkpoint_is_caught: log, AbortedListLostAtCheckpoint;
+    an_open_transaction_lost_at_a_replay_is_caught: log, OpenTransactionLostAtReplay;
+    pending_offsets_that_are_shown_are_caught: group::coordinator, PendingOffsetsShown;
+    a_late_end_that_is_taken_is_caught: transaction, LateEndTaken;
+    an_epoch_that_is_not_raised_is_caught: transaction, EpochNotRaised;
+    a_marker_compacted_before_its_records_is_caught: log, MarkerCompactedBeforeItsRecords;
+    an_old_list_with_a_new_segment_is_caught: log, OldListWithNewSegment;
+}
+
+fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
+    let mut simulator = Simulator::new(seed);
+    let disk = simulator.disk();
+    disk.set_flushes_as_one(seed.is_multiple_of(2));
+    let storage = Storage::simulated(disk.clone());
+    let world = Rc::new(World::new(seed, first_epoch));
+    simulator.run(async {
+        let broker = Broker::start(&storage, &world).await.unwrap();
+        broker.create_topics(&world).await;
+    });
+    simulator.kill();
+
+    // They wait for nothing but tasks of the simulation, so they outlive it and find their connections closed.
+    let producers = (0..4).map(|number| producer::run(&world, number).boxed_local());
+    let jobs = (0..job::JOBS).map(|number| job::run(&world, number).boxed_local());
+    let others = [
+        readers::run(&world).boxed_local(),
+        producer::run_without_transactions(&world).boxed_local(),
+    ];
+    let mut clients = join_all(producers.chain(jobs).chain(others));
+    for _ in 0..world.draw(2..5) {
+        let longest = Duration::from_millis(world.draw(20..400));
+        simulator.run_until(longest, async {
+            trouble(&world, &disk);
+            if let Some(broker) = Broker::start(&storage, &world).await {
+                broker.compact(Duration::from_millis(5));
+                world.serve(broker.routers());
+                select(&mut clients, pin!(world.moment_to_stop())).await;
+            }
+        });
+        stop(&mut simulator, &world)?;
+    }
+    drop(clients);
+
+    world.calm_down();
+    let settled = simulator.run_until(PATIENCE, async {
+        let broker = Broker::start(&storage, &world).await.unwrap();
+        broker.compact(Duration::from_secs(2));
+        world.serve(broker.routers());
+        readers::all_are_stable(&world).await;
+        let jobs = join_all((0..job::JOBS).map(|number| job::run(&world, number)));
+        select(jobs, pin!(readers::all_inputs_are_taken(&world))).await;
+        readers::all_are_stable(&world).await;
+    });
+    let stood = world.model().where_it_stands();
+    stop(&mut simulator, &world)?;
+    settled.ok_or(format!(
+        "a transaction stays open, or the jobs do not get on: {stood}"
+    ))?;
+
+    let read = simulator.run_until(PATIENCE, async {
+        let broker = Broker::start(&storage, &world).await.unwrap();
+        world.serve(broker.routers());
+        readers::all_are_stable(&world).await;
+        readers::read_everything(&world).await
+    });
+    let read = read.ok_or("a transaction that had ended is open again")?;
+    let mut counts = world.model().check_the_end(&read)?;
+    counts.trace = simulator.trace();
+    Ok(counts)
+}
+
+/// Lets something go wrong with the disk in this life of the broker, or nothing.
+fn trouble(world: &Rc<World>, disk: &SimulatedDisk) {
+    match world.draw(0..12) {
+        0 => disk.fail_nth(Operation::SyncData, world.draw(1..200), Fault::Device),
+        1 => disk.fail_nth(Operation::Write, world.draw(1..300), Fault::Device),
+        2 => disk.fail_nth(Operation::Read, world.draw(1..200), Fault::Device),
+        3 => {
+            let (world, disk) = (Rc::clone(world), disk.clone());
+            spawn(async move {
+                sleep(Duration::from_millis(world.draw(10..60))).await;
+                disk.leave_room(Some(world.draw(0..100_000)));
+                sleep(Duration::from_millis(world.draw(1..60))).await;
+                disk.leave_room(None);
+            })
+            .detach();
+        }
+        _ => {}
+    }
+}
+
+fn stop(simulator: &mut Simulator, world: &World) -> Result<(), String> {
+    match world.chance(1, 4) {
+        true => simulator.kill(),
+        false => simulator.crash(),
+    }
+    simulator.disk().clear_faults();
+    simulator.disk().set_capacity(None);
+    world.model().fault()
+}

@@ -1,0 +1,320 @@
+//! What was written, told and shown, and whether it fits together.
+//!
+//! - A transaction has one outcome, whoever is told or shown it, and when. It is committed only if its
+//!   producer asked for that.
+//! - A record has one place and one offset.
+//! - Last stable offsets and the group's offsets never go back.
+//! - In the end a committed transaction is there whole, and each input has one output.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use corelog_protocol::{ErrorCode, TransactionOutcome};
+
+use super::world::{Place, Topic};
+
+/// Counts transactions.
+pub(super) type Number = usize;
+/// A record of `input`: its partition and its offset.
+pub(super) type Input = (i32, i64);
+/// What reading committed gives of each partition.
+pub(super) type Everything = BTreeMap<Place, Vec<(i64, Value)>>;
+
+/// What a record says: which one of which transaction it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Value {
+    pub(super) transaction: Number,
+    index: usize,
+}
+
+impl Value {
+    pub(super) fn encode(self, padding: usize) -> Vec<u8> {
+        let mut bytes = [self.transaction, self.index]
+            .map(|it| (it as u32).to_le_bytes())
+            .concat();
+        bytes.resize(bytes.len() + padding, 0);
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Self {
+        let number = |at: usize| u32::from_le_bytes(*bytes[at..].first_chunk().unwrap()) as usize;
+        Self {
+            transaction: number(0),
+            index: number(4),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Transaction {
+    records: Vec<Record>,
+    is_commit_sent: bool,
+    /// And who learnt it first.
+    outcome: Option<(TransactionOutcome, String)>,
+}
+
+#[derive(Debug)]
+struct Record {
+    place: Place,
+    key: u8,
+    /// What it is the output of.
+    input: Option<Input>,
+    /// Once it was acknowledged.
+    offset: Option<i64>,
+}
+
+/// What happened, so that a run in which nothing does cannot pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    committed: u64,
+    aborted: u64,
+    /// Their producers never learnt what became of the commit.
+    unanswered: u64,
+    outputs: u64,
+    compacted_away: u64,
+    fenced: u64,
+    timed_out: u64,
+    stale_members: u64,
+    pub(super) rebalances: u64,
+    pub(super) late_requests: u64,
+    /// Of the simulator's steps.
+    pub(super) trace: u64,
+}
+
+impl Counts {
+    pub(super) fn note(&mut self, refused: ErrorCode) {
+        match refused {
+            ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => self.fenced += 1,
+            ErrorCode::TransactionAbortable => self.timed_out += 1,
+            ErrorCode::IllegalGeneration
+            | ErrorCode::StaleMemberEpoch
+            | ErrorCode::UnknownMemberId => {
+                self.stale_members += 1;
+            }
+            _ => {}
+        }
+    }
+
+    fn all(&mut self) -> [&mut u64; 10] {
+        [
+            &mut self.committed,
+            &mut self.aborted,
+            &mut self.unanswered,
+            &mut self.outputs,
+            &mut self.compacted_away,
+            &mut self.fenced,
+            &mut self.timed_out,
+            &mut self.stale_members,
+            &mut self.rebalances,
+            &mut self.late_requests,
+        ]
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        for (sum, count) in self.all().into_iter().zip(other.clone().all()) {
+            *sum += *count;
+        }
+    }
+
+    pub(super) fn has_all(&self) -> bool {
+        self.clone().all().iter().all(|count| **count > 0)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Model {
+    transactions: Vec<Transaction>,
+    /// The highest last stable offset that was shown, and in which life of the broker.
+    stable: BTreeMap<Place, (i64, u32)>,
+    offsets_of_the_group: BTreeMap<i32, i64>,
+    /// The first.
+    fault: Option<String>,
+    pub(super) counts: Counts,
+}
+
+impl Model {
+    pub(super) fn fail(&mut self, fault: String) {
+        self.fault.get_or_insert(fault);
+    }
+
+    pub(super) fn fault(&self) -> Result<(), String> {
+        self.fault.clone().map_or(Ok(()), Err)
+    }
+
+    pub(super) fn where_it_stands(&self) -> String {
+        format!(
+            "stable {:?}, group {:?}",
+            self.stable, self.offsets_of_the_group
+        )
+    }
+
+    pub(super) fn begin(&mut self) -> Number {
+        self.transactions.push(Transaction::default());
+        self.transactions.len() - 1
+    }
+
+    pub(super) fn write(
+        &mut self,
+        transaction: Number,
+        place: Place,
+        key: u8,
+        input: Option<Input>,
+    ) -> Value {
+        let records = &mut self.transactions[transaction].records;
+        records.push(Record {
+            place,
+            key,
+            input,
+            offset: None,
+        });
+        Value {
+            transaction,
+            index: records.len() - 1,
+        }
+    }
+
+    fn record(&self, value: Value) -> &Record {
+        &self.transactions[value.transaction].records[value.index]
+    }
+
+    pub(super) fn acknowledged(&mut self, value: Value, offset: i64) {
+        self.transactions[value.transaction].records[value.index].offset = Some(offset);
+    }
+
+    pub(super) fn commit_sent(&mut self, transaction: Number) {
+        self.transactions[transaction].is_commit_sent = true;
+        self.counts.unanswered += 1;
+    }
+
+    /// Its producer has the answer to a commit or an abort.
+    pub(super) fn told(&mut self, transaction: Number, outcome: TransactionOutcome) {
+        self.counts.unanswered -= u64::from(self.transactions[transaction].is_commit_sent);
+        self.shown(transaction, outcome, || "its producer".to_owned());
+    }
+
+    pub(super) fn shown(
+        &mut self,
+        number: Number,
+        outcome: TransactionOutcome,
+        by: impl Fn() -> String,
+    ) {
+        let transaction = &mut self.transactions[number];
+        let fault = match transaction.outcome.get_or_insert_with(|| (outcome, by())) {
+            (first, first_by) if *first != outcome => format!("{first} by {first_by}"),
+            _ if outcome == TransactionOutcome::Commit && !transaction.is_commit_sent => {
+                "nobody has asked for it".to_owned()
+            }
+            _ => return,
+        };
+        self.fail(format!(
+            "transaction {number}: {outcome} by {}, and {fault}",
+            by()
+        ));
+    }
+
+    pub(super) fn shown_at(&mut self, value: Value, place: Place, offset: i64) {
+        let record = self.record(value);
+        if record.place != place || record.offset.is_some_and(|it| it != offset) {
+            self.fail(format!("{value:?} is in {place:?} at {offset}: {record:?}"));
+        }
+    }
+
+    /// What the last stable offset is at least. Records without a transaction may not outlive the broker.
+    pub(super) fn stable(&self, place: Place, life: u32) -> i64 {
+        let known = self.stable.get(&place);
+        let known = known.filter(|(_, then)| place.0 != Topic::Output || *then == life);
+        known.map_or(0, |(stable, _)| *stable)
+    }
+
+    /// It was `least` when the reader asked, in the life `asked`.
+    pub(super) fn shown_stable(
+        &mut self,
+        place: Place,
+        stable: i64,
+        least: i64,
+        asked: u32,
+        life: u32,
+    ) {
+        if stable < least && (place.0 != Topic::Output || asked == life) {
+            self.fail(format!(
+                "the last stable offset of {place:?} went back from {least} to {stable}"
+            ));
+        }
+        if asked == life {
+            self.stable
+                .insert(place, (stable.max(self.stable(place, life)), life));
+        }
+    }
+
+    pub(super) fn offset_of_the_group(&self, partition: i32) -> i64 {
+        self.offsets_of_the_group
+            .get(&partition)
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// It was `least` when the reader asked.
+    pub(super) fn shown_offset_of_the_group(&mut self, partition: i32, offset: i64, least: i64) {
+        if offset < least {
+            self.fail(format!(
+                "the group went back in partition {partition} from {least} to {offset}"
+            ));
+        }
+        let known = self.offsets_of_the_group.entry(partition).or_default();
+        *known = offset.max(*known);
+    }
+
+    pub(super) fn check_the_end(&mut self, everything: &Everything) -> Result<Counts, String> {
+        self.fault()?;
+        let mut counts = self.counts.clone();
+        let found: BTreeSet<Value> = everything
+            .values()
+            .flatten()
+            .map(|(_, value)| *value)
+            .collect();
+        // Of a key in `table` only the last committed record has to be there.
+        let mut last: BTreeMap<(Place, u8), (Option<i64>, Value)> = BTreeMap::new();
+        for (number, transaction) in self.transactions.iter().enumerate() {
+            if !matches!(transaction.outcome, Some((TransactionOutcome::Commit, _))) {
+                counts.aborted += 1;
+                continue;
+            }
+            counts.committed += 1;
+            for (index, record) in transaction.records.iter().enumerate() {
+                let value = Value {
+                    transaction: number,
+                    index,
+                };
+                if record.place.0 == Topic::Table {
+                    counts.compacted_away += u64::from(!found.contains(&value));
+                    let known = last
+                        .entry((record.place, record.key))
+                        .or_insert((None, value));
+                    *known = (record.offset, value).max(*known);
+                } else if !found.contains(&value) {
+                    return Err(format!("{value:?} is committed and missing: {record:?}"));
+                }
+            }
+        }
+        if let Some((key, (_, value))) = last.iter().find(|(_, (_, value))| !found.contains(value))
+        {
+            return Err(format!("{value:?} is the last of {key:?} and missing"));
+        }
+
+        let of = |topic| everything.iter().filter(move |(place, _)| place.0 == topic);
+        let inputs = of(Topic::Input)
+            .flat_map(|(place, records)| records.iter().map(|(offset, _)| (place.1, *offset)));
+        let outputs = of(Topic::Output).flat_map(|(_, records)| records);
+        let mut outputs: Vec<Input> = outputs
+            .map(|(_, value)| self.record(*value).input.unwrap())
+            .collect();
+        outputs.sort_unstable();
+        let inputs: Vec<Input> = inputs.collect();
+        if inputs != outputs {
+            return Err(format!(
+                "the inputs are {inputs:?}, and the outputs are of {outputs:?}"
+            ));
+        }
+        counts.outputs = outputs.len() as u64;
+        Ok(counts)
+    }
+}

@@ -1,0 +1,294 @@
+//! Those who look on: whatever they are shown goes to the model.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::record::{EndMarker, split_batches};
+use corelog_protocol::{IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome};
+use futures_util::future::{join, join_all, join4};
+
+use super::member::ask_group;
+use super::model::{Everything, Value};
+use super::wire::Wire;
+use super::world::{PARTITIONS, Place, Topic, World, all_places};
+use crate::group::coordinator::{Answer, Claim, Command};
+use crate::log::Room;
+use crate::partition::{FetchCommand, Marks, Refusal};
+use crate::runtime::now;
+
+use IsolationLevel::{ReadCommitted, ReadUncommitted};
+
+/// What one fetch brought.
+pub(super) struct Read {
+    /// The transactions' records that the reader may use, each with its offset.
+    pub(super) records: Vec<(i64, Value)>,
+    /// Of each batch with a transaction's records `true`, of each marker `false`.
+    opens: Vec<(ProducerId, bool)>,
+    pub(super) next: i64,
+    marks: Marks,
+}
+
+pub(super) async fn run(world: &Rc<World>) {
+    let followers = join_all(all_places().map(|place| follow(world, place)));
+    let tables = join_all(Topic::Table.places().map(|place| read_again(world, place)));
+    join4(followers, tables, rove(world), watch_offsets(world)).await;
+}
+
+/// Reads what is committed as soon as it is.
+async fn follow(world: &Rc<World>, place: Place) {
+    let (wire, mut next) = (Wire::new(world), 0);
+    loop {
+        let found = read(world, &wire, place, next, ReadCommitted, 1 << 20, true).await;
+        // A power cut may have taken records that belong to no transaction.
+        next = found.map_or(0, |found| found.next);
+    }
+}
+
+/// Reads from the start again and again, where compaction is at work.
+async fn read_again(world: &Rc<World>, place: Place) {
+    let (wire, mut next) = (Wire::new(world), 0);
+    loop {
+        let found = read(world, &wire, place, next, ReadCommitted, 20_000, false).await;
+        next = found
+            .ok()
+            .map(|it| it.next)
+            .filter(|it| *it > next)
+            .unwrap_or(0);
+        world.pause(1..1_500).await;
+    }
+}
+
+/// Reads of any size, anywhere, at either level.
+async fn rove(world: &Rc<World>) {
+    let (wire, places) = (Wire::new(world), all_places().collect::<Vec<_>>());
+    loop {
+        let place = world.pick(&places);
+        let stable = world.model().stable(place, world.life());
+        let from = world.draw(0..stable as u64 + 1) as i64;
+        let isolation = world.pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
+        let bytes = 1 << world.draw(0..15);
+        let _ = read(world, &wire, place, from, isolation, bytes, false).await;
+        world.pause(1..2_000).await;
+    }
+}
+
+async fn watch_offsets(world: &Rc<World>) {
+    let wire = Wire::new(world);
+    loop {
+        let partition = world.draw(0..PARTITIONS as u64) as i32;
+        let _ = offset_of_the_group(world, &wire, partition, world.chance(1, 2)).await;
+        world.pause(1..3_000).await;
+    }
+}
+
+/// One fetch, sorted as Kafka's consumers sort it.
+pub(super) async fn read(
+    world: &World,
+    wire: &Wire,
+    place: Place,
+    from: i64,
+    isolation: IsolationLevel,
+    max_bytes: usize,
+    waits: bool,
+) -> Result<Read, Refusal> {
+    let (life, least) = (world.life(), world.model().stable(place, world.life()));
+    let answer = wire.ask(|router, _| {
+        let command = FetchCommand {
+            topic_partition: world.id(place),
+            leader_epoch: None,
+            last_fetched_epoch: None,
+            fetch_offset: Offset::new(from),
+            max_bytes,
+            may_exceed: true,
+            min_bytes: 1,
+            deadline: now() + Duration::from_secs(waits.into()),
+            isolation,
+            room: Room::Awaited,
+        };
+        async move {
+            let outcome = router.fetch(command).await;
+            let fetched = outcome
+                .result?
+                .map(|data| data.slices().collect::<Vec<_>>().concat());
+            Ok((fetched, outcome.marks.unwrap()))
+        }
+    });
+    let (fetched, marks) = answer.await?;
+    let mut model = world.model();
+    let stable = marks.last_stable_offset.get();
+    model.shown_stable(place, stable, least, life, world.life());
+    let mut found = Read {
+        records: Vec::new(),
+        opens: Vec::new(),
+        next: from,
+        marks,
+    };
+    let (mut listed, mut aborted) = (fetched.aborted, BTreeSet::new());
+    for batch in split_batches(&fetched.data).map(Result::unwrap) {
+        found.next = batch.next_offset().get();
+        if isolation == ReadCommitted && found.next > stable {
+            model.fail(format!(
+                "{place:?} is read up to {}, beyond {stable}",
+                found.next
+            ));
+        }
+        let Some(producer) = batch.producer_id() else {
+            continue;
+        };
+        let begun = listed.extract_if(.., |it| it.first_offset <= batch.last_offset());
+        aborted.extend(begun.map(|it| it.producer_id));
+        if batch.is_control() {
+            let outcome = EndMarker::of(&batch).map(|marker| marker.outcome);
+            if outcome == Some(TransactionOutcome::Abort) {
+                aborted.remove(&producer);
+            }
+            found.opens.extend(outcome.map(|_| (producer, false)));
+            continue;
+        }
+        let outcome = match aborted.contains(&producer) {
+            true => TransactionOutcome::Abort,
+            false => TransactionOutcome::Commit,
+        };
+        let mut decompressed = Vec::new();
+        for record in batch
+            .records(&mut decompressed, 0)
+            .unwrap()
+            .map(Result::unwrap)
+        {
+            let (offset, value) = (record.offset.get(), Value::decode(record.value.unwrap()));
+            found.opens.push((producer, true));
+            model.shown_at(value, place, offset);
+            if isolation == ReadCommitted {
+                model.shown(value.transaction, outcome, || {
+                    format!("{place:?} at {offset}")
+                });
+            }
+            if offset >= from && outcome == TransactionOutcome::Commit {
+                found.records.push((offset, value));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Where the jobs go on in a partition of `input`; `None` while a transaction may change that.
+pub(super) async fn offset_of_the_group(
+    world: &World,
+    wire: &Wire,
+    partition: i32,
+    require_stable: bool,
+) -> Result<Option<i64>, Refusal> {
+    let least = world.model().offset_of_the_group(partition);
+    let index = PartitionIndex::new(partition);
+    let command = Command::FetchOffsets {
+        by: Claim::default(),
+        topics: Some(vec![(Topic::Input.name().to_owned(), vec![index])]),
+        require_stable,
+    };
+    let Answer::Offsets(topics) = ask_group(wire, || command.clone()).await? else {
+        panic!("offsets were asked for");
+    };
+    if topics[0].unstable.contains(&index) {
+        return Ok(None);
+    }
+    let committed = topics[0].partitions[0].1.as_ref();
+    let mut model = world.model();
+    if let Some(committed) = committed {
+        let transaction = committed.metadata.parse().unwrap();
+        model.shown(transaction, TransactionOutcome::Commit, || {
+            "the group's offset".to_owned()
+        });
+    }
+    let offset = committed.map_or(0, |committed| committed.offset);
+    model.shown_offset_of_the_group(partition, offset, least);
+    Ok(Some(offset))
+}
+
+/// Returns when no transaction is open anywhere.
+pub(super) async fn all_are_stable(world: &Rc<World>) {
+    let wire = Wire::new(world);
+    let mut backoff = 1_000;
+    let mut back_off = async || {
+        world.pause(backoff..backoff + 1).await;
+        backoff = (backoff * 2).min(4_000_000);
+    };
+    for place in all_places() {
+        loop {
+            let marks = read(world, &wire, place, 0, ReadCommitted, 0, false)
+                .await
+                .unwrap()
+                .marks;
+            if marks.last_stable_offset == marks.high_watermark {
+                break;
+            }
+            back_off().await;
+        }
+    }
+    for partition in 0..PARTITIONS {
+        while offset_of_the_group(world, &wire, partition, true)
+            .await
+            .unwrap()
+            .is_none()
+        {
+            back_off().await;
+        }
+    }
+}
+
+/// Returns when the group has committed offsets behind all inputs.
+pub(super) async fn all_inputs_are_taken(world: &Rc<World>) {
+    let wire = Wire::new(world);
+    for place in Topic::Input.places() {
+        let (records, _) = read_all(world, place, ReadCommitted).await;
+        let last = records.last().map(|(offset, _)| *offset);
+        while last.is_some()
+            && offset_of_the_group(world, &wire, place.1, true)
+                .await
+                .unwrap()
+                <= last
+        {
+            world.pause(2_000..4_000).await;
+        }
+    }
+}
+
+pub(super) async fn read_everything(world: &Rc<World>) -> Everything {
+    let mut everything = Everything::new();
+    for place in all_places() {
+        let both = join(
+            read_all(world, place, ReadCommitted),
+            read_all(world, place, ReadUncommitted),
+        );
+        let ((committed, _), (_, open)) = both.await;
+        if let Some(producer) = open {
+            world.model().fail(format!(
+                "no marker follows the records of producer {producer} in {place:?}"
+            ));
+        }
+        everything.insert(place, committed);
+    }
+    everything
+}
+
+/// All records of a partition, and a producer whose last ones no marker follows.
+async fn read_all(
+    world: &Rc<World>,
+    place: Place,
+    isolation: IsolationLevel,
+) -> (Vec<(i64, Value)>, Option<ProducerId>) {
+    let (wire, mut next) = (Wire::new(world), 0);
+    let (mut records, mut opens) = (Vec::new(), BTreeMap::new());
+    loop {
+        let found = read(world, &wire, place, next, isolation, 1 << 20, false)
+            .await
+            .unwrap();
+        if found.next == next {
+            let open = opens.into_iter().find(|(_, is_open)| *is_open);
+            return (records, open.map(|(producer, _)| producer));
+        }
+        next = found.next;
+        records.extend(found.records);
+        opens.extend(found.opens);
+    }
+}

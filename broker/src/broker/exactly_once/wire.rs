@@ -1,0 +1,96 @@
+//! A client's connection: requests and answers take time, are lost, or come after their client gave up.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::ErrorCode;
+
+use super::world::World;
+use crate::partition::Refusal;
+use crate::runtime::{Instant, now, oneshot, sleep, spawn};
+use crate::shard::Router;
+
+/// What a request ends with whose client has stopped asking.
+pub(super) const GAVE_UP: ErrorCode = ErrorCode::NetworkException;
+
+pub(super) struct Wire {
+    world: Rc<World>,
+    /// When the connection was accepted, and in which life of the broker.
+    connected: Cell<Option<(Instant, u32)>>,
+    has_late_requests: bool,
+}
+
+impl Wire {
+    pub(super) fn new(world: &Rc<World>) -> Self {
+        Self {
+            world: Rc::clone(world),
+            connected: Cell::new(None),
+            has_late_requests: false,
+        }
+    }
+
+    pub(super) fn with_late_requests(world: &Rc<World>) -> Self {
+        Self {
+            has_late_requests: true,
+            ..Self::new(world)
+        }
+    }
+
+    /// Repeats a request as clients do, until it has an answer that counts, or gives up. The request is given the
+    /// time of its connection.
+    pub(super) async fn ask<T: 'static, Answer>(
+        &self,
+        request: impl Fn(Router, Instant) -> Answer,
+    ) -> Result<T, Refusal>
+    where
+        Answer: Future<Output = Result<T, Refusal>> + 'static,
+    {
+        let world = &self.world;
+        let mut backoff = 200;
+        loop {
+            let life = world.life();
+            let connected = match self.connected.get() {
+                Some((connected, then)) if then == life => connected,
+                _ => now(),
+            };
+            self.connected.set(Some((connected, life)));
+            match self.send(request(world.router(), connected)).await {
+                Some(Err(refusal)) if refusal.code == ErrorCode::NotCoordinator => {
+                    self.connected.set(None);
+                }
+                Some(Err(refusal)) if refusal.code.is_retriable() => {}
+                Some(answer) => return answer,
+                None => {
+                    self.connected.set(None);
+                    if world.mishap(if world.life() == life { 8 } else { 2 }) {
+                        return Err(Refusal::new(GAVE_UP, "the client gave up"));
+                    }
+                }
+            }
+            world.pause(backoff / 2..backoff).await;
+            backoff = (backoff * 2).min(50_000);
+        }
+    }
+
+    /// `None`: the connection broke.
+    async fn send<T: 'static>(&self, request: impl Future<Output = T> + 'static) -> Option<T> {
+        let world = &self.world;
+        let is_late = self.has_late_requests && world.mishap(16);
+        let is_lost = world.mishap(100);
+        let is_answered = !is_late && !world.mishap(100);
+        let delay = Duration::from_micros(world.draw(if is_late { 500..8_000 } else { 1..60 }));
+        world.model().counts.late_requests += u64::from(is_late);
+        let (reply, answer) = oneshot::channel();
+        let reply = is_answered.then_some(reply);
+        spawn(async move {
+            sleep(delay).await;
+            if !is_lost {
+                let answer = request.await;
+                drop(reply.map(|reply| reply.send(answer)));
+            }
+        })
+        .detach();
+        answer.await.ok()
+    }
+}

@@ -1,0 +1,156 @@
+//! What all clients of one run have in common: chance, the model, and the broker of the moment.
+
+use std::cell::{Cell, OnceCell, RefCell, RefMut};
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use corelog_protocol::{PartitionIndex, TopicId};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use super::model::Model;
+use crate::log::TopicPartition;
+use crate::runtime::{Notify, oneshot, sleep, spawn};
+use crate::shard::Router;
+
+/// Of every topic: one for each shard.
+pub(super) const PARTITIONS: i32 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Topic {
+    Input,
+    /// Compacted.
+    Table,
+    /// It also gets records without a transaction.
+    Output,
+}
+
+/// A topic's partition.
+pub(super) type Place = (Topic, i32);
+
+impl Topic {
+    pub(super) const ALL: [Self; 3] = [Self::Input, Self::Table, Self::Output];
+
+    pub(super) fn name(self) -> &'static str {
+        ["input", "table", "output"][self as usize]
+    }
+
+    pub(super) fn places(self) -> impl Iterator<Item = Place> {
+        (0..PARTITIONS).map(move |partition| (self, partition))
+    }
+}
+
+pub(super) fn all_places() -> impl Iterator<Item = Place> {
+    Topic::ALL.into_iter().flat_map(Topic::places)
+}
+
+pub(super) struct World {
+    random: RefCell<StdRng>,
+    model: RefCell<Model>,
+    pub(super) first_epoch: i16,
+    /// The jobs' group speaks the classic protocol.
+    pub(super) is_classic: bool,
+    pub(super) topic_ids: OnceCell<Vec<TopicId>>,
+    /// A task of the simulation holds them, so that they end with it.
+    routers: RefCell<Weak<Vec<Router>>>,
+    /// Counts the broker's starts.
+    life: Cell<u32>,
+    /// Nothing is lost, late or slow any more.
+    is_calm: Cell<bool>,
+    end_sent: Notify,
+}
+
+impl World {
+    pub(super) fn new(seed: u64, first_epoch: i16) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        Self {
+            is_classic: random.random(),
+            random: RefCell::new(random),
+            model: RefCell::default(),
+            first_epoch,
+            topic_ids: OnceCell::new(),
+            routers: RefCell::default(),
+            life: Cell::new(0),
+            is_calm: Cell::new(false),
+            end_sent: Notify::new(),
+        }
+    }
+
+    pub(super) fn model(&self) -> RefMut<'_, Model> {
+        self.model.borrow_mut()
+    }
+
+    pub(super) fn draw(&self, range: Range<u64>) -> u64 {
+        self.random.borrow_mut().random_range(range)
+    }
+
+    pub(super) fn pick<T: Copy>(&self, choices: &[T]) -> T {
+        choices[self.draw(0..choices.len() as u64) as usize]
+    }
+
+    pub(super) fn chance(&self, times: u64, of: u64) -> bool {
+        self.draw(0..of) < times
+    }
+
+    /// Something goes wrong once in so many times, until the world has calmed down.
+    pub(super) fn mishap(&self, once_in: u64) -> bool {
+        !self.is_calm.get() && self.chance(1, once_in)
+    }
+
+    pub(super) fn calm_down(&self) {
+        self.is_calm.set(true);
+    }
+
+    pub(super) fn life(&self) -> u32 {
+        self.life.get()
+    }
+
+    pub(super) fn serve(&self, routers: Vec<Router>) {
+        let routers = Rc::new(routers);
+        self.routers.replace(Rc::downgrade(&routers));
+        self.life.set(self.life.get() + 1);
+        spawn(async move {
+            let _held = routers;
+            std::future::pending::<()>().await;
+        })
+        .detach();
+    }
+
+    /// Of any shard: half of all requests cross the mesh.
+    pub(super) fn router(&self) -> Router {
+        let routers = self.routers.borrow().upgrade().unwrap();
+        routers[self.draw(0..routers.len() as u64) as usize].clone()
+    }
+
+    pub(super) fn id(&self, (topic, partition): Place) -> TopicPartition {
+        TopicPartition {
+            topic_id: self.topic_ids.get().unwrap()[topic as usize],
+            partition: PartitionIndex::new(partition),
+        }
+    }
+
+    /// Sleeps for so many µs, or until the broker stops.
+    pub(super) async fn pause(&self, micros: Range<u64>) {
+        let duration = Duration::from_micros(self.draw(micros));
+        let (wake, woken) = oneshot::channel();
+        spawn(async move {
+            sleep(duration).await;
+            let _ = wake.send(());
+        })
+        .detach();
+        let _ = woken.await;
+    }
+
+    pub(super) fn note_an_end(&self) {
+        self.end_sent.notify_waiters();
+    }
+
+    /// After some transactions, while one is being ended: most can go wrong then.
+    pub(super) async fn moment_to_stop(&self) {
+        for _ in 0..self.draw(3..50) {
+            self.end_sent.notified().await;
+        }
+        sleep(Duration::from_micros(self.draw(0..1_500))).await;
+    }
+}
