@@ -198,7 +198,7 @@ fn awaited(
             "a commit could not know what became of records that nobody acknowledges: set acks=all",
         ));
     }
-    let (producer, base_sequence) = only_producer(batches)?;
+    let (producer, sequence) = only_producer(batches)?;
     if shared.enlistings.borrow().is_asked(producer) {
         return Ok(Some(producer));
     }
@@ -212,16 +212,22 @@ fn awaited(
     if let Held::All(_) = held? {
         return Ok(None);
     }
-    if claim.sender.protocol == Protocol::V2 && !is_known && base_sequence != Some(Sequence::ZERO) {
-        return Err(Refusal::new(
-            ErrorCode::OutOfOrderSequenceNumber,
-            format!(
-                "the first batch of {producer} in this partition does not begin at sequence 0: \
-                 records before it are missing"
-            ),
-        ));
-    }
+    let first = match claim.sender.protocol {
+        _ if is_known => sequence,
+        Protocol::V1 => shared.enlistings.borrow_mut().offered(producer, sequence),
+        Protocol::V2 => Sequence::ZERO,
+    };
     if shared.is_enlisted(producer) || is_planted(Canary::EnlistingSkipped) {
+        // Only now: a producer that the log forgot with its last epoch is to hear that it is fenced.
+        if sequence != first {
+            return Err(Refusal::new(
+                ErrorCode::OutOfOrderSequenceNumber,
+                format!(
+                    "the first batch of {producer} in this partition begins at sequence {first}, \
+                     not {sequence}: send that one first"
+                ),
+            ));
+        }
         return shared.check_opening(producer).map(|()| None);
     }
     if shared.closing.get() {
@@ -258,10 +264,10 @@ fn writer(batch: &BatchView<'_>) -> Option<Identity> {
 }
 
 /// The producer of all the batches, and the sequence of the first.
-fn only_producer(batches: &[u8]) -> Result<(Identity, Option<Sequence>), Refusal> {
+fn only_producer(batches: &[u8]) -> Result<(Identity, Sequence), Refusal> {
     let mut batches = split_batches(batches).flatten();
     let first = batches.next();
-    let first = first.and_then(|batch| Some((writer(&batch)?, batch.base_sequence())));
+    let first = first.and_then(|batch| Some((writer(&batch)?, batch.base_sequence()?)));
     let is_alone = |(producer, _): &_| batches.all(|batch| writer(&batch) == Some(*producer));
     first.filter(is_alone).ok_or_else(|| {
         Refusal::new(

@@ -10,9 +10,12 @@
 
 use std::collections::BTreeMap;
 
-use corelog_protocol::ProducerEpoch;
+use corelog_protocol::{ProducerEpoch, Sequence};
 
 use super::transaction_request::Identity;
+
+/// Producers whose lowest sequence is remembered. Nothing tells that one has gone whose batches were all refused.
+const MOST_NEWCOMERS: usize = 256;
 
 /// The producers that are enlisted, or about whom the coordinator is asked. `W` is who waits.
 ///
@@ -21,6 +24,8 @@ use super::transaction_request::Identity;
 pub(super) struct Enlistings<W> {
     producers: BTreeMap<Identity, Enlisting<W>>,
     questions: u64,
+    /// Of producers that the log does not know, the lowest sequence that each has offered.
+    newcomers: BTreeMap<Identity, Sequence>,
 }
 
 #[derive(Debug)]
@@ -34,6 +39,7 @@ impl<W> Default for Enlistings<W> {
         Self {
             producers: BTreeMap::new(),
             questions: 0,
+            newcomers: BTreeMap::new(),
         }
     }
 }
@@ -63,6 +69,18 @@ impl<W> Enlistings<W> {
         Some(self.questions)
     }
 
+    /// Notes a batch of a producer that the log does not know, and returns the lowest sequence it has offered.
+    /// The log lets such a producer begin anywhere. But if its first batch was sent away to try again, and the
+    /// second got in, the first never could (KAFKA-14920).
+    pub(super) fn offered(&mut self, producer: Identity, sequence: Sequence) -> Sequence {
+        if self.newcomers.len() >= MOST_NEWCOMERS && !self.newcomers.contains_key(&producer) {
+            self.newcomers.pop_first();
+        }
+        let lowest = self.newcomers.entry(producer).or_insert(sequence);
+        *lowest = sequence.min(*lowest);
+        *lowest
+    }
+
     /// Takes the coordinator's answer. Who waited for it comes out; `None` if the question is void.
     pub(super) fn answered(
         &mut self,
@@ -86,6 +104,7 @@ impl<W> Enlistings<W> {
     /// A marker passes that ends the transaction of `ended`. Those whose questions it voids come
     /// out. It says nothing of later epochs, whose first batch may have overtaken it.
     pub(super) fn marker_passes(&mut self, ended: Identity) -> Vec<Identity> {
+        self.newcomers.remove(&ended);
         let first = Identity {
             epoch: ProducerEpoch::ZERO,
             ..ended

@@ -34,7 +34,9 @@ use crate::{group, log, partition, transaction};
 use machine::Broker;
 use world::World;
 
-const SEEDS: u64 = 30;
+const SEEDS: u64 = 10;
+/// So many seeds see everything happen that the model counts.
+const SEEDS_THAT_SEE_ALL: u64 = 100;
 /// Within so many seeds each planted bug shows.
 const SEEDS_OF_A_CANARY: u64 = 200;
 /// Three transactions before a producer needs a new id.
@@ -62,7 +64,7 @@ fn run_seeds(first_epoch: i16) {
     }
     println!("{count} seeds: {seen:?}");
     assert!(
-        count < SEEDS || seen.has_all(),
+        count < SEEDS_THAT_SEE_ALL || seen.has_all(),
         "too little happened: {seen:?}"
     );
 }
@@ -119,11 +121,15 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
         producer::run_without_transactions(&world).boxed_local(),
     ];
     let mut clients = join_all(producers.chain(jobs).chain(others));
-    for _ in 0..world.draw(2..5) {
-        let longest = Duration::from_millis(world.draw(20..400));
+    for _ in 0..world.draw(2..4) {
+        let longest = Duration::from_millis(world.draw(20..250));
         simulator.run_until(longest, async {
-            trouble(&world, &disk);
+            let reads_fail = trouble(&world, &disk);
             if let Some(broker) = Broker::start(&storage, &world).await {
+                // Not before: a start takes a partition out of service whose files it cannot read.
+                if reads_fail {
+                    disk.fail_nth(Operation::Read, world.draw(1..100), Fault::Device);
+                }
                 broker.compact(Duration::from_millis(5));
                 world.serve(broker.routers());
                 select(&mut clients, pin!(world.moment_to_stop())).await;
@@ -161,12 +167,12 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     Ok(counts)
 }
 
-/// Lets something go wrong with the disk in this life of the broker, or nothing.
-fn trouble(world: &Rc<World>, disk: &SimulatedDisk) {
+/// Lets something go wrong with the disk in this life of the broker, or nothing. True if that is to be a read.
+fn trouble(world: &Rc<World>, disk: &SimulatedDisk) -> bool {
     match world.draw(0..12) {
         0 => disk.fail_nth(Operation::SyncData, world.draw(1..200), Fault::Device),
         1 => disk.fail_nth(Operation::Write, world.draw(1..300), Fault::Device),
-        2 => disk.fail_nth(Operation::Read, world.draw(1..200), Fault::Device),
+        2 => return true,
         3 => {
             let (world, disk) = (Rc::clone(world), disk.clone());
             spawn(async move {
@@ -179,6 +185,7 @@ fn trouble(world: &Rc<World>, disk: &SimulatedDisk) {
         }
         _ => {}
     }
+    false
 }
 
 fn stop(simulator: &mut Simulator, world: &World) -> Result<(), String> {

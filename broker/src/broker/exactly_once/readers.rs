@@ -55,7 +55,7 @@ async fn read_again(world: &Rc<World>, place: Place) {
             .map(|it| it.next)
             .filter(|it| *it > next)
             .unwrap_or(0);
-        world.pause(1..1_500).await;
+        world.pause(1..4_000).await;
     }
 }
 
@@ -69,7 +69,7 @@ async fn rove(world: &Rc<World>) {
         let isolation = world.pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
         let bytes = 1 << world.draw(0..15);
         let _ = read(world, &wire, place, from, isolation, bytes, false).await;
-        world.pause(1..2_000).await;
+        world.pause(1..4_000).await;
     }
 }
 
@@ -78,7 +78,7 @@ async fn watch_offsets(world: &Rc<World>) {
     loop {
         let partition = world.draw(0..PARTITIONS as u64) as i32;
         let _ = offset_of_the_group(world, &wire, partition, world.chance(1, 2)).await;
-        world.pause(1..3_000).await;
+        world.pause(1..5_000).await;
     }
 }
 

@@ -148,7 +148,7 @@ impl World {
 
     /// After some transactions, while one is being ended: most can go wrong then.
     pub(super) async fn moment_to_stop(&self) {
-        for _ in 0..self.draw(3..50) {
+        for _ in 0..self.draw(3..30) {
             self.end_sent.notified().await;
         }
         sleep(Duration::from_micros(self.draw(0..1_500))).await;

@@ -39,10 +39,14 @@ struct Asking {
 
 impl Asking {
     fn submit(&self, command: ProduceCommand) -> SubmittedProduce {
+        self.submit_by(Protocol::V2, command)
+    }
+
+    fn submit_by(&self, protocol: Protocol, command: ProduceCommand) -> SubmittedProduce {
         let claim = Claim {
             sender: Sender {
                 transactional_id: TransactionalId::try_from("id").unwrap(),
-                protocol: Protocol::V2,
+                protocol,
                 connected: now(),
             },
             questions: Rc::clone(&self.questions),
@@ -158,6 +162,31 @@ fn a_coordinator_s_refusal_reaches_all_that_waited_as_clients_expect_it() {
             }
         }
         assert_eq!(it.rig.high_watermark(), 0);
+    });
+}
+
+#[test]
+fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
+    simulate_asking(|it| async move {
+        for (id, protocol) in [(1, Protocol::V1), (2, Protocol::V2)] {
+            let send = |sequence| {
+                it.submit_by(
+                    protocol,
+                    produce_bytes(one_record(producer(id, 0), sequence, true)),
+                )
+            };
+            let first = send(0);
+            let loading = Refusal::new(ErrorCode::CoordinatorNotAvailable, "loading");
+            it.question().await.answer(&Err(loading));
+            assert_eq!(first.await.error_code(), ErrorCode::NotEnoughReplicas);
+            let second = send(1);
+            it.question().await.answer(&Ok(()));
+            assert_eq!(
+                second.await.error_code(),
+                ErrorCode::OutOfOrderSequenceNumber
+            );
+            assert_eq!(offset(send(0)).await + 1, offset(send(1)).await);
+        }
     });
 }
 
@@ -277,10 +306,6 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
         let mixed = [one_record(one, 0, true), batch(1, 1)].concat();
         let mixed = it.submit(produce_bytes(mixed.into()));
         assert_eq!(mixed.await.error_code(), ErrorCode::InvalidRecord);
-        assert_eq!(
-            it.send(one, 1).await.error_code(),
-            ErrorCode::OutOfOrderSequenceNumber
-        );
 
         it.open(one).await;
         let outside = partition.produce(produce_bytes(one_record(one, 1, false)));

@@ -56,9 +56,14 @@ impl ShardState {
             Err(refusal) => Err(refusal),
         };
         match written {
-            // Its transactions went with it. A topic that this shard has not heard of yet has none.
-            Err(_) if self.image().topic_by_id(id.topic_id).is_none() => Ok(()),
+            Err(_) if self.has_no_trace_of(id) => Ok(()),
             written => written,
         }
+    }
+
+    /// Its topic was deleted, or is so new that nothing was written here. A new one is open a moment before the
+    /// image names it.
+    fn has_no_trace_of(&self, id: TopicPartition) -> bool {
+        self.partitions.get(id).is_none() && self.image().topic_by_id(id.topic_id).is_none()
     }
 }
