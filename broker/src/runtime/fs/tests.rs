@@ -617,3 +617,22 @@ fn two_files_exchange_their_names() {
         assert_eq!(storage.read_file(other, 9).await.unwrap(), b"1");
     });
 }
+
+#[test]
+fn a_file_ends_with_the_end_that_was_written_and_keeps_what_is_before() {
+    on_both(|storage| async move {
+        let path = Path::new("file");
+        for (position, end, expected) in [
+            (0, "abc", "abc"),
+            (3, "defg", "abcdefg"),
+            (2, "x", "abx"),
+            (4, "y", "abx\0y"),
+            (0, "", ""),
+        ] {
+            let ends = vec![(path.to_owned(), position, end.into())];
+            storage.write_ends(ends).await.unwrap();
+            let read = storage.read_file(path, 9).await.unwrap();
+            assert_eq!(read, expected.as_bytes());
+        }
+    });
+}

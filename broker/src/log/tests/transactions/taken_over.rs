@@ -10,7 +10,6 @@ use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
 use super::lists::{bytes_of, list};
 use crate::log::checkpoint::format::Checkpoint;
 use crate::log::tests::rig::{Rig, partition, small_options, start, storage};
-use crate::log::transactions::Checkpointed;
 use crate::log::{LogConfig, LogError, ShardFile};
 use crate::runtime::{Simulator, Storage};
 
@@ -125,7 +124,7 @@ fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
     };
     let (mut checkpoint, path) = simulator.run(serve_and_close());
     let start = checkpoint.partitions.get_mut(&partition(0)).unwrap();
-    let named = std::mem::replace(&mut start.transactions, Checkpointed::default());
+    let named = std::mem::take(&mut start.transactions);
     platter.put(&path, &checkpoint.encode()).unwrap();
     let (checkpoint, _) = simulator.run(serve_and_close());
     assert_eq!(checkpoint.partitions[&partition(0)].transactions, named);
