@@ -66,6 +66,11 @@ pub(crate) async fn sum(
                 producer.abort().await?;
                 consumer.rewind().await?;
             }
+            // The same sum would be refused again. Readers shall not wait for the time-out.
+            Err(error) if error.remedy() == Remedy::Discard => {
+                producer.abort().await?;
+                return Err(error.into());
+            }
             // The next start goes on from whatever was committed.
             Err(error) => return Err(error.into()),
         }

@@ -67,6 +67,9 @@
 //! | remedy | when | the program |
 //! |---|---|---|
 //! | [`Abort`](Remedy::Abort) | a record was not written, the transaction timed out, its partitions went to another member | aborts, rewinds its consumer, and does the work again |
+//! | [`Discard`](Remedy::Discard) | a record can never be written: it is too large, or invalid | aborts, and does not send that record again |
+//! | [`Commit`](Remedy::Commit) | an earlier call of `commit` has not ended | calls `commit` |
+//! | [`GoOn`](Remedy::GoOn) | `abort` found the transaction committed | begins the next one |
 //! | [`Retry`](Remedy::Retry) | no answer within `delivery.timeout.ms`; a commit may have happened | makes the same call again |
 //! | [`GiveUp`](Remedy::GiveUp) | the producer is fenced, or a call was out of turn | ends |
 //!

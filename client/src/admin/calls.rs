@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use corelog_protocol::native::{ApiKey, StableOffsetFetchRequest, StableOffsetFetchResponse};
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
 use tokio::time::Instant;
 
@@ -79,6 +80,34 @@ impl<R: Request<Response: FromCoordinator>> Destination<R> for Coordinator {
         sent: &mut bool,
     ) -> Result<R::Response, RequestError> {
         unless_it_passes::<R>(self.call_noting(request, sent).await?)
+    }
+}
+
+/// A group's coordinator, asked again while an open transaction holds one of the offsets.
+pub(super) struct UntilStable(pub(super) Coordinator);
+
+impl Destination<StableOffsetFetchRequest> for UntilStable {
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        request: &StableOffsetFetchRequest,
+        sent: &mut bool,
+    ) -> Result<StableOffsetFetchResponse, RequestError> {
+        let code = ErrorCode::UnstableOffsetCommit;
+        let response = self.0.ask(cluster, request, sent).await?;
+        for topic in &response.0.topics {
+            if let Some(held) = topic.partitions.iter().find(|it| it.error == code) {
+                return Err(RequestError::Broker {
+                    request: name_of(ApiKey::StableOffsetFetch),
+                    code,
+                    message: format!(
+                        "an open transaction holds the offset of {}-{}",
+                        topic.name, held.partition
+                    ),
+                });
+            }
+        }
+        Ok(response)
     }
 }
 

@@ -5,26 +5,29 @@ use std::sync::Arc;
 
 use corelog_protocol::native::{
     MetadataRequest, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
-    OffsetDeleteRequest, OffsetDeleteTopic, OffsetFetchRequest, OffsetPartitionError,
-    TopicSelector,
+    OffsetDeleteRequest, OffsetDeleteTopic, OffsetFetchRequest, OffsetFetchResponse,
+    OffsetPartitionError, StableOffsetFetchRequest, TopicSelector,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::calls::Repeat;
+use super::calls::{Repeat, UntilStable};
 use super::groups::accept_group;
 use super::{Admin, accept};
-use crate::error::{AdminError, words};
+use crate::error::{AdminError, RequestError, words};
 use crate::group::CommittedOffset;
 use crate::record::TopicPartition;
 
 /// Offsets of one request: what they take in the coordinator's log is bounded.
 const OFFSETS_AT_ONCE: usize = 1_000;
 
+const ASKING: &str = "asking for committed offsets";
+
 /// What became of each partition.
 type Outcomes = HashMap<TopicPartition, Result<(), AdminError>>;
 
 impl Admin {
-    /// Everything that a group has committed. A group that does not exist has committed nothing.
+    /// Everything that a group has committed. A group that does not exist has committed nothing. A transaction may be about
+    /// to move these offsets: a program that goes on from them asks for [`stable_group_offsets`](Self::stable_group_offsets).
     ///
     /// # Errors
     /// No answer within `default.api.timeout.ms`, or a refusal.
@@ -32,40 +35,32 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError> {
-        let request = OffsetFetchRequest {
-            group: group.to_owned(),
-            member: None,
-            topics: None,
-        };
-        let response = self
-            .call_at(
-                &self.coordinator(group),
-                "asking for committed offsets",
-                &request,
-                Repeat::Harmless,
-            )
-            .await?;
-        accept_group(response.error, response.error_message.as_ref(), group)?;
-        let mut committed = BTreeMap::new();
-        for topic in response.topics {
-            let name: Arc<str> = topic.name.into();
-            for answer in topic.partitions {
-                let partition = TopicPartition::new(Arc::clone(&name), answer.partition);
-                if answer.error != ErrorCode::None {
-                    let message = words(answer.error, answer.error_message);
-                    return Err(refused_offset(group, partition, answer.error, message));
-                }
-                if let Some(offset) = answer.offset {
-                    let offset = CommittedOffset {
-                        offset,
-                        leader_epoch: answer.leader_epoch,
-                        metadata: answer.metadata,
-                    };
-                    committed.insert(partition, offset);
-                }
-            }
+        let (coordinator, request) = (self.coordinator(group), all_offsets_of(group));
+        let asking = self.call_at(&coordinator, ASKING, &request, Repeat::Harmless);
+        committed_in(asking.await?, group)
+    }
+
+    /// As [`group_offsets`](Self::group_offsets), but waits until no transaction holds an offset of the group.
+    ///
+    /// # Errors
+    /// As [`group_offsets`](Self::group_offsets); a transaction that stays open for `default.api.timeout.ms`.
+    pub async fn stable_group_offsets(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError> {
+        let coordinator = UntilStable(self.coordinator(group));
+        let request = StableOffsetFetchRequest(all_offsets_of(group));
+        match self
+            .call_at(&coordinator, ASKING, &request, Repeat::Harmless)
+            .await
+        {
+            // A broker without transactions has only stable offsets.
+            Err(AdminError::Request(RequestError::Broker {
+                code: ErrorCode::UnsupportedVersion,
+                ..
+            })) => self.group_offsets(group).await,
+            answer => committed_in(answer?.0, group),
         }
-        Ok(committed)
     }
 
     /// Commits offsets in the name of a group without members; it need not exist. Each is where the group goes on: the
@@ -225,6 +220,41 @@ impl Admin {
             })
             .collect()
     }
+}
+
+fn all_offsets_of(group: &str) -> OffsetFetchRequest {
+    OffsetFetchRequest {
+        group: group.to_owned(),
+        member: None,
+        topics: None,
+    }
+}
+
+fn committed_in(
+    response: OffsetFetchResponse,
+    group: &str,
+) -> Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError> {
+    accept_group(response.error, response.error_message.as_ref(), group)?;
+    let mut committed = BTreeMap::new();
+    for topic in response.topics {
+        let name: Arc<str> = topic.name.into();
+        for answer in topic.partitions {
+            let partition = TopicPartition::new(Arc::clone(&name), answer.partition);
+            if answer.error != ErrorCode::None {
+                let message = words(answer.error, answer.error_message);
+                return Err(refused_offset(group, partition, answer.error, message));
+            }
+            if let Some(offset) = answer.offset {
+                let offset = CommittedOffset {
+                    offset,
+                    leader_epoch: answer.leader_epoch,
+                    metadata: answer.metadata,
+                };
+                committed.insert(partition, offset);
+            }
+        }
+    }
+    Ok(committed)
 }
 
 /// Gives an error to all partitions that nothing became of yet. If that is all of them, the error is the request's.

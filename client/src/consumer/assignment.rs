@@ -59,6 +59,8 @@ struct State {
     position_epoch: Option<LeaderEpoch>,
     /// The position before the first poll that moved it.
     first_position: Option<Offset>,
+    /// The offset after the last record that `poll` returned. The position also moves past what is hidden.
+    returned_until: Option<Offset>,
     /// The topic meant, where a group's coordinator named it: another one of its name is not read.
     topic_id: Option<TopicId>,
     /// About to be given up: nothing of it is returned any more.
@@ -76,6 +78,7 @@ impl State {
             last_fetched_epoch: None,
             position_epoch: None,
             first_position: None,
+            returned_until: None,
             topic_id: None,
             withheld: false,
         }
@@ -241,6 +244,9 @@ impl Assignment {
         state.last_fetched_epoch = None;
         state.position_epoch = None;
         state.has_backlog = false;
+        if let SeekTo::Offset(offset) = to {
+            state.returned_until = state.returned_until.min(Some(offset));
+        }
         state.target = match to {
             SeekTo::Offset(offset) => Target::At {
                 position: offset,
@@ -295,6 +301,16 @@ impl Assignment {
         first.or_else(|| self.position(partition))
     }
 
+    pub(super) fn returned_until(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.partitions.get(partition)?.returned_until
+    }
+
+    pub(super) fn forget_returned(&mut self) {
+        for state in self.partitions.values_mut() {
+            state.returned_until = None;
+        }
+    }
+
     /// Notes how far `poll` has come.
     pub(super) fn advance(
         &mut self,
@@ -302,6 +318,7 @@ impl Assignment {
         generation: u64,
         to: Offset,
         epoch: Option<LeaderEpoch>,
+        returned_until: Option<Offset>,
     ) {
         if let Some(state) = self.current(partition, generation) {
             let from = match &mut state.target {
@@ -310,6 +327,7 @@ impl Assignment {
                 Target::Seeking(_) => None,
             };
             state.first_position = state.first_position.or(from);
+            state.returned_until = returned_until.or(state.returned_until);
             state.position_epoch = epoch.or(state.position_epoch);
         }
     }

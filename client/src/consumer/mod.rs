@@ -403,6 +403,16 @@ impl Consumer {
         self.shared.assignment().first_position(partition)
     }
 
+    /// The offset after the last record that was polled, or where a seek has gone back to since.
+    pub(crate) fn returned_until(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.shared.assignment().returned_until(partition)
+    }
+
+    /// What was polled so far does not count.
+    pub(crate) fn forget_returned(&self) {
+        self.shared.assignment().forget_returned();
+    }
+
     /// What there is now, up to `limit` records.
     pub(crate) fn take_records(
         &mut self,

@@ -46,6 +46,8 @@ struct OpenPortion {
     batch: Option<BatchReader>,
     /// Where the partition stands after what was returned.
     position: Option<Offset>,
+    /// The offset after the last record that was returned of it.
+    returned_until: Option<Offset>,
     /// Who wrote the batch looked at last.
     epoch: Option<LeaderEpoch>,
     /// Where it stands once `batch` is over.
@@ -284,6 +286,7 @@ impl OpenPortion {
             hidden,
             batch: None,
             position,
+            returned_until: None,
             epoch: None,
             batch_end: None,
             hold,
@@ -296,9 +299,13 @@ impl OpenPortion {
 
     fn note_position(&self, shared: &Shared) {
         if let Some(position) = self.position {
-            shared
-                .assignment()
-                .advance(&self.partition, self.generation, position, self.epoch);
+            shared.assignment().advance(
+                &self.partition,
+                self.generation,
+                position,
+                self.epoch,
+                self.returned_until,
+            );
         }
     }
 
@@ -343,7 +350,11 @@ impl OpenPortion {
                     BatchReader::open(&self.partition, bytes, from)?
                 }
             };
-            let is_more = batch.take(&self.partition, limit - taken.len(), taken);
+            let before = taken.len();
+            let is_more = batch.take(&self.partition, limit - before, taken);
+            if let Some(last) = taken[before..].last() {
+                self.returned_until = last.offset.checked_add(1);
+            }
             self.position = Some(batch.position());
             if is_more? {
                 self.batch = Some(batch);
@@ -373,6 +384,7 @@ impl OpenPortion {
                 bytes,
             });
             self.position = Some(next_offset);
+            self.returned_until = Some(next_offset);
             self.batch_end = Some(next_offset);
         }
     }

@@ -135,4 +135,23 @@ impl ProduceError {
             | Self::Closed => false,
         }
     }
+
+    /// Whether the same record would meet this error in every transaction.
+    pub(crate) fn lies_with_the_record(&self) -> bool {
+        match self {
+            Self::NoSuchPartition { .. }
+            | Self::RecordTooLarge { .. }
+            | Self::Unencodable { .. }
+            | Self::Unsendable { .. } => true,
+            Self::Broker { code, .. } => matches!(
+                code,
+                ErrorCode::MessageTooLarge
+                    | ErrorCode::RecordListTooLarge
+                    | ErrorCode::InvalidRecord
+                    | ErrorCode::InvalidTimestamp
+                    | ErrorCode::InvalidTopicException
+            ),
+            _ => false,
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Transactions.
 
 use std::error::Error as StdError;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use corelog_protocol::{ErrorCode, Offset};
@@ -99,14 +100,27 @@ pub enum TransactionError {
     Closed,
 }
 
+// Nothing changes an error once it is made. Only the `io::Error` deep within does not say so, and would take these traits
+// from `ProduceError` and `Delivery`.
+impl UnwindSafe for TransactionError {}
+impl RefUnwindSafe for TransactionError {}
+
 /// What a program does after a [`TransactionError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Remedy {
     /// Nothing is decided yet: make the same call again.
     Retry,
     /// Nothing of the transaction counts: call [`Producer::abort`](crate::Producer::abort), and do its work again in the next
     /// one.
     Abort,
+    /// A record can never be written as it is: call [`Producer::abort`](crate::Producer::abort), and do not send that record
+    /// again. The producer can go on with other work.
+    Discard,
+    /// A commit has begun and not ended: call [`Producer::commit`](crate::Producer::commit), which tells its outcome.
+    Commit,
+    /// The transaction is committed: do not do its work again, and begin the next one.
+    GoOn,
     /// The producer cannot go on, or the program has used it wrongly.
     GiveUp,
 }
@@ -117,15 +131,19 @@ impl TransactionError {
     pub fn remedy(&self) -> Remedy {
         match self {
             Self::Timeout { .. } => Remedy::Retry,
-            Self::NotWritten(_) | Self::OffsetsRefused(_) | Self::Aborted { .. } => Remedy::Abort,
+            Self::NotWritten(cause) if cause.lies_with_the_record() => Remedy::Discard,
+            Self::NotWritten(_)
+            | Self::OffsetsRefused(_)
+            | Self::Aborted { .. }
+            | Self::Ending { call: "abort" } => Remedy::Abort,
+            Self::Ending { .. } => Remedy::Commit,
+            Self::AlreadyCommitted => Remedy::GoOn,
             Self::Fenced { .. }
             | Self::Refused { .. }
             | Self::NotTransactional
             | Self::UnfitConsumer { .. }
             | Self::NotBegun
             | Self::AlreadyBegun
-            | Self::Ending { .. }
-            | Self::AlreadyCommitted
             | Self::Closed => Remedy::GiveUp,
         }
     }
@@ -134,6 +152,15 @@ impl TransactionError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         self.remedy() == Remedy::Retry
+    }
+
+    /// Whether the transaction failed for a reason that passes by itself.
+    fn has_passing_cause(&self) -> bool {
+        match self {
+            Self::NotWritten(cause) => cause.is_retriable(),
+            Self::OffsetsRefused(cause) => cause.is_retriable(),
+            _ => false,
+        }
     }
 }
 
@@ -153,14 +180,15 @@ impl From<ProduceError> for TransactionError {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TransformError {
-    /// The program's function failed. The transaction was aborted: the next run comes to the same record.
+    /// The program's function failed, or made a record that can never be sent. The transaction was aborted: the next run
+    /// comes to the same record.
     #[error("{partition}: the record at offset {offset} was not processed: {source}")]
     Function {
         /// Where the record is.
         partition: TopicPartition,
         /// Its offset.
         offset: Offset,
-        /// What the function returned.
+        /// What the function returned, or else why its record was refused.
         source: Box<dyn StdError + Send + Sync>,
     },
     /// One transaction after the other had to be aborted.
@@ -171,7 +199,7 @@ pub enum TransformError {
         /// Why the last one failed.
         last: TransactionError,
     },
-    /// The producer has to give up, or its coordinator does not answer.
+    /// The producer has to give up, its coordinator does not answer, or a broker refuses a record for good.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
     /// The input cannot be read.
@@ -184,7 +212,8 @@ impl TransformError {
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Function { .. } | Self::NoProgress { .. } => false,
+            Self::Function { .. } => false,
+            Self::NoProgress { last, .. } => last.has_passing_cause(),
             Self::Transaction(error) => error.is_retriable(),
             Self::Group(error) => error.is_retriable(),
         }

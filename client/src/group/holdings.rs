@@ -4,7 +4,7 @@
 //! target lacks, and takes what the target adds, once it is known where to begin. What it owned when it was put out of the
 //! group is *lost*, until the caller was told.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use corelog_protocol::native::TopicPartitions;
@@ -71,6 +71,8 @@ pub(super) struct Holdings {
     lost: BTreeMap<IdPartition, Held>,
     /// The offsets that the coordinator is known to hold of what is owned.
     committed: BTreeMap<IdPartition, Offset>,
+    /// Those that it held of what is lost.
+    committed_of_lost: BTreeMap<IdPartition, Offset>,
     /// Why partitions went last, for whoever still wants to commit them; empty while none went.
     loss: String,
     next_round: u64,
@@ -109,6 +111,7 @@ impl Holdings {
     /// The member is put out: the caller has to hear of it.
     pub(super) fn lose(&mut self, why: String) {
         self.loss = why;
+        self.committed_of_lost.append(&mut self.committed);
         self.forget_target();
         self.lost.append(&mut self.owned);
     }
@@ -118,7 +121,7 @@ impl Holdings {
         why.clone_into(&mut self.loss);
         self.forget_target();
         self.owned.clear();
-        self.lost.clear();
+        self.loss_was_told();
     }
 
     fn forget_target(&mut self) {
@@ -162,6 +165,7 @@ impl Holdings {
     /// The caller knows what it lost.
     pub(super) fn loss_was_told(&mut self) {
         self.lost.clear();
+        self.committed_of_lost.clear();
     }
 
     /// Nothing of these is read any more.
@@ -239,6 +243,16 @@ impl Holdings {
     /// True if a commit of this offset would change nothing.
     pub(super) fn is_committed(&self, id: IdPartition, offset: Offset) -> bool {
         self.committed.get(&id) == Some(&offset)
+    }
+
+    /// The offsets last known to be committed of what is owned or lost.
+    pub(super) fn last_committed(&self) -> HashMap<TopicPartition, Offset> {
+        let partitions = self.owned.iter().chain(&self.lost).map(named_one);
+        let known = partitions.filter_map(|it| {
+            let offset = self.committed.get(&it.id);
+            Some((it.name, *offset.or(self.committed_of_lost.get(&it.id))?))
+        });
+        known.collect()
     }
 
     pub(super) fn owned(&self) -> Vec<Owned> {

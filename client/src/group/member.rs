@@ -1,6 +1,6 @@
 //! The member's side of `poll`: its reader, its commits, and the partitions that come and go.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use corelog_protocol::Offset;
@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::commits::Outcome;
 use super::holdings::{IdPartition, Owned};
-use super::offsets::{self, CommittedOffset};
+use super::offsets::{self, CommittedOffset, UnknownTopic};
 use super::shared::Shared;
 use super::transactional::GroupOffsets;
 use crate::consumer::{Beginning, Consumer, SeekTo};
@@ -28,6 +28,8 @@ pub(super) struct Member {
     pub(super) revocation: Option<Revocation>,
     /// Taken, and not yet told to the listener.
     pub(super) to_announce: Vec<TopicPartition>,
+    /// The first partition since the last rewind that was given up with records polled and not committed.
+    pub(super) abandoned: Option<TopicPartition>,
     /// When positions are next committed by themselves.
     next_commit: Instant,
     automatic: Option<Outcome>,
@@ -47,6 +49,7 @@ impl Member {
             is_behind: true,
             revocation: None,
             to_announce: Vec::new(),
+            abandoned: None,
             next_commit: Instant::now() + shared.settings.auto_commit.unwrap_or_default(),
             automatic: None,
             tasks,
@@ -116,6 +119,14 @@ impl Member {
 
     /// Reads nothing of these any more.
     pub(super) fn give_up(&mut self, partitions: &[TopicPartition]) {
+        if self.abandoned.is_none() {
+            let committed = self.shared.membership().holdings.last_committed();
+            let is_ahead = |name: &&TopicPartition| {
+                let start = committed.get(*name).copied();
+                self.reader.returned_until(name) > start.or(self.reader.first_position(name))
+            };
+            self.abandoned = partitions.iter().find(is_ahead).cloned();
+        }
         self.reader.give_up(partitions);
         self.to_announce.retain(|name| !partitions.contains(name));
     }
@@ -169,6 +180,13 @@ impl Member {
 
     /// The position of every partition that was polled from, whether or not it is still owned.
     pub(super) fn offsets(&self) -> GroupOffsets {
+        self.offsets_but(BTreeMap::new())
+    }
+
+    pub(super) fn offsets_but(
+        &self,
+        instead: BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> GroupOffsets {
         let positions = self.reader.progress().into_iter().map(|progress| {
             let committed = CommittedOffset {
                 leader_epoch: progress.epoch,
@@ -176,14 +194,18 @@ impl Member {
             };
             (progress.partition, committed)
         });
-        GroupOffsets::of_member(self, positions)
+        let mut offsets: BTreeMap<_, _> = positions.collect();
+        offsets.extend(instead);
+        GroupOffsets::of_member(self, offsets)
     }
 
     /// The coordinator is asked, since a commit whose answer was lost may have moved the offsets.
     pub(super) async fn rewind(&mut self) -> Result<(), GroupError> {
         let owned = self.shared.membership().holdings.owned();
         let names = owned.iter().map(|it| (it.id, it.name.clone())).collect();
-        let mut committed = offsets::fetch(&self.shared, &names).await?;
+        let mut committed = offsets::fetch(&self.shared, &names, UnknownTopic::HasNoOffset).await?;
+        // Never before these: a coordinator that has just started may not know a topic that is there.
+        let known = self.shared.membership().holdings.last_committed();
         for partition in owned {
             let committed = committed.remove(&partition.name).flatten();
             if let Some(committed) = &committed {
@@ -191,10 +213,13 @@ impl Member {
                 holdings.note_committed(&partition, committed.offset);
             }
             let first = self.reader.first_position(&partition.name);
-            if let Some(offset) = committed.map(|it| it.offset).or(first) {
+            let known = known.get(&partition.name).copied();
+            if let Some(offset) = committed.map(|it| it.offset).or(known).or(first) {
                 self.seek(&partition.name, SeekTo::Offset(offset)).await?;
             }
         }
+        self.reader.forget_returned();
+        self.abandoned = None;
         Ok(())
     }
 
@@ -289,7 +314,7 @@ impl Member {
             };
             Some((id, partition.clone()))
         });
-        offsets::fetch(&self.shared, &ids.collect()).await
+        offsets::fetch(&self.shared, &ids.collect(), UnknownTopic::AskAgain).await
     }
 
     pub(super) async fn lag(&self, partition: &TopicPartition) -> Result<Option<u64>, GroupError> {

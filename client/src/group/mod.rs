@@ -16,7 +16,7 @@ mod shared;
 mod starts;
 mod transactional;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -251,6 +251,12 @@ impl GroupConsumer {
             Ok(!records.is_empty())
         });
         Ok(polled.await?.then_some(records))
+    }
+
+    /// Counts as a poll, and takes no records. True if [`rebalance`](Self::rebalance) is due.
+    pub(crate) async fn must_rebalance(&mut self) -> Result<bool, GroupError> {
+        let polled = self.poll_with(Duration::ZERO, Parting::Later, |_| Ok(true));
+        Ok(!polled.await?)
     }
 
     /// Gives up the partitions that are lost or another member's.
@@ -488,9 +494,20 @@ impl GroupConsumer {
     /// was polled counts as processed once that transaction commits. The consumer needs `enable.auto.commit=false` and
     /// `isolation.level=read_committed`; with the latter it also waits, before it begins with a partition, until no open
     /// transaction has an offset of it.
+    ///
+    /// Once a partition was given up with records polled and not committed, these offsets fail every transaction until
+    /// [`rewind`](Self::rewind): its next owner processes those records again.
     #[must_use]
     pub fn offsets(&self) -> GroupOffsets {
         self.member.offsets()
+    }
+
+    /// As [`offsets`](Self::offsets), but some partitions are processed only up to these.
+    pub(crate) fn offsets_but(
+        &self,
+        instead: BTreeMap<TopicPartition, CommittedOffset>,
+    ) -> GroupOffsets {
+        self.member.offsets_but(instead)
     }
 
     /// As [`offsets`](Self::offsets), with those that the program names.

@@ -146,10 +146,20 @@ async fn ask(
     }
 }
 
+/// What becomes of a partition whose topic the coordinator does not know.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnknownTopic {
+    /// It may be new.
+    AskAgain,
+    /// It was known before, so it is deleted.
+    HasNoOffset,
+}
+
 /// Asks again and again while the coordinator is not to be had, for at most `default.api.timeout.ms`.
 pub(super) async fn fetch(
     shared: &Shared,
     partitions: &HashMap<IdPartition, TopicPartition>,
+    unknown: UnknownTopic,
 ) -> Result<HashMap<TopicPartition, Option<CommittedOffset>>, GroupError> {
     let start = Instant::now();
     let within = shared.settings.consumer.api_timeout;
@@ -174,6 +184,10 @@ pub(super) async fn fetch(
                     let Some(partition) = partitions.get(&id).cloned() else {
                         continue;
                     };
+                    if code == ErrorCode::UnknownTopicId && unknown == UnknownTopic::HasNoOffset {
+                        committed.insert(partition, None);
+                        continue;
+                    }
                     if !code.is_retriable() {
                         return Err(GroupError::Partition {
                             group: shared.settings.group_id.clone(),

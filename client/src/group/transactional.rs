@@ -35,6 +35,8 @@ pub struct GroupOffsets {
     /// Who has read; none: nobody of the group.
     member: Option<Arc<Shared>>,
     entries: BTreeMap<TopicPartition, Entry>,
+    /// The member has given it up with records polled and not committed: the transaction may hold their output.
+    abandoned: Option<TopicPartition>,
 }
 
 #[derive(Clone, Debug)]
@@ -55,6 +57,9 @@ pub(crate) enum NotTaken {
 impl GroupOffsets {
     /// Offsets of a program that reads with a [`Consumer`](crate::Consumer) and only keeps them under a group's name. No
     /// membership is checked: the `transactional.id` alone keeps two such programs apart.
+    ///
+    /// After it has built its producer, and after an abort, the program seeks to what
+    /// [`Admin::stable_group_offsets`](crate::Admin::stable_group_offsets) returns.
     pub fn without_member(
         group: impl Into<String>,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
@@ -71,6 +76,7 @@ impl GroupOffsets {
             group: group.into(),
             member: None,
             entries: entries.collect(),
+            abandoned: None,
         }
     }
 
@@ -87,6 +93,7 @@ impl GroupOffsets {
             entry.is_committed = (entry.owned.as_ref())
                 .is_some_and(|it| membership.holdings.is_committed(it.id, entry.offset.offset));
         }
+        this.abandoned.clone_from(&member.abandoned);
         this.member = Some(Arc::clone(&member.shared));
         this
     }
@@ -121,6 +128,7 @@ impl GroupOffsets {
     /// Takes later offsets of the same reader. What was read of a partition before it went and came back stays, to fail
     /// the transaction: another member may have processed it too.
     pub(crate) fn update(&mut self, later: Self) {
+        self.abandoned = self.abandoned.take().or(later.abandoned);
         for (partition, entry) in later.entries {
             let earlier = self.entries.get(&partition);
             if earlier.is_none_or(|it| it.is_committed || it.owned == entry.owned) {
@@ -131,7 +139,7 @@ impl GroupOffsets {
 
     /// True if committing them would change nothing.
     pub(crate) fn are_committed(&self) -> bool {
-        self.news().next().is_none()
+        self.abandoned.is_none() && self.news().next().is_none()
     }
 
     fn news(&self) -> impl Iterator<Item = (&TopicPartition, &Entry)> {
@@ -188,6 +196,15 @@ impl GroupOffsets {
         let Some(member) = &self.member else {
             return Ok(None);
         };
+        if let Some(partition) = &self.abandoned {
+            return Err(GroupError::NotOwned {
+                group: self.group.clone(),
+                partition: partition.clone(),
+                reason:
+                    "it was given up with records polled and not committed; rewind the consumer"
+                        .to_owned(),
+            });
+        }
         let membership = member.membership();
         let holdings = &membership.holdings;
         let is_gone = |it: &Entry| !it.owned.as_ref().is_some_and(|it| holdings.still_owns(it));

@@ -1,5 +1,7 @@
 //! Where a transform's function writes.
 
+use std::sync::OnceLock;
+
 use crate::error::ProduceError;
 use crate::owning::RecordToSend;
 use crate::producer::Producer;
@@ -8,15 +10,25 @@ use crate::producer::Producer;
 /// were made of, or not at all.
 pub struct Output {
     pub(super) producer: Producer,
+    /// Why the present call of the function has made a record that can never be sent.
+    pub(super) refusal: OnceLock<ProduceError>,
 }
 
 impl Output {
     /// Copies a record into a batch, as [`Producer::send`] does. The transform waits for its delivery before it commits.
     ///
     /// # Errors
-    /// As [`Producer::send`]. The function returns the error; if it is the transaction that has failed, the transform aborts
-    /// it and goes on.
+    /// As [`Producer::send`]. Every error fails the transaction, whether or not the function returns it. The transform aborts
+    /// and goes on, unless the record can never be sent: then it stops with
+    /// [`TransformError::Function`](crate::TransformError::Function).
     pub async fn send(&self, record: impl RecordToSend) -> Result<(), ProduceError> {
-        self.producer.send(record).await.map(drop)
+        let sent = self.producer.send(record).await.map(drop);
+        if let Err(error) = &sent {
+            self.producer.fail_transaction(error.clone().into());
+            if error.lies_with_the_record() {
+                self.refusal.get_or_init(|| error.clone());
+            }
+        }
+        sent
     }
 }

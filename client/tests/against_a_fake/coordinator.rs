@@ -46,6 +46,8 @@ pub(crate) struct Group {
     pub(crate) unstable_answers: usize,
     /// It is a broker that does not know StableOffsetFetch.
     pub(crate) has_no_stable_offsets: bool,
+    /// Whoever asks for offsets hears that their topic is not there.
+    pub(crate) knows_no_topic: bool,
 }
 
 impl Default for Group {
@@ -67,6 +69,7 @@ impl Default for Group {
             heartbeats: 0,
             unstable_answers: 0,
             has_no_stable_offsets: false,
+            knows_no_topic: false,
         }
     }
 }
@@ -389,7 +392,10 @@ fn fetch(request: &OffsetFetchRequest, state: &mut State) -> OffsetFetchResponse
             .iter()
             .map(|partition| OffsetFetchPartitionResponse {
                 partition: *partition,
-                error: ErrorCode::None,
+                error: match group.knows_no_topic {
+                    true => ErrorCode::UnknownTopicId,
+                    false => ErrorCode::None,
+                },
                 error_message: None,
                 offset: group
                     .committed

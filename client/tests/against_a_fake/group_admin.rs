@@ -168,3 +168,25 @@ async fn offsets_of_topics_that_do_not_exist_are_refused_alone() {
         "{refused}"
     );
 }
+
+#[tokio::test]
+async fn stable_offsets_wait_for_the_transaction_that_holds_one() {
+    let (broker, admin) = with_group(|group| group.committed = [(0, 1)].into()).await;
+    broker.change(|state| state.transactions.pending = vec![(0, 3)]);
+    let commit = async {
+        broker
+            .until(|state| state.group.unstable_answers >= 2)
+            .await;
+        broker.change(|state| {
+            state
+                .group
+                .committed
+                .extend(state.transactions.pending.drain(..))
+        });
+    };
+    let (stable, ()) = tokio::join!(admin.stable_group_offsets("billing"), commit);
+    assert_eq!(stable.unwrap(), offsets(&[(0, 3)]));
+    broker.change(|state| state.group.has_no_stable_offsets = true);
+    let stable = admin.stable_group_offsets("billing").await;
+    assert_eq!(stable.unwrap(), offsets(&[(0, 3)]));
+}

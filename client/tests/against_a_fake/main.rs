@@ -21,3 +21,4 @@ mod retrying;
 mod topics;
 mod transaction_coordinator;
 mod transactions;
+mod transforming;

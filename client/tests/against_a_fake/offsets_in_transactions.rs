@@ -1,21 +1,20 @@
-//! A group's offsets in a transaction, by hand and under `Transform`, while its coordinator moves partitions about.
+//! A group's offsets in a transaction, while its coordinator moves partitions about.
 
-use std::future::pending;
 use std::time::Duration;
 
 use corelog_client::{
     ClientConfig, ErrorCode, GroupConsumer, GroupError, GroupOffsets, Offset, PartitionIndex,
-    Producer, ProducerRecord, Remedy, TopicPartition, TransactionError, Transform, TransformError,
+    Producer, ProducerRecord, Remedy, TopicPartition, TransactionError,
 };
-use corelog_protocol::TransactionOutcome::{Abort, Commit};
+use corelog_protocol::TransactionOutcome::Commit;
 
 use crate::fake::FakeBroker;
-use crate::transactions::{committed, config, ended};
+use crate::transactions::{config, ended};
 
 const TURN: Duration = Duration::from_millis(5);
 
 /// Partition 0 of `orders` holds 0 to 4, and is the member's.
-async fn broker() -> FakeBroker {
+pub(crate) async fn broker() -> FakeBroker {
     let broker = FakeBroker::start(&[("orders", 2), ("bills", 1)]).await;
     fill(&broker, 0..5).await;
     broker.change(|state| state.group.assigned = vec![0]);
@@ -69,7 +68,7 @@ async fn processed(broker: &FakeBroker) -> (GroupConsumer, Producer) {
     (consumer, producer)
 }
 
-fn offset(broker: &FakeBroker) -> Option<i64> {
+pub(crate) fn offset(broker: &FakeBroker) -> Option<i64> {
     broker.state().group.committed.get(&0).copied()
 }
 
@@ -217,129 +216,67 @@ async fn offsets_without_a_member_are_committed_if_their_topic_exists() {
     assert_eq!(offset(&broker), Some(4));
 }
 
-async fn transform(broker: &FakeBroker, interval_ms: u32) -> Transform {
-    let config = (config(broker).set("group.id", "billing"))
-        .set("transaction.timeout.ms", 900_000)
-        .set("commit.interval.ms", interval_ms);
-    Transform::new(&config, ["orders"]).await.unwrap()
-}
-
-/// Copies orders to bills, and tells how many it has seen.
-async fn bill(
-    transform: &mut Transform,
-    seen: &tokio::sync::watch::Sender<usize>,
-    stop: impl Future<Output = ()>,
-) -> Result<(), TransformError> {
-    let run = transform.run_until(stop, async |order, output| {
-        output
-            .send(ProducerRecord::to("bills").value(order.value.unwrap()))
-            .await?;
-        seen.send_modify(|seen| *seen += 1);
-        Ok(())
+async fn give_up_all(broker: &FakeBroker, consumer: &mut GroupConsumer, is_put_out: bool) {
+    broker.change(|state| {
+        state.group.assigned.clear();
+        state
+            .group
+            .heartbeat_errors
+            .extend(is_put_out.then_some(ErrorCode::FencedMemberEpoch));
     });
-    run.await
+    while !consumer.assignment().is_empty() {
+        consumer.poll(TURN).await.unwrap();
+    }
 }
 
-async fn bill_all(broker: &FakeBroker, transform: &mut Transform) -> Result<(), TransformError> {
-    let done = broker.until(|state| state.group.committed.get(&0) == Some(&5));
-    bill(transform, &Default::default(), done).await?;
-    assert_eq!(committed(broker, "bills", 0), ["0", "1", "2", "3", "4"]);
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_transform_does_the_work_of_an_aborted_transaction_again() {
-    let broker = broker().await;
-    let mut transform = transform(&broker, 0).await;
-    broker.change(|state| state.transactions.end_errors = [ErrorCode::TransactionAbortable].into());
-    bill_all(&broker, &mut transform).await.unwrap();
-    assert_eq!(ended(&broker)[0], Abort);
+async fn commit(producer: &Producer, offsets: GroupOffsets) -> Result<(), Remedy> {
+    producer.begin().unwrap();
+    producer.commit_offsets(offsets).unwrap();
+    let committed = producer.commit().await.map_err(|it| it.remedy());
+    producer.abort().await.unwrap();
+    committed
 }
 
 #[tokio::test]
-async fn a_transform_commits_before_it_gives_a_partition_up() {
-    let broker = broker().await;
-    let mut transform = transform(&broker, 800_000).await;
-    let seen = tokio::sync::watch::Sender::new(0);
-    let given_up = async {
-        seen.subscribe().wait_for(|seen| *seen == 5).await.unwrap();
-        broker.change(|state| state.group.assigned.clear());
-        broker
-            .until(|state| state.group.events.last().unwrap() == "epoch 1 owns []")
-            .await;
+async fn a_partition_given_up_with_uncommitted_records_fails_transactions_until_a_rewind() {
+    for is_put_out in [false, true] {
+        let broker = broker().await;
+        let producer = Producer::new(&config(&broker)).await.unwrap();
+        let mut consumer = member(&reading(&broker)).await;
+        read(&mut consumer, 5).await;
+        give_up_all(&broker, &mut consumer, is_put_out).await;
+        assert_eq!(
+            commit(&producer, consumer.offsets()).await,
+            Err(Remedy::Abort)
+        );
+        broker.change(|state| state.group.assigned = vec![0]);
+        read(&mut consumer, 5).await;
+        let end = [(
+            TopicPartition::new("orders", PartitionIndex::ZERO),
+            Offset::new(5).into(),
+        )];
+        assert_eq!(
+            commit(&producer, consumer.offsets_at(&end)).await,
+            Err(Remedy::Abort)
+        );
+        consumer.rewind().await.unwrap();
+        read(&mut consumer, 5).await;
+        assert_eq!(commit(&producer, consumer.offsets()).await, Ok(()));
         assert_eq!(offset(&broker), Some(5));
-    };
-    bill(&mut transform, &seen, given_up).await.unwrap();
-    assert_eq!(ended(&broker), [Commit]);
-}
-
-#[tokio::test]
-async fn a_transform_that_is_put_out_of_its_group_aborts_and_joins_again() {
-    let broker = broker().await;
-    let mut transform = transform(&broker, 800_000).await;
-    let seen = tokio::sync::watch::Sender::new(0);
-    let seen_twice = async {
-        seen.subscribe().wait_for(|seen| *seen == 5).await.unwrap();
-        broker.change(|state| state.group.heartbeat_errors = [ErrorCode::FencedMemberEpoch].into());
-        seen.subscribe().wait_for(|seen| *seen == 10).await.unwrap();
-    };
-    bill(&mut transform, &seen, seen_twice).await.unwrap();
-    assert_eq!(ended(&broker), [Abort, Commit]);
-    assert_eq!(committed(&broker, "bills", 0), ["0", "1", "2", "3", "4"]);
-}
-
-#[tokio::test]
-async fn a_run_that_fails_or_is_dropped_halfway_leaves_its_records_to_the_next() {
-    let broker = broker().await;
-    let mut transform = transform(&broker, 100).await;
-    for is_dropped in [false, true] {
-        let halfway = tokio::sync::Notify::new();
-        let run = transform.run_until(pending(), async |order, output| {
-            if order.offset.get() == 3 && is_dropped {
-                halfway.notify_one();
-                pending::<()>().await;
-            } else if order.offset.get() == 3 {
-                return Err("no such customer".into());
-            }
-            Ok(output
-                .send(ProducerRecord::to("bills").value(order.value.unwrap()))
-                .await?)
-        });
-        tokio::select! {
-            ended = run => assert_eq!(
-                ended.unwrap_err().to_string(),
-                "orders-0: the record at offset 3 was not processed: no such customer"
-            ),
-            () = halfway.notified() => {}
-        }
-    }
-    bill_all(&broker, &mut transform).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_partition_that_could_not_be_read_is_tried_again_by_the_next_run() {
-    let broker = broker().await;
-    broker.change(|state| state.script.damage_reads = true);
-    let mut transform = transform(&broker, 0).await;
-    let error = bill_all(&broker, &mut transform).await.unwrap_err();
-    assert!(error.to_string().contains("is damaged"), "{error}");
-    broker.change(|state| state.script.damage_reads = false);
-    // What was fetched before the damage was mended may stop one more run.
-    if bill_all(&broker, &mut transform).await.is_err() {
-        bill_all(&broker, &mut transform).await.unwrap();
+        // What is committed may go.
+        give_up_all(&broker, &mut consumer, is_put_out).await;
+        assert_eq!(commit(&producer, consumer.offsets()).await, Ok(()));
     }
 }
 
 #[tokio::test]
-async fn a_transform_whose_output_is_always_refused_stops() {
+async fn rewind_does_not_wait_for_a_topic_that_is_gone_nor_go_before_what_was_committed() {
     let broker = broker().await;
-    let mut transform = transform(&broker, 0).await;
-    broker.change(|state| state.script.max_batch_bytes = Some(1));
-    let error = bill_all(&broker, &mut transform).await.unwrap_err();
-    assert!(
-        matches!(error, TransformError::NoProgress { aborts: 10, .. }),
-        "{error}"
-    );
-    assert!(error.to_string().contains("MESSAGE_TOO_LARGE"), "{error}");
-    assert_eq!(offset(&broker), None);
+    let (mut consumer, producer) = processed(&broker).await;
+    producer.commit().await.unwrap();
+    fill(&broker, 5..7).await;
+    read(&mut consumer, 2).await;
+    broker.change(|state| state.group.knows_no_topic = true);
+    consumer.rewind().await.unwrap();
+    assert_eq!(read(&mut consumer, 2).await, [5, 6]);
 }

@@ -1,5 +1,6 @@
 //! What a producer's transactions come to when answers are refused, lost or late, and calls are dropped.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use corelog_client::{
@@ -173,7 +174,7 @@ async fn nothing_is_committed_if_one_record_was_not_written() {
     drop(begin_with(&producer, "sound").await);
     drop(try_send(&producer, 1, "spoilt").await.unwrap());
     let error = producer.commit().await.unwrap_err();
-    assert_eq!(error.remedy(), Remedy::Abort);
+    assert_eq!(error.remedy(), Remedy::Discard);
     assert!(
         error.to_string().contains("orders-1: INVALID_RECORD"),
         "{error}"
@@ -249,10 +250,7 @@ async fn a_commit_that_is_dropped_before_its_records_are_written_can_go_on_or_be
             ended = producer.commit() => panic!("{ended:?}"),
             () = broker.until(|state| state.seen.produce_waiting == 1) => {}
         }
-        assert!(matches!(
-            producer.begin(),
-            Err(TransactionError::Ending { call: "commit" })
-        ));
+        assert_eq!(producer.begin().unwrap_err().remedy(), Remedy::Commit);
         try_send(&producer, 1, "late").await.unwrap_err();
         broker.change(|state| state.script.hold_produce = false);
         match goes_on {
@@ -282,10 +280,7 @@ async fn a_commit_that_the_coordinator_has_heard_is_not_taken_back() {
     commit_unheard(&broker, &producer, "a").await;
     producer.commit().await.unwrap();
     commit_unheard(&broker, &producer, "b").await;
-    assert!(matches!(
-        producer.abort().await,
-        Err(TransactionError::AlreadyCommitted)
-    ));
+    assert_eq!(producer.abort().await.unwrap_err().remedy(), Remedy::GoOn);
     commit_one(&producer, "c").await;
     assert_eq!(ended(&broker), [Commit; 3]);
     assert_eq!(committed(&broker, "orders", 0), ["a", "b", "c"]);
@@ -419,3 +414,20 @@ async fn records_that_race_with_a_commit_are_committed_or_refused() {
     taken.sort();
     assert_eq!(found, taken);
 }
+
+#[tokio::test]
+async fn a_record_that_is_too_large_is_not_to_be_sent_again() {
+    let (_broker, producer) = start().await;
+    producer.begin().unwrap();
+    let error = try_send(&producer, 0, &"x".repeat(2 << 20))
+        .await
+        .unwrap_err();
+    assert_eq!(TransactionError::from(error).remedy(), Remedy::Discard);
+}
+
+/// Programs hold these across `catch_unwind`.
+const _: () = {
+    const fn is_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
+    is_unwind_safe::<ProduceError>();
+    is_unwind_safe::<Delivery>();
+};

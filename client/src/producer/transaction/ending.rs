@@ -121,8 +121,8 @@ async fn end(
         }
         Err(error) => {
             match error.remedy() {
-                Remedy::Retry => {}
-                Remedy::Abort => state.phase = Phase::Failed(error.clone()),
+                Remedy::Retry | Remedy::Commit | Remedy::GoOn => {}
+                Remedy::Abort | Remedy::Discard => state.phase = Phase::Failed(error.clone()),
                 Remedy::GiveUp => state.phase = Phase::Dead(error.clone()),
             }
             Err(error)

@@ -49,7 +49,7 @@ impl Producer {
     /// then. They travel with [`commit`](Self::commit), beside the last records. A later call replaces the offsets of the
     /// partitions that it names.
     ///
-    /// Call it after every poll whose records the transaction has processed. Then `commit` fails if one of those partitions
+    /// Call it after the last poll whose records the transaction has processed. Then `commit` fails if one of those partitions
     /// has gone to another member, which processes the records again.
     ///
     /// # Errors
@@ -84,7 +84,7 @@ impl Producer {
     /// asked the coordinator cannot be taken back: `abort` completes it, and says so.
     ///
     /// # Errors
-    /// [`TransactionError::remedy`] says whether to call it again or to give up.
+    /// [`TransactionError::remedy`] says whether to call it again, to go on, or to give up.
     pub async fn abort(&self) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         ending::abort(shared, transactions).await
@@ -93,6 +93,13 @@ impl Producer {
     /// Why the transaction cannot be committed, if that is known.
     pub(crate) fn transaction_failure(&self) -> Option<TransactionError> {
         self.handle.shared.transactions.as_ref()?.failure()
+    }
+
+    /// Keeps the open transaction from being committed.
+    pub(crate) fn fail_transaction(&self, error: TransactionError) {
+        if let Ok((shared, transactions)) = self.transactions() {
+            transactions.fail(error, shared);
+        }
     }
 
     /// Takes the transactional id over, if there is one.
