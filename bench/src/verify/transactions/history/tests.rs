@@ -29,6 +29,8 @@ struct Story {
     last: Vec<Read>,
     /// Without them, every number of the last pass has its output.
     outputs: Option<Vec<Number>>,
+    /// Only the last pass is given this number's output.
+    missed_output: Option<Number>,
 }
 
 impl Story {
@@ -38,6 +40,7 @@ impl Story {
             along: reads.clone(),
             last: reads,
             outputs: None,
+            missed_output: None,
         }
     }
 
@@ -78,6 +81,9 @@ impl Story {
         each_once.sort_unstable();
         each_once.dedup();
         for (offset, &number) in (0..).zip(self.outputs.as_ref().unwrap_or(&each_once)) {
+            if self.missed_output != Some(number) {
+                history.output(Pass::Along, 0, offset, Some(number));
+            }
             history.output(Pass::Last, 0, offset, Some(number));
         }
         history.finish()
@@ -199,6 +205,17 @@ fn an_output_that_is_missing_doubled_or_of_an_aborted_input_is_found() {
         let faults = story.judge().1;
         assert!(faults.told[0].contains(told), "{faults:?}");
     }
+}
+
+#[test]
+fn an_output_that_the_live_reader_missed_is_found() {
+    let story = Story {
+        missed_output: Some(4),
+        ..Story::sound()
+    };
+    assert_eq!(story.kinds(), [FaultKind::NotExactlyOnce]);
+    let faults = story.judge().1;
+    assert!(faults.told[0].contains("never given"), "{faults:?}");
 }
 
 #[test]

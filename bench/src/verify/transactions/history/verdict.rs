@@ -107,7 +107,9 @@ fn judge_outputs(transaction: Transaction, elements: &[Element], faults: &mut Fa
     for (number, element) in transaction.numbers().zip(elements) {
         let has = |mark| element.marks & mark != 0;
         let wrong = match (has(READ_LAST), has(OUTPUT_ALONG), has(OUTPUT_LAST)) {
-            (true, _, true) | (false, false, false) => continue,
+            (true, true, true) | (false, false, false) => continue,
+            // Compaction is no excuse: no two outputs have one key.
+            (true, false, true) => "has an output that the live reader was never given",
             (true, false, false) => "has no output",
             (true, true, false) => "had an output, which is gone",
             (false, _, _) => "is in no list and has an output",
