@@ -141,11 +141,16 @@ impl Coordinator {
 
     /// The partition has taken a marker, durably. As there, it ends a transaction of exactly its epoch.
     pub(crate) fn end_transaction(&mut self, marker: &Marker) {
-        let open = self.open.by_producer.get(&marker.producer.id);
-        if open.is_some_and(|open| open.epoch == marker.producer.epoch) {
+        if self.has_offsets_of(marker.producer) {
             for group_id in self.apply_marker(marker.producer.id, marker.outcome) {
                 self.settle(&group_id);
             }
         }
+    }
+
+    /// Whether the producer's open transaction has brought offsets.
+    pub(crate) fn has_offsets_of(&self, producer: Identity) -> bool {
+        let open = self.open.by_producer.get(&producer.id);
+        open.is_some_and(|open| open.epoch == producer.epoch)
     }
 }

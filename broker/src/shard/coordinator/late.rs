@@ -3,6 +3,10 @@
 //! All transactions of a producer of KIP-98's protocol have one epoch. An old commit of its offsets would become
 //! a part of its next transaction, and the group would go back. So once the producer has brought offsets over
 //! one connection, none are taken from it over an older one.
+//!
+//! A producer may also give up on its offsets and abort, without bringing any over a newer connection. Where an
+//! aborted transaction had enlisted the partition and has no offsets in it, they may still be on their way: all
+//! connections from before its marker count as old.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,26 +49,44 @@ impl NewestConnections {
         connected: Instant,
         now: Instant,
     ) -> Result<(), Refusal> {
+        self.forget_silent(now);
+        let newest = self.by_producer.get(&producer);
+        if newest.is_some_and(|newest| connected < newest.connected) {
+            return Err(Refusal::new(
+                ErrorCode::NotCoordinator,
+                format!(
+                    "over this connection, offsets of {producer} may be meant for an earlier \
+                     transaction: connect again"
+                ),
+            ));
+        }
+        self.note(producer, connected, now);
+        Ok(())
+    }
+
+    /// The producer's offsets are taken only over connections that are accepted from now on.
+    pub(super) fn outdate(&mut self, producer: Identity, now: Instant) {
+        self.forget_silent(now);
+        self.note(producer, now, now);
+    }
+
+    fn note(&mut self, producer: Identity, connected: Instant, used: Instant) {
+        if let Some(before) = self
+            .by_producer
+            .insert(producer, Newest { connected, used })
+        {
+            self.by_use.remove(&(before.used, producer));
+        }
+        self.by_use.insert((used, producer));
+    }
+
+    fn forget_silent(&mut self, now: Instant) {
         while let Some(&(used, silent)) = self.by_use.first()
             && (used + self.remembered_for <= now || self.by_use.len() > PRODUCERS_MAX)
         {
             self.by_use.pop_first();
             self.by_producer.remove(&silent);
         }
-        if let Some(newest) = self.by_producer.get(&producer) {
-            if connected < newest.connected {
-                return Err(Refusal::new(
-                    ErrorCode::NotCoordinator,
-                    format!("{producer} has used a newer connection since: connect again"),
-                ));
-            }
-            self.by_use.remove(&(newest.used, producer));
-        }
-        let used = now;
-        self.by_producer
-            .insert(producer, Newest { connected, used });
-        self.by_use.insert((used, producer));
-        Ok(())
     }
 }
 

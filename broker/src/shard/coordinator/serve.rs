@@ -176,7 +176,8 @@ impl Serving<'_> {
                 reply,
             } => self.command(&group_id, command, reply, topics)?,
             Request::EndTransaction { marker, reply } => {
-                self.transactions.add_marker(marker, reply)
+                self.transactions
+                    .add_marker(marker, reply, &self.machine, self.environment)
             }
             Request::List { reply } => self.ledger.hold(Held::List(reply, self.machine.list())),
             Request::Committed { most, reply } => {

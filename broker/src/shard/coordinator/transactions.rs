@@ -11,7 +11,7 @@ use std::future::Future;
 use bytes::Bytes;
 use corelog_protocol::kafka::GroupRecord;
 use corelog_protocol::record::coordinator_batch;
-use corelog_protocol::{ErrorCode, ProducerId};
+use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome};
 
 use super::Environment;
 use super::request::Reply;
@@ -86,7 +86,21 @@ impl Transactions {
         Ok(())
     }
 
-    pub(super) fn add_marker(&mut self, marker: Marker, reply: Reply<()>) {
+    pub(super) fn add_marker(
+        &mut self,
+        marker: Marker,
+        reply: Reply<()>,
+        machine: &Coordinator,
+        environment: &Environment,
+    ) {
+        // Its offsets may still be on their way, and the next transaction has the same epoch.
+        if marker.outcome == TransactionOutcome::Abort
+            && marker.epoch_after == marker.producer.epoch
+            && !machine.has_offsets_of(marker.producer)
+        {
+            let mut connections = environment.connections.borrow_mut();
+            connections.outdate(marker.producer, now());
+        }
         self.ending.insert(marker.producer.id);
         self.steps.push(Step::Marker(marker, reply));
     }

@@ -168,6 +168,30 @@ fn offsets_over_a_connection_that_was_given_up_do_not_take_the_group_back() {
     });
 }
 
+/// A producer gives up on its commit of offset 9 and aborts. The commit arrives in its next transaction.
+#[test]
+fn offsets_that_an_aborted_transaction_never_brought_do_not_join_the_next() {
+    let mut simulator = Simulator::new(6);
+    let storage = Storage::simulated(simulator.disk());
+    simulator.run(async move {
+        let router = start(storage).await;
+        let given_up = now();
+        sleep(Duration::from_millis(1)).await;
+        // An abort whose offsets have arrived costs no connection.
+        send_over(&router, given_up, 1, 4).await.unwrap();
+        end(&router, 1, TransactionOutcome::Abort).await;
+        send_over(&router, given_up, 1, 5).await.unwrap();
+        end(&router, 1, TransactionOutcome::Commit).await;
+
+        end(&router, 1, TransactionOutcome::Abort).await;
+        let late = send_over(&router, given_up, 1, 9).await;
+        assert_eq!(late, Err(ErrorCode::NotCoordinator));
+        end(&router, 1, TransactionOutcome::Commit).await;
+        assert_eq!(committed(&router, 0).await, Ok(5));
+        send(&router, 1, 6).await.unwrap();
+    });
+}
+
 #[test]
 fn offsets_and_markers_of_many_producers_share_their_flushes() {
     const EACH: usize = 32;
