@@ -17,8 +17,6 @@ use crate::transaction::{Answer, Command, Description};
 pub(super) const DESCRIBED_MAX: usize = 2000;
 /// Transactional ids of one request that are asked about at the same time.
 pub(super) const CONCURRENT_IDS: usize = 64;
-/// So many ids of a list are looked at before others have their turn: a stranger's pattern may be slow.
-const IDS_PER_TURN: u64 = 256;
 
 /// Which transactional ids are listed. What is empty or absent lets all of them pass.
 pub(super) struct Filter<'a> {
@@ -71,21 +69,14 @@ pub(super) async fn list(
     let Filter {
         states, producers, ..
     } = filter;
-    let mut found = Vec::new();
-    for (number, it) in (1..).zip(router.list_transactions().await?) {
-        if number % IDS_PER_TURN == 0 {
-            runtime::yield_now().await;
-        }
+    let passes = |it: &Description| {
         let id = it.transactional_id.as_str();
-        if (states.is_empty() || states.contains(it.state.name()))
+        (states.is_empty() || states.contains(it.state.name()))
             && (producers.is_empty() || producers.contains(&it.producer.id.get()))
             && started_before.is_none_or(|before| it.started_ms.unwrap_or(-1) < before)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
-        {
-            found.push(it);
-        }
-    }
-    Ok(found)
+    };
+    router.list_transactions(passes).await
 }
 
 /// Whether the id has a transaction that holds readers back: one that is not decided, or whose markers are not written.

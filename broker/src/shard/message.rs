@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use corelog_protocol::ShardId;
 
 use super::connection_limit::ConnectionPermit;
+use super::transactions::Listing;
 use crate::controller::{self, ControllerError};
 use crate::group::{self, GroupId};
 use crate::log::TopicPartition;
@@ -64,7 +65,8 @@ pub(crate) enum ShardMessage {
         reply: remote::ReplySender<Result<transaction::Answer, Refusal>>,
     },
     ListTransactions {
-        reply: remote::ReplySender<Result<Vec<transaction::Description>, Refusal>>,
+        scope: transaction::Scope,
+        reply: remote::ReplySender<Listing>,
     },
     Describe {
         topic_partition: TopicPartition,

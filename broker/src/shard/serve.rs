@@ -102,9 +102,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 })
                 .detach();
             }
-            ShardMessage::ListTransactions { reply } => {
+            ShardMessage::ListTransactions { scope, reply } => {
                 let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(shard.list_transactions().await)) }).detach();
+                spawn(async move { drop(reply.send(shard.list_transactions(scope).await)) })
+                    .detach();
             }
             ShardMessage::Describe {
                 topic_partition,

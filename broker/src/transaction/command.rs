@@ -50,6 +50,14 @@ pub(crate) enum Answer {
     Described(Description),
 }
 
+/// Which transactional ids a coordinator lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    All,
+    /// Those whose transaction is not decided, or lacks a marker.
+    Open,
+}
+
 /// Where a transactional id stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Description {

@@ -15,10 +15,14 @@ use super::entry::{Entry, Moment, NoSpareId, Phase, Step, Tally};
 use super::rules::{Halt, Wait, decide_unknown};
 use super::unrecorded::Unrecorded;
 use super::waiting::{Waiter, Waiting};
-use super::{Answer, Command, Description, TransactionConfig, TransactionError};
+use super::{Answer, Command, Description, Scope, TransactionConfig, TransactionError};
 use crate::log::TopicPartition;
 use crate::partition::{Marker, TransactionalId};
 use crate::runtime::Instant;
+
+/// How long after a reload no batch is begun for what can wait: expiries, and records of Complete. The disk
+/// that refused the last batch may still be full, and each refusal costs a load.
+pub(super) const RESPITE: Duration = Duration::from_secs(60);
 
 /// `R` is the way of an answer to who asked. See the module's head.
 pub(crate) struct Coordinator<R> {
@@ -81,9 +85,14 @@ impl<R> Coordinator<R> {
             endings: Vec::new(),
             tally: Tally::default(),
         };
+        let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
+        coordinator.unrecorded.linger_until = respite_ends;
         for (id, value) in load.values {
             let mut entry = Entry::from_record(&value, &coordinator.config, moment);
             entry.newest_connection = load.is_reload.then_some(moment.now);
+            if let (Phase::Empty | Phase::Complete(_), Some(ends)) = (entry.phase, respite_ends) {
+                entry.due = entry.due.max(ends);
+            }
             coordinator.schedule.add(&id, &entry);
             coordinator.endings.extend(ending(&id, &entry, load.epoch));
             coordinator.entries.insert(id.clone(), entry);
@@ -208,8 +217,11 @@ impl<R> Coordinator<R> {
     }
 
     /// In the order of the ids.
-    pub(crate) fn list(&self) -> Vec<Description> {
-        let entries = self.entries.iter();
+    pub(crate) fn list(&self, scope: Scope) -> Vec<Description> {
+        let entries = self.entries.iter().filter(|(_, entry)| match scope {
+            Scope::All => true,
+            Scope::Open => entry.phase == Phase::Ongoing || entry.is_ending(),
+        });
         entries.map(|(id, entry)| entry.describe(id)).collect()
     }
 

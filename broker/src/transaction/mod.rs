@@ -40,7 +40,7 @@ mod tests;
 mod unrecorded;
 mod waiting;
 
-pub(crate) use command::{Answer, Command, Description};
+pub(crate) use command::{Answer, Command, Description, Scope};
 pub(crate) use config::TransactionConfig;
 pub(crate) use coordinator::{Coordinator, Ending, Load};
 pub(crate) use entry::{Moment, Tally};

@@ -25,6 +25,8 @@ pub(super) struct Unrecorded {
     complete: BTreeSet<TransactionalId>,
     /// When `complete` gets a batch of its own.
     due: Option<Instant>,
+    /// It gets none before then.
+    pub(super) linger_until: Option<Instant>,
 }
 
 impl Unrecorded {
@@ -39,7 +41,8 @@ impl Unrecorded {
 
     pub(super) fn note_complete(&mut self, id: &TransactionalId, now: Instant) {
         self.complete.insert(id.clone());
-        self.due.get_or_insert(now + COMPLETE_LINGERS);
+        let soonest = self.linger_until.unwrap_or(now);
+        self.due.get_or_insert(soonest.max(now + COMPLETE_LINGERS));
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 
+use super::Listing;
 use crate::log::TopicPartition;
 use crate::metadata::shard_of;
 use crate::partition::{Identity, Marker, Partition, Refusal};
 use crate::runtime::unix_millis;
 use crate::shard::router::Router;
-use crate::transaction::{Command, Description};
+use crate::transaction::{Command, Description, Scope};
 
 /// How long beyond the longest time-out a transaction is left alone, as Kafka's late transactions are.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
@@ -26,8 +27,8 @@ impl Router {
         producer: Identity,
     ) -> Result<(), Refusal> {
         let since = self.open_since(partition, producer).await?;
-        let known = self.list_transactions().await?;
-        match owner(&known, partition, producer) {
+        let known = self.open_in(partition).await;
+        match owner(&known, producer)? {
             None => self.abort_hanging(partition, producer, since).await,
             Some(owner) if owner.state == TransactionState::Ongoing => {
                 let id = owner.transactional_id.clone();
@@ -58,13 +59,19 @@ impl Router {
         if idle.is_empty() {
             return Ok(());
         }
-        let known = self.list_transactions().await?;
+        let known = self.open_in(id).await;
         for (producer, since) in idle {
-            if owner(&known, id, producer).is_none() {
+            if owner(&known, producer)?.is_none() {
                 self.abort_hanging(id, producer, since).await?;
             }
         }
         Ok(())
+    }
+
+    /// The transactions that coordinators will end in a partition.
+    async fn open_in(&self, partition: TopicPartition) -> Listing {
+        let passes = |it: &Description| it.partitions.contains(&partition);
+        self.listing(Scope::Open, passes).await
     }
 
     /// The transaction was open at `since` before the coordinators were asked, and none of them knew it.
@@ -118,23 +125,18 @@ impl Router {
     }
 }
 
-/// The transactional id whose coordinator will end what the producer has open in the partition.
-fn owner(
-    known: &[Description],
-    partition: TopicPartition,
-    producer: Identity,
-) -> Option<&Description> {
-    known.iter().find(|it| {
-        let is_its = match it.state {
-            TransactionState::Ongoing => it.producer == producer,
-            // The decision may have raised the epoch.
-            TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
-                it.producer.id == producer.id
-            }
-            _ => false,
-        };
-        is_its && it.partitions.contains(&partition)
-    })
+/// The transactional id whose coordinator will end what the producer has open. That there is none can be
+/// told only when all coordinators have answered.
+fn owner(known: &Listing, producer: Identity) -> Result<Option<&Description>, Refusal> {
+    let found = known.ids.iter().find(|it| match it.state {
+        TransactionState::Ongoing => it.producer == producer,
+        // The decision may have raised the epoch.
+        _ => it.producer.id == producer.id,
+    });
+    match (found, &known.gap) {
+        (None, Some(refusal)) => Err(refusal.clone()),
+        _ => Ok(found),
+    }
 }
 
 fn not_open(producer: Identity) -> Refusal {

@@ -11,11 +11,13 @@
 //! | `markers` | a coordinator's markers, until each is written |
 //! | `end` | markers on the core that owns their partitions |
 //! | `enlist` | what partitions ask the coordinators |
+//! | `list` | the ids of all coordinators |
 //! | `hanging` | open transactions that no coordinator knows |
 
 mod end;
 mod enlist;
 mod hanging;
+mod list;
 mod load;
 mod markers;
 mod serve;
@@ -26,9 +28,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use corelog_protocol::{RouteHint, ShardId, TopicId};
+use corelog_protocol::{RouteHint, TopicId};
 
 pub(super) use enlist::answer_questions;
+pub(super) use list::Listing;
 
 use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, unavailable};
 use super::message::ShardMessage;
@@ -39,8 +42,8 @@ use crate::controller::NewTopic;
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::{Partition, Refusal, TransactionalId};
-use crate::runtime::{Instant, now, unix_millis};
-use crate::transaction::{Answer, Command, Description, Moment, TransactionConfig};
+use crate::runtime::{Instant, Semaphore, now, unix_millis};
+use crate::transaction::{Answer, Command, Moment, TransactionConfig};
 use serve::Request;
 
 /// The coordinators of one shard.
@@ -49,6 +52,8 @@ pub(super) struct Transactions {
     /// The topic where the coordinators write, once it is there.
     topic: Cell<Option<TopicId>>,
     coordinators: RefCell<BTreeMap<TopicPartition, Rc<TransactionCoordinator>>>,
+    /// A listing copies the ids of whole shards, so those who ask on this one take turns.
+    listing: Semaphore,
 }
 
 /// The answer about one transactional id.
@@ -89,6 +94,7 @@ impl Transactions {
             config,
             topic: Cell::new(None),
             coordinators: RefCell::default(),
+            listing: Semaphore::new(1),
         }
     }
 
@@ -171,16 +177,6 @@ impl ShardState {
         coordinator.line.ask(request).await
     }
 
-    /// Every transactional id that is coordinated on this shard, or why some are not known.
-    pub(super) async fn list_transactions(&self) -> Result<Vec<Description>, Refusal> {
-        let mut ids = Vec::new();
-        for ledger in self.transaction_ledgers(&self.image()) {
-            let coordinator = self.transaction_coordinator(ledger)?;
-            ids.extend(coordinator.line.ask(Request::List).await?);
-        }
-        Ok(ids)
-    }
-
     /// This shard's partitions of the coordinators' topic, whether they are served or not.
     fn transaction_ledgers(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
@@ -255,23 +251,6 @@ impl Router {
         let key = id.as_str();
         self.shard
             .ledger_of(TRANSACTIONS_TOPIC, key, Spread::AsInKafka)
-    }
-
-    /// Every transactional id of this broker, in order of its name. All of them, or an error.
-    pub(crate) async fn list_transactions(&self) -> Result<Vec<Description>, Refusal> {
-        let mut ids = Vec::new();
-        for shard in (0..self.shards()).map(ShardId::new) {
-            if shard == self.shard_id() {
-                ids.extend(self.shard.list_transactions().await?);
-                continue;
-            }
-            let forwarder = self.shard.request_forwarder(shard);
-            forwarder.room().await;
-            let answer = forwarder.send(|reply| ShardMessage::ListTransactions { reply });
-            ids.extend(answer.await.unwrap_or_else(|| Err(stopping()))?);
-        }
-        ids.sort_unstable_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-        Ok(ids)
     }
 }
 

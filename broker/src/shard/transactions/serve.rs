@@ -20,7 +20,7 @@ use crate::shard::ledger::{End, HeldAnswer, Ledger, Refusable, Requests, unwrita
 use crate::shard::state::ShardState;
 use crate::transaction::canary::{Canary, is_planted};
 use crate::transaction::{
-    Answer, Command, Coordinator, Description, Moment, Tally, TransactionError,
+    Answer, Command, Coordinator, Description, Moment, Scope, Tally, TransactionError,
 };
 
 /// After the controller had no producer ids to give, and before it is asked again.
@@ -33,7 +33,7 @@ pub(super) type Machine = Coordinator<Reply<Answer>>;
 /// What the task is told.
 pub(super) enum Request {
     Command(TransactionalId, Command, Reply<Answer>),
-    List(Reply<Vec<Description>>),
+    List(Scope, Reply<Vec<Description>>),
 }
 
 /// An answer that waits for the disk.
@@ -84,7 +84,11 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
 
 impl Serving<'_> {
     async fn serve(mut self, requests: &mut Requests<Request>) -> End {
-        // The first turn sends the markers of what the load found decided.
+        // What the load found decided is durable: its markers wait for no batch, which may be refused.
+        if let Some(shard) = self.environment.shard.upgrade() {
+            self.markers
+                .send(self.machine.take_endings(), &Router { shard });
+        }
         let mut event = Event::Progress;
         loop {
             let Some(shard) = self.environment.shard.upgrade() else {
@@ -184,7 +188,9 @@ impl Serving<'_> {
     fn take(&mut self, request: Request, moment: Moment<'_>) {
         match request {
             Request::Command(id, command, reply) => self.machine.handle(id, command, reply, moment),
-            Request::List(reply) => self.ledger.hold(Held::List(reply, self.machine.list())),
+            Request::List(scope, reply) => self
+                .ledger
+                .hold(Held::List(reply, self.machine.list(scope))),
         }
     }
 
@@ -275,7 +281,7 @@ impl Refusable for Request {
     fn refuse(self, refusal: &Refusal) {
         match self {
             Self::Command(.., reply) => drop(reply.send(Err(refusal.clone()))),
-            Self::List(reply) => drop(reply.send(Err(refusal.clone()))),
+            Self::List(_, reply) => drop(reply.send(Err(refusal.clone()))),
         }
     }
 }

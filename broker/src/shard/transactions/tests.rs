@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::cell::RefCell;
+mod hanging;
+
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::panic::catch_unwind;
@@ -75,9 +77,18 @@ struct Broker {
 impl Broker {
     /// Each `life` has producer ids of its own.
     async fn start(disk: &SimulatedDisk, life: i64) -> Self {
+        Self::start_with(disk, life, &STATE, TransactionConfig::default()).await
+    }
+
+    async fn start_with(
+        disk: &SimulatedDisk,
+        life: i64,
+        state: &OneTopic,
+        transactions: TransactionConfig,
+    ) -> Self {
         let storage = Storage::simulated(disk.clone());
         let mut known = DATA.known();
-        known.partitions.extend(STATE.known().partitions);
+        known.partitions.extend(state.known().partitions);
         let recovered = recover(&storage, &known).await.unwrap();
         let pool = BufferPool::new(4 << 20);
         let options = LogOptions {
@@ -106,13 +117,13 @@ impl Broker {
             mesh_messages: 16,
             coordinators: Default::default(),
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-            transactions: TransactionConfig::default(),
+            transactions,
         });
         shard.0.producer_ids.set_block(ProducerIdBlock {
             first: ProducerId::new(life * 1000),
             left: 1000,
         });
-        let image = Arc::new(image_with(&STATE.image()));
+        let image = Arc::new(image_with(&state.image()));
         let progress = Progress::default();
         shard.open_partitions(image, &recovered, &progress).await;
         drop(shard.serve());
@@ -186,7 +197,7 @@ impl Broker {
     async fn reaches(&self, state: TransactionState) -> Description {
         let until = now() + TIMEOUT * 2;
         loop {
-            let listed = self.router.list_transactions().await;
+            let listed = self.router.list_transactions(|_| true).await;
             match listed.map(|mut all| all.remove(0)) {
                 Ok(it) if it.state == state => return it,
                 other => assert!(now() < until, "not {state}: {other:?}"),
@@ -407,12 +418,65 @@ fn a_decision_that_meets_a_full_disk_is_refused_and_forgotten() {
 }
 
 #[test]
+fn ids_that_expire_on_a_full_disk_hold_up_neither_the_coordinator_nor_its_markers() {
+    simulate(async |disk| {
+        keep_closed(&disk, "orders-1");
+        let id_expiration = Duration::from_secs(120);
+        let config = TransactionConfig {
+            id_expiration,
+            ..TransactionConfig::default()
+        };
+        let broker = Broker::start_with(&disk, 0, &STATE, config).await;
+        let decided = broker.init("a").await.unwrap();
+        broker.enlist("a", decided).await.unwrap();
+        broker.end("a", decided, Commit).await.unwrap();
+        // There will be no room for the tombstones of both.
+        let (idle, busy) = ("idle".repeat(250), "busy".repeat(250));
+        broker.init(&idle).await.unwrap();
+        let mut producer = broker.init(&busy).await.unwrap();
+        let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
+        disk.set_capacity(Some(used));
+        while let Ok(next) = broker.end(&busy, producer, Abort).await {
+            producer = next;
+            assert!(producer.epoch.get() < 20_000, "the disk never fills up");
+        }
+        sleep(id_expiration + Duration::from_secs(10)).await;
+        assert_eq!(broker.router.metrics().transaction_loads.get(), 3);
+        let held = broker.reaches(TransactionState::PrepareCommit).await;
+        assert_eq!(held.partitions, [BOTH[1]]);
+        disk.set_capacity(None);
+        sleep(id_expiration).await;
+        assert_eq!(broker.gauge("transactional_ids"), 1);
+    });
+}
+
+#[test]
+fn listings_of_one_shard_take_turns() {
+    simulate(async |disk| {
+        let broker = Broker::start(&disk, 0).await;
+        // Enough that a listing pauses among them.
+        let ids: Vec<_> = (0..600).map(|number| format!("{number:03}")).collect();
+        join_all(ids.iter().map(|id| broker.init(id))).await;
+        let latest = &Cell::new(0);
+        let listings = (0..3).map(|number| {
+            broker.router.list_transactions(move |it| {
+                assert!(latest.replace(number) <= number, "two at a time");
+                it.transactional_id.as_str() == "007"
+            })
+        });
+        for listed in join_all(listings).await {
+            assert_eq!(listed.unwrap().len(), 1);
+        }
+    });
+}
+
+#[test]
 fn without_one_of_its_coordinators_the_broker_lists_nothing() {
     simulate(async |disk| {
         keep_closed(&disk, "__transaction_state-0");
         let broker = Broker::start(&disk, 0).await;
         let unavailable = ErrorCode::CoordinatorNotAvailable;
-        let listed = broker.router.list_transactions().await;
+        let listed = broker.router.list_transactions(|_| true).await;
         assert_eq!(listed.unwrap_err().code, unavailable);
         assert_eq!(broker.init("a").await.unwrap_err().code, unavailable);
         disk.clear_faults();

@@ -7,6 +7,8 @@ use corelog_protocol::{Timestamp, TransactionState};
 
 use super::rig::{A0, B0, Rig, TIMEOUT, image_of, partition, the_id};
 use crate::partition::Protocol::{V1, V2};
+use crate::transaction::Scope;
+use crate::transaction::coordinator::RESPITE;
 use crate::transaction::record::GRACE;
 
 /// The broker is killed when a commit is durable and one of its two markers is written.
@@ -76,4 +78,28 @@ fn topics_that_are_gone_need_no_markers() {
     rig.image = image_of(&[]);
     rig.restart();
     assert_eq!(rig.state(), TransactionState::CompleteCommit);
+}
+
+#[test]
+fn after_a_reload_an_expiry_waits_for_the_respite() {
+    let mut rig = Rig::new();
+    rig.init(None).unwrap();
+    rig.now += rig.config.id_expiration;
+    rig.replace(true);
+    assert_eq!(rig.machine.next_deadline(), Some(rig.now + RESPITE));
+    rig.pass(RESPITE);
+    assert!(rig.log.is_empty());
+}
+
+#[test]
+fn after_a_reload_the_record_of_complete_waits_for_the_respite() {
+    let (mut rig, producer) = Rig::ongoing(V2);
+    rig.end(producer, Commit, V2).unwrap();
+    rig.replace(true);
+    assert_eq!(rig.machine.list(Scope::Open).len(), 1);
+    rig.write_markers();
+    assert_eq!(rig.machine.list(Scope::Open), []);
+    assert_eq!(rig.machine.next_deadline(), Some(rig.now + RESPITE));
+    rig.pass(RESPITE);
+    assert_eq!(rig.log[&the_id()].state, TransactionState::CompleteCommit);
 }

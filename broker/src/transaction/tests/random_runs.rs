@@ -23,7 +23,7 @@ use crate::runtime::Instant;
 use crate::runtime::sim::seeds;
 use crate::transaction::canary::{Canary, plant};
 use crate::transaction::waiting::PATIENCE;
-use crate::transaction::{Answer, Command, TransactionConfig};
+use crate::transaction::{Answer, Command, Scope, TransactionConfig};
 
 const IDS: [&str; 2] = ["one", "two"];
 const STEPS: usize = 1500;
@@ -82,7 +82,7 @@ impl World {
             }
             2..5 => self.replace_coordinator(),
             5 => {
-                let open = self.rig.machine.list().into_iter().next();
+                let open = self.rig.machine.list(Scope::All).into_iter().next();
                 if let Some(it) = open {
                     let producer = it.producer;
                     self.rig

@@ -1,0 +1,93 @@
+//! The transactional ids of all coordinators.
+
+use corelog_protocol::ShardId;
+
+use super::serve::Request;
+use super::stopping;
+use crate::partition::Refusal;
+use crate::runtime::yield_now;
+use crate::shard::message::ShardMessage;
+use crate::shard::router::Router;
+use crate::shard::state::ShardState;
+use crate::transaction::{Description, Scope};
+
+/// So many ids are looked at before others have their turn: a stranger's pattern may be slow.
+const IDS_PER_TURN: u64 = 256;
+
+/// What the coordinators have said.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(super) ids: Vec<Description>,
+    /// Why one of them has said nothing. Then an id that is not listed may exist all the same.
+    pub(super) gap: Option<Refusal>,
+}
+
+impl ShardState {
+    /// The transactional ids that are coordinated on this shard.
+    pub(in crate::shard) async fn list_transactions(&self, scope: Scope) -> Listing {
+        let mut listing = Listing::default();
+        for ledger in self.transaction_ledgers(&self.image()) {
+            let request = |reply| Request::List(scope, reply);
+            let listed = match self.transaction_coordinator(ledger) {
+                Ok(coordinator) => coordinator.line.ask(request).await,
+                Err(refusal) => Err(refusal),
+            };
+            match listed {
+                Ok(ids) => listing.ids.extend(ids),
+                Err(refusal) => listing.gap = listing.gap.or(Some(refusal)),
+            }
+        }
+        listing
+    }
+}
+
+impl Router {
+    /// The transactional ids of this broker that pass, in order of their names. All of them, or an error.
+    pub(crate) async fn list_transactions(
+        &self,
+        passes: impl Fn(&Description) -> bool,
+    ) -> Result<Vec<Description>, Refusal> {
+        let Listing { mut ids, gap } = self.listing(Scope::All, passes).await;
+        if let Some(refusal) = gap {
+            return Err(refusal);
+        }
+        ids.sort_unstable_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        Ok(ids)
+    }
+
+    /// Asks one shard after the other, and keeps of each only what passes.
+    pub(super) async fn listing(
+        &self,
+        scope: Scope,
+        passes: impl Fn(&Description) -> bool,
+    ) -> Listing {
+        let _turn = self.shard.transactions.listing.acquire(1).await;
+        let mut listing = Listing::default();
+        for shard in (0..self.shards()).map(ShardId::new) {
+            let Listing { ids, gap } = self.listing_of(shard, scope).await;
+            listing.gap = listing.gap.or(gap);
+            for (number, it) in (1..).zip(ids) {
+                if number % IDS_PER_TURN == 0 {
+                    yield_now().await;
+                }
+                if passes(&it) {
+                    listing.ids.push(it);
+                }
+            }
+        }
+        listing
+    }
+
+    async fn listing_of(&self, shard: ShardId, scope: Scope) -> Listing {
+        if shard == self.shard_id() {
+            return self.shard.list_transactions(scope).await;
+        }
+        let forwarder = self.shard.request_forwarder(shard);
+        forwarder.room().await;
+        let answer = forwarder.send(|reply| ShardMessage::ListTransactions { scope, reply });
+        answer.await.unwrap_or_else(|| Listing {
+            ids: Vec::new(),
+            gap: Some(stopping()),
+        })
+    }
+}

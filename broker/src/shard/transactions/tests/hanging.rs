@@ -1,0 +1,114 @@
+//! Transactions that an operator or the housekeeping aborts.
+
+use futures_util::future::join;
+
+use super::*;
+use crate::partition::{Claim, Questions};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+impl Broker {
+    /// Opens a transaction in both partitions that no coordinator has heard of.
+    async fn hang(&self, producer_id: i64) -> Identity {
+        let producer = Identity {
+            id: ProducerId::new(producer_id),
+            epoch: corelog_protocol::ProducerEpoch::ZERO,
+        };
+        let claim = Claim {
+            sender: Sender {
+                transactional_id: "lost".try_into().unwrap(),
+                protocol: Protocol::V2,
+                connected: now(),
+            },
+            questions: Rc::<Questions>::default(),
+        };
+        for id in BOTH {
+            let partition = local(&self.shard.0, id).unwrap();
+            let agree = async { claim.questions.take().await.remove(0).answer(&Ok(())) };
+            let (enlisted, ()) = join(partition.enlist(producer, &claim), agree).await;
+            enlisted.unwrap();
+        }
+        self.write("lost", producer, "never").await;
+        producer
+    }
+
+    /// Who has a transaction open in a partition, in order.
+    fn open(&self, id: TopicPartition) -> Vec<Identity> {
+        let partition = local(&self.shard.0, id).unwrap();
+        let open = partition.transactions_idle_since(i64::MAX).into_iter();
+        let mut open: Vec<_> = open.map(|(producer, _)| producer).collect();
+        open.sort_unstable();
+        open
+    }
+
+    fn hanging_aborted(&self) -> u64 {
+        self.router.metrics().transactions_hanging_aborted.get()
+    }
+}
+
+/// The known one outlasts the longest time-out because that was lowered after it began.
+#[test]
+fn housekeeping_aborts_an_old_transaction_that_nobody_knows_and_no_other() {
+    let mut simulator = Simulator::new(1);
+    let disk = simulator.disk();
+    let known = simulator.run(async {
+        let broker = Broker::start(&disk, 0).await;
+        let init = Command::Init {
+            current: None,
+            timeout_ms: 15 * 60_000,
+            connected: now(),
+        };
+        let known = broker.ask_for_producer("a", init).await.unwrap();
+        broker.write("a", known, "slow").await;
+        known
+    });
+    simulator.crash();
+    simulator.run(async {
+        let config = TransactionConfig {
+            max_timeout: MINUTE,
+            ..TransactionConfig::default()
+        };
+        let broker = Broker::start_with(&disk, 1, &STATE, config).await;
+        broker.shard.keep_house(MINUTE / 6);
+        let old = broker.hang(7_000).await;
+        sleep(MINUTE * 2).await;
+        let young = broker.hang(7_001).await;
+        sleep(MINUTE * 7 / 2).await;
+        assert_eq!(BOTH.map(|id| broker.open(id)), [[known, old, young]; 2]);
+        assert_eq!(broker.hanging_aborted(), 0);
+        sleep(MINUTE).await;
+        assert_eq!(BOTH.map(|id| broker.open(id)), [[known, young]; 2]);
+        assert_eq!(broker.hanging_aborted(), 2);
+        sleep(MINUTE * 2).await;
+        broker.end("a", known, Commit).await.unwrap();
+        broker.reaches(TransactionState::CompleteCommit).await;
+        for id in BOTH {
+            assert_eq!(broker.committed(id).await, ["slow".to_owned()].into());
+        }
+        assert_eq!(broker.hanging_aborted(), 4);
+    });
+}
+
+#[test]
+fn without_one_coordinator_those_of_the_others_are_aborted_and_none_is_called_hanging() {
+    simulate(async |disk| {
+        let state = OneTopic {
+            partitions: 2,
+            ..STATE
+        };
+        let broker = Broker::start_with(&disk, 0, &state, TransactionConfig::default()).await;
+        // The id "a" belongs to the other one.
+        broker.shard.0.transactions.end(LEDGER).await;
+        broker.shard.keep_house(MINUTE);
+        let known = broker.init("a").await.unwrap();
+        broker.write("a", known, "never").await;
+        let unknown = broker.hang(7_000).await;
+        let abort = |producer| broker.router.abort_transaction(BOTH[0], producer);
+        abort(known).await.unwrap();
+        let refused = abort(unknown).await.unwrap_err();
+        assert_eq!(refused.code, ErrorCode::NotCoordinator);
+        sleep(MINUTE * 22).await;
+        assert_eq!(BOTH.map(|id| broker.open(id)), [[unknown]; 2]);
+        assert_eq!(broker.hanging_aborted(), 0);
+    });
+}
