@@ -183,7 +183,7 @@ fn lists_are_compared_with_the_checkpoint() {
 }
 
 #[test]
-fn a_transaction_whose_marker_is_given_up_is_open_again() {
+fn a_transaction_whose_marker_is_given_up_is_aborted_and_an_open_one_goes_on() {
     let folder = unpack("clean");
     let (root, partition) = (folder.path(), folder.path().join("data/orders-0"));
     let last = segment(&partition, 7);
@@ -191,9 +191,12 @@ fn a_transaction_whose_marker_is_given_up_is_open_again() {
     fs::write(&last, &fs::read(&last).unwrap()[..marker + 30]).unwrap();
     let output = log(&["repair", "--accept", "--apply"], &partition);
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("transactions without a marker: 2"), "{said}");
-    assert_eq!(open_transactions(root), json!([[0, 7], [1, null], [2, 6]]));
-    assert_eq!(lists(root), json!([[3, 1]]));
+    assert!(said.contains("may have lost their marker: 1"), "{said}");
+    assert_eq!(
+        open_transactions(root),
+        json!([[0, null], [1, null], [2, 6]])
+    );
+    assert_eq!(lists(root), json!([[3, 1], [8, 1]]));
     assert_eq!(verify(root).1["findings"], json!([]));
 
     let broker = BrokerProcess::start_with_kafka(root);
@@ -201,6 +204,25 @@ fn a_transaction_whose_marker_is_given_up_is_open_again() {
     commit_the_open_one(&broker);
     let read = consume(&broker, "orders", "0", "read_committed");
     assert_eq!(read, format!("{BEFORE_THE_OPEN_ONE}6 open\n"));
+}
+
+/// Or the next commit of producer 1 would take "aborted 2" along.
+#[test]
+fn an_abort_marker_that_is_given_up_with_the_end_is_written_again() {
+    let folder = unpack("clean");
+    let (root, partition) = (folder.path(), folder.path().join("data/orders-0"));
+    let last = segment(&partition, 7);
+    let marker = positions(&last)[3];
+    fs::write(&last, &fs::read(&last).unwrap()[..marker + 30]).unwrap();
+    let output = log(&["repair", "--accept", "--apply"], &partition);
+    let said = String::from_utf8(output.stdout).unwrap();
+    assert!(said.contains("producer 1 from offset 9"), "{said}");
+    assert_eq!(
+        open_transactions(root),
+        json!([[0, null], [1, null], [2, 6]])
+    );
+    assert_eq!(lists(root), json!([[10, 1], [3, 1]]));
+    assert_eq!(verify(root).1["findings"], json!([]));
 }
 
 #[test]

@@ -69,13 +69,18 @@ pub struct PartitionPlace {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The idempotent producers that the log remembers.
     pub producers: RememberedProducers,
-    /// Its lists of aborted transactions. The open ones stand with their producers.
-    pub transactions: Checkpointed,
+}
+
+impl PartitionPlace {
+    /// Its lists of aborted transactions. They are kept with `producers`, as the open ones are.
+    pub fn transactions(&self) -> &Checkpointed {
+        &self.producers.1
+    }
 }
 
 /// What a log remembers of idempotent producers, in the bytes of a checkpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RememberedProducers(Bytes);
+pub struct RememberedProducers(Bytes, Checkpointed);
 
 /// One of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +94,12 @@ pub struct RememberedProducer {
     /// First sequence, first offset and last offset of its last runs, the oldest first: batches that
     /// follow each other in both are one.
     pub runs: Vec<(Sequence, Offset, Offset)>,
+}
+
+/// What is remembered of the transactions of one of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProducerTransactions {
     /// The epoch of the coordinator that wrote its last marker.
     pub coordinator_epoch: Option<i32>,
     /// The first offset of its open transaction.
@@ -96,6 +107,25 @@ pub struct RememberedProducer {
 }
 
 impl RememberedProducers {
+    /// The same producers in a log with these lists of aborted transactions.
+    #[must_use]
+    pub fn with_transactions(self, transactions: Checkpointed) -> RememberedProducers {
+        RememberedProducers(self.0, transactions)
+    }
+
+    /// Of each producer in [`RememberedProducers::list`].
+    pub fn transactions_by_producer(&self) -> BTreeMap<ProducerId, ProducerTransactions> {
+        let producers = Producers::decode(&self.0, i64::MIN);
+        let each = producers.iter().map(|producer| {
+            let transactions = ProducerTransactions {
+                coordinator_epoch: producer.coordinator_epoch(),
+                open_since: producer.open_since(),
+            };
+            (producer.id(), transactions)
+        });
+        each.collect()
+    }
+
     /// All of them.
     pub fn list(&self) -> Vec<RememberedProducer> {
         let producers = Producers::decode(&self.0, i64::MIN);
@@ -103,8 +133,6 @@ impl RememberedProducers {
             id: producer.id(),
             epoch: producer.epoch(),
             last_active_ms: producer.last_active_ms(),
-            coordinator_epoch: producer.coordinator_epoch(),
-            open_since: producer.open_since(),
             runs: producer
                 .runs()
                 .iter()
@@ -130,8 +158,18 @@ impl ProducersOfLog {
         ProducersOfLog { producers, end }
     }
 
+    /// Takes note of the next batch behind those. A marker ends no transaction this way.
+    pub fn note(&mut self, header: &BatchHeader, now_ms: i64) {
+        self.note_with_marker(header, None, now_ms);
+    }
+
     /// Takes note of the next batch behind those, and of the marker that it holds.
-    pub fn note(&mut self, header: &BatchHeader, marker: Option<&EndMarker>, now_ms: i64) {
+    pub fn note_with_marker(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<&EndMarker>,
+        now_ms: i64,
+    ) {
         self.producers.note_on_disk(header, marker, now_ms);
     }
 
@@ -146,7 +184,7 @@ impl ProducersOfLog {
 
     /// What is remembered.
     pub fn finish(&self) -> RememberedProducers {
-        RememberedProducers(self.producers.encode_at(self.end))
+        RememberedProducers(self.producers.encode_at(self.end), Checkpointed::default())
     }
 }
 
@@ -163,8 +201,7 @@ impl Checkpoint {
                 log_start: start.log_start,
                 block_crc: start.block_crc,
                 epochs: start.epochs,
-                producers: RememberedProducers(start.producers),
-                transactions: start.transactions,
+                producers: RememberedProducers(start.producers, start.transactions),
             };
             (id, place)
         });
@@ -204,7 +241,7 @@ impl Checkpoint {
             block_crc: place.block_crc,
             epochs: place.epochs.clone(),
             producers: place.producers.0.clone(),
-            transactions: place.transactions.clone(),
+            transactions: place.transactions().clone(),
         };
         checkpoint.partitions.insert(id, start);
         Ok(checkpoint.encode())

@@ -2,6 +2,7 @@
 //! would wait for alone.
 
 mod lists;
+mod unknown_transactions;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,9 +24,10 @@ use super::segments::{
     DELETED_SUFFIX, LARGEST_SEGMENT, Segment, base_offset_of, checksums, log_file_name,
     was_never_used,
 };
-use super::transactions::{self, Transactions};
+use super::transactions::{self, Checkpointed, Transactions};
 use super::{LogConfig, LogError, ShardLog, TopicPartition};
 use crate::runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
+use unknown_transactions::{Learning, may_hold_foreign_transactions};
 
 /// Memory that appends and reads have however many logs are open, or a quarter of all where that is less.
 const KEPT_FOR_WORK: usize = 8 << 20;
@@ -116,8 +118,14 @@ impl ShardLog {
             folder: Path::new(DATA_FOLDER).join(folder),
             config,
         };
-        let (log, doubtful) = opening.open(start, view).await?;
-        log.mend_lists(doubtful).await;
+        let (log, lists) = opening.open(start, view).await?;
+        let learning = match lists {
+            Lists::Known(doubtful) => {
+                log.mend_lists(doubtful).await;
+                None
+            }
+            Lists::Unknown(files) => Some(Learning::read(&log, files).await?),
+        };
         self.logs().insert(&log);
         resources.disk_room.provide_for_logs(self.logs().len());
         resources
@@ -129,6 +137,12 @@ impl ShardLog {
             // know of it.
             self.checkpoint_now().await?;
             folder::claim_if_free(&resources.storage, id, log.folder()).await?;
+        } else if let Some(learning) = learning {
+            learning.finish(&log).await?;
+            self.checkpoint_now().await?;
+        } else if lists::are_misnamed(&log) {
+            // A replay would write to their files where the checkpoint says that they end.
+            self.checkpoint_now().await?;
         }
         Ok(log)
     }
@@ -256,6 +270,13 @@ fn begun_block(folder: &Path, start: &PartitionStart) -> Option<Part> {
     (begun > 0).then(|| (path, start.position - begun as u64, begun))
 }
 
+/// What is left to do for the lists of aborted transactions of a log that was opened.
+enum Lists {
+    Known(lists::Doubtful),
+    /// The batches have to tell. The segments of these base offsets have a file of another broker's.
+    Unknown(Vec<Offset>),
+}
+
 /// A partition whose log is being opened.
 struct Opening<'a> {
     shard: &'a ShardLog,
@@ -293,7 +314,7 @@ impl Opening<'_> {
         self,
         start: Option<PartitionStart>,
         view: View,
-    ) -> Result<(Rc<PartitionLog>, lists::Doubtful), LogError> {
+    ) -> Result<(Rc<PartitionLog>, Lists), LogError> {
         let storage = self.storage();
         let owner = folder::owner_in(&self.folder, view.owner)?;
         let is_ours = folder::is_owned_by(self.id, &self.folder, owner)?;
@@ -312,7 +333,7 @@ impl Opening<'_> {
             entries = self.list().await?;
         }
         let (is_new, mut is_adopted) = (start.is_none(), false);
-        let start = match start {
+        let mut start = match start {
             Some(start) => start,
             None if !entries.iter().any(|it| base_offset_of(&it.name).is_some()) => {
                 PartitionStart::empty()
@@ -327,9 +348,24 @@ impl Opening<'_> {
         if !is_ours && !is_adopted {
             folder::claim(storage, id, folder).await?;
         }
+        if start.transactions.is_unknown()
+            && !may_hold_foreign_transactions(folder, &entries, &start)
+        {
+            start.transactions = Checkpointed::default();
+        }
         let lengths = lists::lengths(&entries);
         let segments = self.segments(entries, &start).await?;
-        let (transactions, doubtful) = lists::find(&start, &segments, &lengths, is_new);
+        let (transactions, lists) = if start.transactions.is_unknown() {
+            let files = lengths.iter().filter(|(_, length)| **length > 0);
+            let unknown = Transactions::new(start.transactions.end, BTreeMap::new());
+            (
+                unknown,
+                Lists::Unknown(files.map(|(base, _)| *base).collect()),
+            )
+        } else {
+            let (transactions, doubtful) = lists::find(&start, &segments, &lengths, is_new);
+            (transactions, Lists::Known(doubtful))
+        };
         let first_dirty = match &self.config.compaction {
             Some(_) => {
                 first_dirty::read(storage, folder, start.log_start, start.segment_base).await
@@ -352,7 +388,7 @@ impl Opening<'_> {
             .shard
             .new_log(self.id, self.folder, opened, first_dirty);
         log.retire_below_log_start();
-        Ok((Rc::new(log), doubtful))
+        Ok((Rc::new(log), lists))
     }
 
     /// Takes over what the folder holds, of which no checkpoint and no journal speak.

@@ -18,12 +18,17 @@ impl Partition {
         let shared = &self.shared;
         let log = &shared.log;
         log.roll_if_due().await;
+        // Ending a transaction takes room, so on a full disk an open one must not keep retention from making some.
+        let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
         let segments = log.segments();
         let marks = self.marks();
         let extent = LogExtent {
             segments: &segments,
             log_start: log.log_start_offset(),
-            last_stable_offset: marks.last_stable_offset,
+            high_watermark: match passes_transactions {
+                true => marks.high_watermark,
+                false => marks.last_stable_offset,
+            },
         };
         let now = Timestamp::new(unix_millis());
         let Retained {

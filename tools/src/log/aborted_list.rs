@@ -58,6 +58,11 @@ impl Transactions {
         self.scan.open()
     }
 
+    /// Takes a marker that no list knows of, and returns the entry that it needs.
+    pub(crate) fn abort(&mut self, marker: &Batch) -> Option<Aborted> {
+        self.note(marker)?.needed
+    }
+
     fn note(&mut self, batch: &Batch) -> Option<Ending> {
         if batch.base_offset() > self.next_offset {
             self.last_gap = batch.base_offset();
@@ -114,7 +119,7 @@ impl ListCheck {
         place: Option<&PartitionPlace>,
         ends_there: bool,
     ) -> ListCheck {
-        let named = place.and_then(|it| it.transactions.lists.get(&segment.base_offset));
+        let named = place.and_then(|it| it.transactions().lists.get(&segment.base_offset));
         let active = place.filter(|it| ends_there && segment.base_offset >= it.segment_base);
         let (mut entries, mut problem) = read(&path_of(segment));
         if let Some(place) = active {

@@ -181,7 +181,7 @@ fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionSt
     let length = usize::try_from(fields.u32()?).ok()?;
     let producers = fields.bytes(length).filter(|bytes| is_coherent(bytes))?;
     let transactions = match format {
-        FORMAT_BEFORE => Checkpointed::default(),
+        FORMAT_BEFORE => Checkpointed::unknown(),
         _ => Checkpointed::take(fields)?,
     };
     Some(PartitionStart {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 
-use crate::log::partition::{PartitionStart, folder};
+use crate::log::partition::{PartitionLog, PartitionStart, folder};
 use crate::log::segments::Segment;
 use crate::log::transactions::{AbortedList, EXTENSION, Summary, Transactions};
 use crate::runtime::DirEntry;
@@ -38,7 +38,7 @@ pub(super) fn find(
         let length = lengths.get(&base).copied().unwrap_or(0);
         let (summary, may_be_right) = match start.transactions.lists.get(&base) {
             Some(named) => (*named, named.bytes() == length),
-            // Kafka's, in a folder that was taken over when checkpoints named none.
+            // A repair wrote it, or a checkpoint that was cut short.
             None if length > 0 && end > base => {
                 transactions_end = transactions_end.max(end);
                 (unnamed(start.log_start, end), false)
@@ -52,6 +52,15 @@ pub(super) fn find(
         lists.insert(base, list);
     }
     (Transactions::new(transactions_end, lists), doubtful)
+}
+
+/// Lists were made anew, and are not what the last checkpoint says.
+pub(super) fn are_misnamed(log: &PartitionLog) -> bool {
+    let state = log.state();
+    let (now, named) = (state.transactions(), &state.checkpointed().transactions);
+    let now = now.checkpointed_at(state.log_end());
+    let mut lists = now.lists.iter();
+    lists.any(|(base, summary)| named.lists.get(base) != Some(summary))
 }
 
 /// Stands for a list of which nothing is known but that its markers lie below `end`, until it is made anew.

@@ -127,6 +127,12 @@ impl PartitionLog {
         segments.map(|segment| segment.size()).sum()
     }
 
+    /// Appends are refused for lack of room: this shard's were, or any shard's would be.
+    pub(crate) async fn is_disk_full(&self) -> bool {
+        let room = &self.resources.disk_room;
+        room.missing_for().is_some() || !room.has_some().await
+    }
+
     /// The epoch of the last record, if there is one.
     #[cfg(test)]
     pub(crate) fn latest_epoch(&self) -> Option<LeaderEpoch> {

@@ -130,6 +130,13 @@ impl PartitionLog {
             return; // the next checkpoint does it
         }
         let mut state = self.state_mut();
+        if self.list_files.available() == 0 {
+            // Somebody is at the files of its lists, which would go with their segments.
+            if state.has_segments_below_start() {
+                state.include_in_checkpoint();
+            }
+            return;
+        }
         let delay = state.config().file_delete_delay;
         while let Some(segment) = state.take_segment_below_start() {
             self.shard_segments.removal.retire(segment, delay);

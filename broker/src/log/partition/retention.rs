@@ -42,8 +42,9 @@ pub struct LogExtent<'a> {
     pub segments: &'a [SegmentOverview],
     /// Where the log starts.
     pub log_start: Offset,
-    /// Nothing at or behind it may go: a reader of committed records has not been let to read it.
-    pub last_stable_offset: Offset,
+    /// Nothing at or behind it may go. A partition passes its last stable offset, since readers of committed
+    /// records have not been let to read what lies behind, and its high watermark only while the disk is full.
+    pub high_watermark: Offset,
 }
 
 /// What is to be done.
@@ -82,7 +83,7 @@ impl RetentionRules {
             .sum();
         for segment in log.segments.iter().skip_while(is_gone) {
             let is_empty = segment.size_bytes == 0;
-            if (is_empty && !segment.is_closed) || segment.end_offset > log.last_stable_offset {
+            if (is_empty && !segment.is_closed) || segment.end_offset > log.high_watermark {
                 break;
             }
             // Compaction may leave nothing of a segment.

@@ -70,7 +70,7 @@ impl PartitionLog {
             let _held = self.hold_lists().await;
             list.rebuilt(entries);
         }
-        self.state_mut().list_was_rebuilt();
+        self.state_mut().include_in_checkpoint();
         if self.resources.check().is_ok()
             && let Err(failure) = file_lists(&[(self, self.end_offset_at(Durability::Sync))]).await
         {

@@ -29,6 +29,7 @@ use crate::log::segments::{
 use crate::log::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
 use crate::log::{LogConfig, LogError, PartitionStart, TopicPartition};
 use crate::runtime::{BLOCK, File, OpenMode, Storage, unix_millis};
+pub(crate) use transactions::markers_for_open;
 
 /// Put behind the name of a segment that was set aside.
 const SET_ASIDE_SUFFIX: &str = "set-aside";

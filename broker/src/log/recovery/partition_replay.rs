@@ -345,6 +345,11 @@ impl Told {
         {
             return;
         }
+        if attributes.is_control() && self.transactions.is_unknown() {
+            // It ends another broker's transaction, and opening was cut short. A log that was served has
+            // records of a transaction before its first marker, and had none of another broker's.
+            return;
+        }
         if attributes.is_transactional() {
             let records = i64::from(header.last_offset_delta.get()) + 1;
             self.transactions.end = Offset::new(header.base_offset.get() + records);

@@ -222,10 +222,10 @@ fn checkpoint_with(producers: Bytes, transactions: Checkpointed) -> Checkpoint {
 }
 
 #[test]
-fn a_checkpoint_of_format_3_is_read_as_one_without_transactions() {
+fn a_checkpoint_of_format_3_leaves_the_transactions_unknown() {
     let bytes = std::fs::read(fixture_path("format-3.checkpoint")).unwrap();
     assert_eq!(checkpoint::other_format(&bytes), None);
-    let expected = checkpoint_with(example_producers(), Checkpointed::default());
+    let expected = checkpoint_with(example_producers(), Checkpointed::unknown());
     assert_eq!(Checkpoint::decode(&bytes), Ok(expected));
 }
 

@@ -17,6 +17,19 @@ pub struct Checkpointed {
 }
 
 impl Checkpointed {
+    /// Of a log that a checkpoint of format 3 spoke of, until it is opened: any batch may belong to a
+    /// transaction of another broker's.
+    pub(crate) fn unknown() -> Checkpointed {
+        Checkpointed {
+            end: Offset::MAX,
+            lists: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.end == Offset::MAX
+    }
+
     pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.end.get().to_le_bytes());
         let lists = u32::try_from(self.lists.len()).expect("each is a file");

@@ -61,6 +61,12 @@ impl Transactions {
         self.end
     }
 
+    /// See [`Checkpointed::unknown`]. Such a log takes nothing but the markers that abort what another broker
+    /// left open.
+    pub(crate) fn are_unknown(&self) -> bool {
+        self.end == Offset::MAX
+    }
+
     /// A batch or a marker of a transaction was appended, and the log ends here.
     pub(crate) fn reach(&mut self, end: Offset) {
         self.end = end;
@@ -145,6 +151,9 @@ impl Transactions {
 
     /// What a checkpoint says of a log that is written up to `end`.
     pub(crate) fn checkpointed_at(&self, end: Offset) -> Checkpointed {
+        if self.are_unknown() {
+            return Checkpointed::unknown();
+        }
         let lists = self.lists.iter();
         let lists = lists.map(|(base, list)| (*base, list.summary_before(end)));
         let is_named = |summary: &Summary| {

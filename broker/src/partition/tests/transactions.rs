@@ -336,3 +336,28 @@ fn only_a_coordinator_writes_without_sequences_and_only_for_who_is_enlisted() {
         assert_eq!(offset(partition.produce_as_coordinator(offsets())).await, 1);
     });
 }
+
+#[test]
+fn retention_passes_an_open_transaction_only_while_the_disk_is_full() {
+    simulate("sync", |rig| async move {
+        let questions = Rc::default();
+        let it = Asking { rig, questions };
+        let partition = &it.rig.partition;
+        let config = TopicConfig {
+            retention_ms: Some(Duration::from_secs(1)),
+            ..config("sync")
+        };
+        partition.update(LeaderEpoch::new(3), &config);
+        it.open(producer(1, 0)).await;
+        assert_eq!(offset(partition.produce(produce(1))).await, 1);
+        sleep(LONG).await;
+        let log_start = async || {
+            partition.enforce_retention().await.unwrap();
+            partition.shared.log.log_start_offset().get()
+        };
+        assert_eq!(log_start().await, 0);
+        it.rig.disk.leave_room(Some(0));
+        assert_eq!(log_start().await, 2);
+        assert_eq!(it.last_stable_offset(), 2);
+    });
+}

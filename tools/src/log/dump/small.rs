@@ -5,7 +5,8 @@ use std::path::Path;
 
 use corelog_broker::log::TopicPartition;
 use corelog_broker::log::inspect::{
-    Checkpoint, PartitionPlace, RememberedProducer, offset_entries, saved_blocks, time_entries,
+    Checkpoint, PartitionPlace, ProducerTransactions, RememberedProducer, offset_entries,
+    saved_blocks, time_entries,
 };
 use serde::Serialize;
 
@@ -193,14 +194,14 @@ struct ProducerLine {
 }
 
 impl ProducerLine {
-    fn of(producer: RememberedProducer) -> ProducerLine {
+    fn of(producer: RememberedProducer, transactions: ProducerTransactions) -> ProducerLine {
         let runs = producer.runs.into_iter();
         ProducerLine {
             producer_id: producer.id.get(),
             producer_epoch: producer.epoch.get(),
             last_active_ms: producer.last_active_ms,
-            coordinator_epoch: producer.coordinator_epoch,
-            open_since: producer.open_since.map(|offset| offset.get()),
+            coordinator_epoch: transactions.coordinator_epoch,
+            open_since: transactions.open_since.map(|offset| offset.get()),
             runs: runs
                 .map(|(sequence, first, last)| (sequence.get(), first.get(), last.get()))
                 .collect(),
@@ -261,8 +262,10 @@ pub(super) fn checkpoint(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
     lines.item("checkpoint", &line)?;
     for (id, place) in &checkpoint.partitions {
         lines.item("partition", &PlaceLine::of(id, place))?;
+        let by_producer = place.producers.transactions_by_producer();
         for producer in place.producers.list() {
-            lines.item("producer", &ProducerLine::of(producer))?;
+            let transactions = by_producer[&producer.id];
+            lines.item("producer", &ProducerLine::of(producer, transactions))?;
         }
         named_lists(place, lines)?;
     }

@@ -73,7 +73,7 @@ impl Display for ListLine {
 
 /// The lists that a checkpoint names for one partition.
 pub(super) fn named_lists(place: &PartitionPlace, lines: &mut Lines) -> io::Result<()> {
-    for (base, summary) in &place.transactions.lists {
+    for (base, summary) in &place.transactions().lists {
         let line = ListLine {
             segment_base: base.get(),
             entries: summary.entries,

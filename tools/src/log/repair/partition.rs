@@ -7,14 +7,14 @@ use std::path::Path;
 
 use anyhow::Context;
 use corelog_broker::log::TopicPartition;
-use corelog_broker::log::inspect::{Aborted, BLOCK, Checkpointed, PartitionPlace};
+use corelog_broker::log::inspect::{Aborted, BLOCK, Checkpointed, PartitionPlace, Summary};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId};
 
 use super::checkpoints::Checkpoints;
 use super::mend::{Freedom, mend, problems};
 use super::producers::remembered;
 use super::quarantine::{Act, Quarantine, reindex, replace, take_out};
-use super::transactions::{Follower, List};
+use super::transactions::{Aborts, Follower, List};
 use super::{Left, Step, segments_of};
 use crate::log::aborted_list;
 use crate::log::headers::{self, Headers};
@@ -46,6 +46,8 @@ struct Mended {
     transactions: Checkpointed,
     /// Who has a transaction open at its end, and since which offset.
     open: BTreeMap<ProducerId, Offset>,
+    /// For those of them that may have lost their marker, if the log is accepted.
+    aborts: Aborts,
 }
 
 impl Repair<'_> {
@@ -107,9 +109,27 @@ impl Repair<'_> {
         let mut standing = survey(log.segments.iter());
         let has_list = |segment| aborted_list::path_of(segment).exists();
         let has_transactions = standing.has_transactions || log.segments.iter().any(has_list);
-        let follower = (has_transactions && (accept || !known.is_for_the_replay()))
+        let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
             .then(|| Follower::new(place, !accept));
-        let mended = self.segments(&log.segments, &mut standing, freedom, follower, &quarantine)?;
+        let mut mended = self.segments(
+            &log.segments,
+            &mut standing,
+            freedom,
+            follower.as_mut(),
+            &quarantine,
+        )?;
+        if let Some(follower) = follower.as_mut().filter(|_| accept) {
+            // The log of a suspect may have gone on behind its checkpoint.
+            let last_word = place.filter(|_| suspicion.is_none());
+            let known = last_word.map(|place| place.producers.transactions_by_producer());
+            let known = known.unwrap_or_default();
+            let goes_on = |id, first| {
+                known
+                    .get(&id)
+                    .is_some_and(|it| it.open_since == Some(first))
+            };
+            mended.aborts = follower.abort_open(standing.next_offset, goes_on);
+        }
         // Not from headers that are not what was written.
         let are_believed = standing
             .segments
@@ -138,7 +158,7 @@ impl Repair<'_> {
         segments: &[SegmentFile],
         standing: &mut LogSurvey,
         freedom: impl Fn(Offset) -> Freedom,
-        mut follower: Option<Follower<'_>>,
+        mut follower: Option<&mut Follower<'_>>,
         quarantine: &Quarantine,
     ) -> anyhow::Result<Mended> {
         let mut mended = Mended::default();
@@ -347,7 +367,7 @@ impl Repair<'_> {
         (id, known): (TopicPartition, Option<&PartitionPlace>),
         checkpoints: &Checkpoints,
         (standing, kept): (&LogSurvey, &[(Offset, &Path)]),
-        mended: Mended,
+        mut mended: Mended,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
@@ -368,33 +388,65 @@ impl Repair<'_> {
              {}",
             standing.next_offset
         );
-        if let Some((id, first)) = mended.open.iter().min_by_key(|(_, first)| **first) {
+        let aborted = &mended.aborts.entries;
+        if let Some(earliest) = aborted.iter().min_by_key(|it| it.first_offset) {
             what.push_str(&format!(
-                "; transactions without a marker: {}, the earliest that of producer {id} from offset {first}",
-                mended.open.len()
+                "; abort the transactions that may have lost their marker: {}, the earliest that of producer {} \
+                 from offset {}",
+                aborted.len(),
+                earliest.producer_id,
+                earliest.first_offset
             ));
         }
         if !self.step(&self.folder.path.clone(), what) {
             return Ok(());
         }
-        let segment = self
-            .folder
-            .path
-            .join(format!("{:020}.log", segment_base.get()));
+        let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
+        let (end, of_markers) = (standing.next_offset, path_of(standing.next_offset));
+        let (mut kept, mut stands) = (kept.to_vec(), (segment_base, position, end));
+        if let Some(last) = aborted.last() {
+            write_aborts(&of_markers, end, &mended.aborts, quarantine)?;
+            kept.retain(|(base, _)| *base < end);
+            kept.push((end, &of_markers));
+            let next_offset = Offset::new(last.last_offset.get() + 1);
+            stands = (end, mended.aborts.markers.len() as u64, next_offset);
+            mended.transactions.end = next_offset;
+            mended.transactions.lists.insert(end, Summary::of(aborted));
+        }
+        let (segment_base, position, next_offset) = stands;
+        let producers = remembered(&kept, known, end, &mended.open)?;
         let place = PartitionPlace {
             // No journal has a word in it any more.
             applied_sequence: u64::MAX,
             segment_base,
             position,
-            next_offset: standing.next_offset,
+            next_offset,
             log_start,
-            block_crc: begun_block_crc(&segment, position)?,
+            block_crc: begun_block_crc(&path_of(segment_base), position)?,
             epochs: standing.epochs.clone(),
-            producers: remembered(kept, known, standing.next_offset, &mended.open)?,
-            transactions: mended.transactions,
+            producers: producers.with_transactions(mended.transactions),
         };
         checkpoints.accept(id, &place, quarantine)
     }
+}
+
+/// The markers get a segment of their own, which is there whole or not at all: a repair that was interrupted
+/// reads them like the rest.
+fn write_aborts(
+    path: &Path,
+    base_offset: Offset,
+    aborts: &Aborts,
+    quarantine: &Quarantine,
+) -> anyhow::Result<()> {
+    let segment = SegmentFile {
+        path: path.to_owned(),
+        base_offset,
+        bytes: aborts.markers.len() as u64,
+    };
+    replace(path, &aborts.markers)?;
+    quarantine.perform(&reindex(&segment))?;
+    let list: Vec<u8> = aborts.entries.iter().flat_map(Aborted::encode).collect();
+    quarantine.replace_list(&aborted_list::path_of(&segment), &list)
 }
 
 /// The checksum by which a start knows the block that the log ends in.

@@ -13,8 +13,8 @@ use crate::log::batch_stream::{Batch, each_batch};
 /// What the checkpoint says, as far as the log still reaches, and the batches that the segments hold
 /// behind that. Without it a retry of one of them would be appended again.
 ///
-/// `open` are the transactions that have no marker in the log. If the log ends before the checkpoint,
-/// that may know them for ended, and their producers are what their batches say.
+/// `open` are the transactions that have no marker below `end`; behind it stand only those that the repair wrote.
+/// If `end` lies before the checkpoint, their producers are what their batches say.
 pub(super) fn remembered(
     segments: &[(Offset, &Path)],
     known: Option<&PartitionPlace>,
@@ -34,7 +34,7 @@ pub(super) fn remembered(
     let behind = segments.partition_point(|(base, _)| *base < first_segment);
     read(&segments[behind..], |batch| {
         if batch.base_offset() >= from {
-            producers.note(&batch.header, batch.marker.as_ref(), now_ms);
+            producers.note_with_marker(&batch.header, batch.marker.as_ref(), now_ms);
         }
     })?;
     if end < from && !open.is_empty() {
@@ -43,7 +43,7 @@ pub(super) fn remembered(
             let id = ProducerId::from_sentinel(batch.header.producer_id.get());
             let first = id.and_then(|id| open.get(&id));
             if first.is_some_and(|first| batch.base_offset() >= *first) {
-                reopened.note(&batch.header, None, now_ms);
+                reopened.note_with_marker(&batch.header, batch.marker.as_ref(), now_ms);
             }
         })?;
         producers.replace_by(reopened);
@@ -66,7 +66,6 @@ mod tests {
 
     use std::fs;
 
-    use corelog_broker::log::inspect::Checkpointed;
     use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset};
     use corelog_protocol::{
         Compression, LeaderEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -121,7 +120,6 @@ mod tests {
             log_start: Offset::ZERO,
             block_crc: 0,
             epochs: Vec::new(),
-            transactions: Checkpointed::default(),
             producers: remembered(&segments[..1], None, Offset::new(3), &none).unwrap(),
         };
         let later = remembered(&segments, Some(&known), Offset::new(5), &none).unwrap();

@@ -1,7 +1,8 @@
 //! The transactions of a log as it will be when it is mended: its lists of aborted ones, and who has one open.
 //!
 //! An abort marker among the bytes that are lost is written again, from its entry in the list. Without it
-//! the aborted records would count with their producer's next transaction.
+//! the aborted records would count with their producer's next transaction. For the same reason a transaction
+//! that may have lost its marker with the end of the log is aborted at the new end.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,6 +25,13 @@ pub(super) struct List {
     pub(super) entries: Vec<Aborted>,
     /// Of the file, once it is right.
     pub(super) summary: Summary,
+}
+
+/// Abort markers for the end of a log, and their list.
+#[derive(Debug, Default)]
+pub(super) struct Aborts {
+    pub(super) markers: Vec<u8>,
+    pub(super) entries: Vec<Aborted>,
 }
 
 /// Goes through the batches that are kept, segment after segment.
@@ -53,8 +61,31 @@ impl<'a> Follower<'a> {
         open.map(|(id, _, first)| (id, first)).collect()
     }
 
+    /// Aborts from `end` on what is open, unless `goes_on` says of its producer and first offset that it was
+    /// never ended.
+    pub(super) fn abort_open(
+        &mut self,
+        end: Offset,
+        goes_on: impl Fn(ProducerId, Offset) -> bool,
+    ) -> Aborts {
+        let mut aborts = Aborts::default();
+        let open = self.open().into_iter();
+        let ended = open.filter(|(id, first)| !goes_on(*id, *first));
+        for (offset, (id, _)) in (end.get()..).zip(ended) {
+            let bytes = self.marker_of(id, Offset::new(offset));
+            let bytes = bytes.expect("its records are kept");
+            let mut stream = BatchStream::new(0, bytes.len() as u64);
+            let fed = stream.feed(&bytes, |batch| {
+                aborts.entries.extend(self.transactions.abort(batch));
+            });
+            fed.expect("a marker is a batch");
+            aborts.markers.extend(bytes);
+        }
+        aborts
+    }
+
     /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back. The next
-    /// segment begins at `end`; what the last one has lost at its end was never ended.
+    /// segment begins at `end`; what the last one has lost at its end is for [`Follower::abort_open`].
     pub(super) fn segment(
         &mut self,
         segment: &SegmentFile,
@@ -122,7 +153,7 @@ impl<'a> Follower<'a> {
         let awaited = awaited.take_while(|it| it.last_offset < offsets.end);
         let lost: Vec<_> = awaited.filter(|it| it.last_offset >= from).collect();
         for entry in lost {
-            let Some(bytes) = self.marker_of(&entry) else {
+            let Some(bytes) = self.marker_of(entry.producer_id, entry.last_offset) else {
                 continue;
             };
             let mut stream = BatchStream::new(0, bytes.len() as u64);
@@ -136,19 +167,19 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// The marker of an entry, if records of its transaction are kept.
-    fn marker_of(&self, entry: &Aborted) -> Option<Vec<u8>> {
+    /// The abort marker of a producer's transaction, if records of it are kept.
+    fn marker_of(&self, producer_id: ProducerId, offset: Offset) -> Option<Vec<u8>> {
         let mut open = self.transactions.open();
-        let (_, producer_epoch, _) = open.find(|(id, ..)| *id == entry.producer_id)?;
+        let (_, producer_epoch, _) = open.find(|(id, ..)| *id == producer_id)?;
         let (leader_epoch, time) = self.last?;
         let marker = EndMarker {
-            producer_id: entry.producer_id,
+            producer_id,
             producer_epoch,
             outcome: TransactionOutcome::Abort,
             coordinator_epoch: -1,
         };
         let mut bytes = marker.batch(time).to_vec();
-        patch_base_offset(&mut bytes, entry.last_offset, leader_epoch);
+        patch_base_offset(&mut bytes, offset, leader_epoch);
         Some(bytes)
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn finding(
     if let Some(problem) = verdict.problem {
         return Some(Finding::damage(&path_of(segment), problem));
     }
-    let named = place?.transactions.lists.get(&segment.base_offset);
+    let named = place?.transactions().lists.get(&segment.base_offset);
     let named = named.copied().unwrap_or_default();
     let told = |it: Summary| format!("{} entries with CRC {:#010x}", it.entries, it.crc);
     (named != verdict.summary).then(|| {

@@ -46,7 +46,7 @@ fn readable(segments: &[SegmentOverview]) -> LogExtent<'_> {
     LogExtent {
         segments,
         log_start: segments[0].base_offset,
-        last_stable_offset: segments[segments.len() - 1].end_offset,
+        high_watermark: segments[segments.len() - 1].end_offset,
     }
 }
 
@@ -127,7 +127,7 @@ fn the_active_segment_goes_when_all_of_it_is_to_go() {
 fn nothing_goes_that_cannot_be_read_yet() {
     let four = segments(4);
     let log = LogExtent {
-        last_stable_offset: Offset::new(29),
+        high_watermark: Offset::new(29),
         ..readable(&four)
     };
     let (retained, _) = apply(rules(Some(50), None), log, &[Some(90); 4]);
@@ -186,8 +186,8 @@ prop_compose! {
         }
         let within = |share: f64, from: i64| from + ((next - from) as f64 * share) as i64;
         let log_start = within(start, 0);
-        let last_stable_offset = within(readable, log_start);
-        (segments, ages, Offset::new(log_start), Offset::new(last_stable_offset))
+        let high_watermark = within(readable, log_start);
+        (segments, ages, Offset::new(log_start), Offset::new(high_watermark))
     }
 }
 
@@ -197,15 +197,15 @@ proptest! {
     /// once leaves nothing to do.
     #[test]
     fn only_what_the_rules_name_goes(
-        (segments, ages, log_start, last_stable_offset) in any_log(),
+        (segments, ages, log_start, high_watermark) in any_log(),
         max_age_ms in proptest::option::of(0_u64..200),
         max_bytes in proptest::option::of(0_u64..3000),
     ) {
         let rules = rules(max_age_ms, max_bytes);
-        let log = LogExtent { segments: &segments, log_start, last_stable_offset };
+        let log = LogExtent { segments: &segments, log_start, high_watermark };
         let (retained, _) = apply(rules, log, &ages);
         let start = retained.log_start;
-        prop_assert!(log_start <= start && start <= last_stable_offset);
+        prop_assert!(log_start <= start && start <= high_watermark);
         if start == log_start {
             prop_assert!(!retained.closes_active);
             return Ok(());

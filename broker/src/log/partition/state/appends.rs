@@ -173,12 +173,12 @@ impl LogState {
             .note_batch(&header, size, last_offset, batch.max_timestamp().get());
         if batch.producer_id().is_some() {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
-            if batch.is_transactional() {
-                self.note_transactional(&batch, base_offset, now_ms, run);
-                self.transactions.reach(next_offset);
-            } else {
+            if !batch.is_transactional() {
                 let is_new = self.producers.note(batch.header(), base_offset, now_ms);
                 run.new_producers += usize::from(is_new);
+            } else if !self.transactions.are_unknown() {
+                self.note_transactional(&batch, base_offset, now_ms, run);
+                self.transactions.reach(next_offset);
             }
         }
         self.marks.append_to(next_offset);

@@ -171,8 +171,14 @@ impl LogState {
         &self.transactions
     }
 
-    /// The next checkpoint may have to say something else of it.
-    pub(crate) fn list_was_rebuilt(&mut self) {
+    /// Takes what the batches tell of transactions that were unknown.
+    pub(crate) fn learn_transactions(&mut self, transactions: Transactions) {
+        self.transactions = transactions;
+        self.include_in_checkpoint();
+    }
+
+    /// The next checkpoint looks at it, even if nothing is appended.
+    pub(crate) fn include_in_checkpoint(&mut self) {
         self.revision += 1;
     }
 

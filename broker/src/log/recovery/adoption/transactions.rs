@@ -5,12 +5,14 @@
 //! whole or not at all, before anything speaks of the log: a start that is cut short reads them like the rest.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
 
 use super::{Adoption, Found, Whole};
 use crate::log::LogError;
+use crate::log::transactions::Scan;
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::runtime::unix_millis;
 
@@ -35,7 +37,9 @@ impl Adoption<'_> {
         files: &mut BTreeMap<Offset, u64>,
         found: &mut Found,
     ) -> Result<(), LogError> {
-        let markers = self.markers_for_open(found);
+        let last_epoch = found.epochs.last();
+        let epoch = last_epoch.map_or(LeaderEpoch::ZERO, |(epoch, _)| *epoch);
+        let markers = markers_for_open(&found.transactions, self.folder, found.next_offset, epoch);
         if markers.is_empty() {
             return Ok(());
         }
@@ -62,31 +66,35 @@ impl Adoption<'_> {
         found.segments.insert(base, whole);
         Ok(())
     }
+}
 
-    fn markers_for_open(&self, found: &Found) -> Vec<u8> {
-        let last_epoch = found.epochs.last();
-        let leader_epoch = last_epoch.map_or(LeaderEpoch::ZERO, |(epoch, _)| *epoch);
-        let now = Timestamp::new(unix_millis());
-        let mut markers = Vec::new();
-        for (offset, open) in (found.next_offset.get()..).zip(found.transactions.open()) {
-            let (producer_id, producer_epoch, first_offset) = open;
-            tracing::warn!(
-                folder = %self.folder.display(),
-                producer_id = producer_id.get(),
-                first_offset = first_offset.get(),
-                "a transaction was open when the other broker stopped: it is aborted, even if that broker \
-                 had decided to commit it"
-            );
-            let marker = EndMarker {
-                producer_id,
-                producer_epoch,
-                outcome: TransactionOutcome::Abort,
-                coordinator_epoch: 0,
-            };
-            let mut batch = marker.batch(now).to_vec();
-            patch_base_offset(&mut batch, Offset::new(offset), leader_epoch);
-            markers.extend(batch);
-        }
-        markers
+/// An abort marker for each transaction that another broker left open in a log that ends at `end`.
+pub(crate) fn markers_for_open(
+    scan: &Scan,
+    folder: &Path,
+    end: Offset,
+    leader_epoch: LeaderEpoch,
+) -> Vec<u8> {
+    let now = Timestamp::new(unix_millis());
+    let mut markers = Vec::new();
+    for (offset, open) in (end.get()..).zip(scan.open()) {
+        let (producer_id, producer_epoch, first_offset) = open;
+        tracing::warn!(
+            folder = %folder.display(),
+            producer_id = producer_id.get(),
+            first_offset = first_offset.get(),
+            "a transaction was open when the other broker stopped: it is aborted, even if that broker \
+             had decided to commit it"
+        );
+        let marker = EndMarker {
+            producer_id,
+            producer_epoch,
+            outcome: TransactionOutcome::Abort,
+            coordinator_epoch: 0,
+        };
+        let mut batch = marker.batch(now).to_vec();
+        patch_base_offset(&mut batch, Offset::new(offset), leader_epoch);
+        markers.extend(batch);
     }
+    markers
 }

@@ -268,3 +268,22 @@ fn a_checkpoint_goes_on_where_a_list_finds_no_room() {
     });
     assert_eq!(lists(&platter), [(list(0), bytes_of(&[[1, 0, 1, 2]]))]);
 }
+
+#[test]
+fn no_segment_goes_while_the_lists_are_being_filed() {
+    let mut simulator = Simulator::new(1);
+    overlapping(&mut simulator);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let rig = started(&disk).await;
+        let log = &rig.logs[&0];
+        let before = log.segments();
+        let filing = log.hold_lists().await;
+        let last = before.last().unwrap().base_offset;
+        log.advance_log_start(last).await.unwrap();
+        assert_eq!(log.segments()[0], before[0]);
+        drop(filing);
+        rig.shard.checkpoint_now().await.unwrap();
+        assert_eq!(log.segments()[0].base_offset, last);
+    });
+}

@@ -3,13 +3,15 @@
 use std::path::Path;
 
 use corelog_protocol::record::patch_base_offset;
-use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_protocol::{LeaderEpoch, Offset, ShardId};
 
+use super::append_all;
 use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
 use super::lists::{bytes_of, list};
 use crate::log::checkpoint::format::Checkpoint;
-use crate::log::tests::rig::{Rig, partition, small_options, start, storage};
+use crate::log::tests::rig::{Rig, partition, small_options, start, storage, synced};
+use crate::log::transactions::Checkpointed;
 use crate::log::{LogConfig, LogError, ShardFile};
 use crate::runtime::{Simulator, Storage};
 
@@ -107,7 +109,6 @@ fn the_power_may_go_between_any_two_steps_of_taking_over() {
     }
 }
 
-/// A checkpoint of format 3 names no list, and Kafka's lie in the folders that were taken over then.
 #[test]
 fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
     let mut simulator = Simulator::new(3);
@@ -128,6 +129,121 @@ fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
     platter.put(&path, &checkpoint.encode()).unwrap();
     let (checkpoint, _) = simulator.run(serve_and_close());
     assert_eq!(checkpoint.partitions[&partition(0)].transactions, named);
+}
+
+/// Stops a broker whose log holds these batches, and has its checkpoint say of transactions what one of
+/// format 3 does. It knows no producer, as after taking over.
+fn from_format_3(simulator: &mut Simulator, batches: &[(i64, Kind)]) -> History {
+    let (disk, platter) = (storage(simulator), simulator.disk());
+    let mut history = History::default();
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+        append_all(&rig.logs[&0], &mut history, batches).await;
+        rig.shard.close().await.unwrap();
+    });
+    simulator.kill();
+    let path = ShardFile::Checkpoint.path(ShardId::new(0));
+    let mut checkpoint = Checkpoint::decode(&platter.contents(&path).unwrap()).unwrap();
+    let start = checkpoint.partitions.get_mut(&partition(0)).unwrap();
+    start.transactions = Checkpointed::unknown();
+    start.producers.clear();
+    platter.put(&path, &checkpoint.encode()).unwrap();
+    history
+}
+
+const LEFT_BY_KAFKA: [(i64, Kind); 5] = [
+    (2, Transactional),
+    (1, Transactional),
+    (2, ABORT),
+    (2, Transactional),
+    (2, COMMIT),
+];
+
+/// The marker that opening appends for producer 1.
+fn abort_the_open_one(history: &mut History) {
+    let sent = Sent {
+        id: 1,
+        epoch: 0,
+        kind: ABORT,
+        key: 0,
+    };
+    history.send(sent, 0);
+}
+
+#[test]
+fn an_upgrade_aborts_what_kafka_left_open_whenever_the_power_goes() {
+    let mut simulator = Simulator::new(5);
+    let mut history = from_format_3(&mut simulator, &LEFT_BY_KAFKA);
+    abort_the_open_one(&mut history);
+    let (disk, restore) = (storage(&simulator), simulator.disk().snapshot());
+    for steps in 1.. {
+        restore();
+        let has_started = simulator
+            .run_steps(steps, assert_is_served(&disk, &history))
+            .is_some();
+        simulator.crash();
+        simulator.run(async { drop(assert_is_served(&disk, &history).await) });
+        simulator.kill();
+        if has_started {
+            assert!(steps > 50, "a start of {steps} steps");
+            break;
+        }
+    }
+}
+
+#[test]
+fn what_kafka_aborted_stays_hidden_after_an_upgrade_an_abort_and_a_kill() {
+    let mut simulator = Simulator::new(6);
+    let mut history = from_format_3(&mut simulator, &LEFT_BY_KAFKA);
+    abort_the_open_one(&mut history);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let rig = assert_is_served(&disk, &history).await;
+        let ours = [(7, Transactional), (7, ABORT)];
+        append_all(&rig.logs[&0], &mut history, &ours).await;
+        synced(&rig.logs[&0]).await;
+    });
+    simulator.kill();
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+        check_reads(&rig.logs[&0], &history, 1 << 20).await.unwrap();
+    });
+    let all = bytes_of(&[[2, 0, 2, 1], [1, 1, 5, 6], [7, 6, 7, 8]]);
+    assert_eq!(simulator.disk().contents(&list(0)), Some(all));
+}
+
+/// The open transaction shows whether the log was read.
+#[test]
+fn an_upgrade_reads_only_logs_with_files_of_kafka_s() {
+    for (file, end) in [("snapshot", 2), ("unrelated", 1)] {
+        let mut simulator = Simulator::new(7);
+        from_format_3(&mut simulator, &[(1, Transactional)]);
+        let (disk, path) = (storage(&simulator), list(1).with_extension(file));
+        simulator.disk().put(&path, b"producers").unwrap();
+        simulator.run(async {
+            let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+            assert_eq!(rig.logs[&0].log_end_offset().get(), end);
+        });
+    }
+}
+
+#[test]
+fn a_transaction_that_is_opened_right_after_an_upgrade_outlives_a_kill() {
+    let mut simulator = Simulator::new(8);
+    let mut history = from_format_3(&mut simulator, &[(3, Plain)]);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let rig = start(disk.clone(), small_options(), &[LogConfig::default()]).await;
+        let ours = [(7, Transactional), (7, ABORT), (8, Transactional)];
+        append_all(&rig.logs[&0], &mut history, &ours).await;
+        synced(&rig.logs[&0]).await;
+    });
+    simulator.kill();
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+        assert_eq!(rig.logs[&0].first_unstable_offset(), Some(Offset::new(3)));
+        check_reads(&rig.logs[&0], &history, 1 << 20).await.unwrap();
+    });
 }
 
 #[test]
