@@ -63,6 +63,7 @@ fn run_seeds(first_epoch: i16) {
         seen.add(&counts.unwrap_or_else(|fault| panic!("seed {seed}: {fault}")));
     }
     println!("{count} seeds: {seen:?}");
+    assert_eq!(seen.new_ids > 0, first_epoch == LATE_EPOCH);
     assert!(
         count < SEEDS_THAT_SEE_ALL || seen.has_all(),
         "too little happened: {seen:?}"
@@ -124,15 +125,19 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     for _ in 0..world.draw(2..4) {
         let longest = Duration::from_millis(world.draw(20..250));
         simulator.run_until(longest, async {
-            let reads_fail = trouble(&world, &disk);
+            let trouble = plant_trouble(&world, &disk);
             if let Some(broker) = Broker::start(&storage, &world).await {
                 // Not before: a start takes a partition out of service whose files it cannot read.
-                if reads_fail {
+                if trouble == Some(Operation::Read) {
                     disk.fail_nth(Operation::Read, world.draw(1..100), Fault::Device);
                 }
                 broker.compact(Duration::from_millis(5));
                 world.serve(broker.routers());
                 select(&mut clients, pin!(world.moment_to_stop())).await;
+            } else if trouble.is_none_or(|it| it == Operation::Read) {
+                world
+                    .model()
+                    .fail("the broker does not start on a sound disk".to_owned());
             }
         });
         stop(&mut simulator, &world)?;
@@ -167,13 +172,14 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     Ok(counts)
 }
 
-/// Lets something go wrong with the disk in this life of the broker, or nothing. True if that is to be a read.
-fn trouble(world: &Rc<World>, disk: &SimulatedDisk) -> bool {
-    match world.draw(0..12) {
-        0 => disk.fail_nth(Operation::SyncData, world.draw(1..200), Fault::Device),
-        1 => disk.fail_nth(Operation::Write, world.draw(1..300), Fault::Device),
-        2 => return true,
-        3 => {
+/// Lets something go wrong with the disk in this life of the broker, or nothing. A read that is to fail is left
+/// to the caller.
+fn plant_trouble(world: &Rc<World>, disk: &SimulatedDisk) -> Option<Operation> {
+    use Operation::{Allocate, Read, SyncData, Write};
+    let operation = *[SyncData, Write, Read, Allocate].get(world.draw(0..12) as usize)?;
+    match operation {
+        Read => {}
+        Allocate => {
             let (world, disk) = (Rc::clone(world), disk.clone());
             spawn(async move {
                 sleep(Duration::from_millis(world.draw(10..60))).await;
@@ -183,9 +189,9 @@ fn trouble(world: &Rc<World>, disk: &SimulatedDisk) -> bool {
             })
             .detach();
         }
-        _ => {}
+        _ => disk.fail_nth(operation, world.draw(1..200), Fault::Device),
     }
-    false
+    Some(operation)
 }
 
 fn stop(simulator: &mut Simulator, world: &World) -> Result<(), String> {

@@ -2,11 +2,12 @@
 //!
 //! - A transaction has one outcome, whoever is told or shown it, and when. It is committed only if its
 //!   producer asked for that.
-//! - A record has one place and one offset.
+//! - A record has one place and one offset, and no committed reader passes a committed one by.
 //! - Last stable offsets and the group's offsets never go back.
 //! - In the end a committed transaction is there whole, and each input has one output.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use corelog_protocol::{ErrorCode, TransactionOutcome};
 
@@ -76,6 +77,8 @@ pub(super) struct Counts {
     stale_members: u64,
     pub(super) rebalances: u64,
     pub(super) late_requests: u64,
+    /// Producers whose epochs ran out.
+    pub(super) new_ids: u64,
     /// Of the simulator's steps.
     pub(super) trace: u64,
 }
@@ -110,6 +113,7 @@ impl Counts {
     }
 
     pub(super) fn add(&mut self, other: &Self) {
+        self.new_ids += other.new_ids;
         for (sum, count) in self.all().into_iter().zip(other.clone().all()) {
             *sum += *count;
         }
@@ -126,6 +130,8 @@ pub(super) struct Model {
     /// The highest last stable offset that was shown, and in which life of the broker.
     stable: BTreeMap<Place, (i64, u32)>,
     offsets_of_the_group: BTreeMap<i32, i64>,
+    /// How many committed records readers found between two offsets.
+    spans: Vec<(Place, Range<i64>, usize)>,
     /// The first.
     fault: Option<String>,
     pub(super) counts: Counts,
@@ -218,6 +224,10 @@ impl Model {
         }
     }
 
+    pub(super) fn shown_all(&mut self, place: Place, offsets: Range<i64>, records: usize) {
+        self.spans.push((place, offsets, records));
+    }
+
     /// What the last stable offset is at least. Records without a transaction may not outlive the broker.
     pub(super) fn stable(&self, place: Place, life: u32) -> i64 {
         let known = self.stable.get(&place);
@@ -265,6 +275,15 @@ impl Model {
 
     pub(super) fn check_the_end(&mut self, everything: &Everything) -> Result<Counts, String> {
         self.fault()?;
+        for (place, offsets, shown) in &self.spans {
+            let below = |end| everything[place].partition_point(|(offset, _)| *offset < end);
+            let held = below(offsets.end) - below(offsets.start);
+            if held != *shown {
+                return Err(format!(
+                    "{place:?} holds {held} records at {offsets:?}, and showed {shown}"
+                ));
+            }
+        }
         let mut counts = self.counts.clone();
         let found: BTreeSet<Value> = everything
             .values()
@@ -275,7 +294,7 @@ impl Model {
         let mut last: BTreeMap<(Place, u8), (Option<i64>, Value)> = BTreeMap::new();
         for (number, transaction) in self.transactions.iter().enumerate() {
             if !matches!(transaction.outcome, Some((TransactionOutcome::Commit, _))) {
-                counts.aborted += 1;
+                counts.aborted += u64::from(transaction.outcome.is_some());
                 continue;
             }
             counts.committed += 1;

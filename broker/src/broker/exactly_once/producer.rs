@@ -266,6 +266,7 @@ impl Producer {
     }
 
     fn go_on_as(&mut self, identity: Identity) {
+        self.world.model().counts.new_ids += u64::from(identity.id != self.identity.id);
         self.identity = identity;
         self.sequences.take();
     }

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::record::{EndMarker, split_batches};
-use corelog_protocol::{IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome};
+use corelog_protocol::{
+    ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome,
+};
 use futures_util::future::{join, join_all, join4};
 
 use super::member::ask_group;
@@ -18,6 +20,9 @@ use crate::partition::{FetchCommand, Marks, Refusal};
 use crate::runtime::now;
 
 use IsolationLevel::{ReadCommitted, ReadUncommitted};
+
+/// Stands for any refusal of a fetch that has no reason, and ends its repetitions.
+const WRONGLY_REFUSED: ErrorCode = ErrorCode::UnknownServerError;
 
 /// What one fetch brought.
 pub(super) struct Read {
@@ -59,13 +64,13 @@ async fn read_again(world: &Rc<World>, place: Place) {
     }
 }
 
-/// Reads of any size, anywhere, at either level.
+/// Reads of any size, anywhere and a little beyond what is stable, at either level.
 async fn rove(world: &Rc<World>) {
     let (wire, places) = (Wire::new(world), all_places().collect::<Vec<_>>());
     loop {
         let place = world.pick(&places);
         let stable = world.model().stable(place, world.life());
-        let from = world.draw(0..stable as u64 + 1) as i64;
+        let from = world.draw(0..stable as u64 + 4) as i64;
         let isolation = world.pick(&[ReadCommitted, ReadCommitted, ReadUncommitted]);
         let bytes = 1 << world.draw(0..15);
         let _ = read(world, &wire, place, from, isolation, bytes, false).await;
@@ -108,13 +113,33 @@ pub(super) async fn read(
         };
         async move {
             let outcome = router.fetch(command).await;
+            if let Err(refusal) = &outcome.result {
+                let is_beyond = outcome
+                    .marks
+                    .is_some_and(|it| from > it.high_watermark.get());
+                let is_wrong = match refusal.code {
+                    ErrorCode::OffsetOutOfRange => !is_beyond,
+                    // No byte is ever damaged here.
+                    ErrorCode::CorruptMessage => true,
+                    code => !code.is_retriable(),
+                };
+                if is_wrong {
+                    return Err(Refusal::new(WRONGLY_REFUSED, format!("{refusal:?}")));
+                }
+            }
             let fetched = outcome
                 .result?
                 .map(|data| data.slices().collect::<Vec<_>>().concat());
             Ok((fetched, outcome.marks.unwrap()))
         }
     });
-    let (fetched, marks) = answer.await?;
+    let (fetched, marks) = answer.await.inspect_err(|refusal| {
+        if refusal.code == WRONGLY_REFUSED {
+            world
+                .model()
+                .fail(format!("{place:?} at {from}: {}", refusal.message));
+        }
+    })?;
     let mut model = world.model();
     let stable = marks.last_stable_offset.get();
     model.shown_stable(place, stable, least, life, world.life());
@@ -125,6 +150,8 @@ pub(super) async fn read(
         marks,
     };
     let (mut listed, mut aborted) = (fetched.aborted, BTreeSet::new());
+    // What lies below a transaction's stable batch is flushed.
+    let mut lasting = from;
     for batch in split_batches(&fetched.data).map(Result::unwrap) {
         found.next = batch.next_offset().get();
         if isolation == ReadCommitted && found.next > stable {
@@ -136,6 +163,7 @@ pub(super) async fn read(
         let Some(producer) = batch.producer_id() else {
             continue;
         };
+        lasting = found.next;
         let begun = listed.extract_if(.., |it| it.first_offset <= batch.last_offset());
         aborted.extend(begun.map(|it| it.producer_id));
         if batch.is_control() {
@@ -168,6 +196,9 @@ pub(super) async fn read(
                 found.records.push((offset, value));
             }
         }
+    }
+    if isolation == ReadCommitted && place.0 != Topic::Table && lasting > from {
+        model.shown_all(place, from..lasting, found.records.len());
     }
     Ok(found)
 }
