@@ -124,7 +124,7 @@ impl ShardLog {
                 log.mend_lists(doubtful).await;
                 None
             }
-            Lists::Unknown(files) => Some(Learning::read(&log, files).await?),
+            Lists::Unknown(files) => Some(Learning::read(self, &log, files).await?),
         };
         self.logs().insert(&log);
         resources.disk_room.provide_for_logs(self.logs().len());
@@ -138,8 +138,7 @@ impl ShardLog {
             self.checkpoint_now().await?;
             folder::claim_if_free(&resources.storage, id, log.folder()).await?;
         } else if let Some(learning) = learning {
-            learning.finish(&log).await?;
-            self.checkpoint_now().await?;
+            learning.finish(self, &log).await?;
         } else if lists::are_misnamed(&log) {
             // A replay would write to their files where the checkpoint says that they end.
             self.checkpoint_now().await?;

@@ -10,10 +10,12 @@ use super::history::Kind::{Plain, Transactional};
 use super::history::{ABORT, COMMIT, History, Kind, Sent, check_reads};
 use super::lists::{bytes_of, list};
 use crate::log::checkpoint::format::Checkpoint;
-use crate::log::tests::rig::{Rig, partition, small_options, start, storage, synced};
+use crate::log::tests::rig::{
+    MEMORY, Rig, known, partition, small_options, start, storage, synced,
+};
 use crate::log::transactions::Checkpointed;
-use crate::log::{LogConfig, LogError, ShardFile};
-use crate::runtime::{Simulator, Storage};
+use crate::log::{LogConfig, LogError, ShardFile, ShardLog, recover};
+use crate::runtime::{BufferPool, Simulator, Storage};
 
 /// The bytes of the next segment.
 fn segment(history: &mut History, batches: &[(i64, Kind)]) -> Vec<u8> {
@@ -134,10 +136,18 @@ fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
 /// Stops a broker whose log holds these batches, and has its checkpoint say of transactions what one of
 /// format 3 does. It knows no producer, as after taking over.
 fn from_format_3(simulator: &mut Simulator, batches: &[(i64, Kind)]) -> History {
+    from_format_3_with(simulator, LogConfig::default(), batches)
+}
+
+fn from_format_3_with(
+    simulator: &mut Simulator,
+    config: LogConfig,
+    batches: &[(i64, Kind)],
+) -> History {
     let (disk, platter) = (storage(simulator), simulator.disk());
     let mut history = History::default();
     simulator.run(async {
-        let rig = start(disk, small_options(), &[LogConfig::default()]).await;
+        let rig = start(disk, small_options(), &[config]).await;
         append_all(&rig.logs[&0], &mut history, batches).await;
         rig.shard.close().await.unwrap();
     });
@@ -244,6 +254,84 @@ fn a_transaction_that_is_opened_right_after_an_upgrade_outlives_a_kill() {
         assert_eq!(rig.logs[&0].first_unstable_offset(), Some(Offset::new(3)));
         check_reads(&rig.logs[&0], &history, 1 << 20).await.unwrap();
     });
+}
+
+/// A shard whose log is not open yet, and what opens it and tells where it ends.
+async fn before_opening(disk: Storage) -> impl AsyncFn() -> Result<i64, LogError> {
+    let recovered = recover(&disk, &known(1)).await.unwrap();
+    let (pool, id) = (BufferPool::new(MEMORY), ShardId::new(0));
+    let shard = ShardLog::start(disk, pool, small_options(), id, recovered.generation);
+    let shard = shard.await.unwrap();
+    async move || {
+        let found = recovered.partitions.get(&partition(0)).cloned();
+        let log = shard.open_partition(partition(0), "topic-0", LogConfig::default(), found);
+        Ok(log.await?.log_end_offset().get())
+    }
+}
+
+#[test]
+fn damage_stops_an_upgrade_only_where_there_is_a_sign_of_transactions() {
+    for (last, file, is_served) in [
+        (Plain, "snapshot", true),
+        (Transactional, "snapshot", false),
+        (Plain, "txnindex", false),
+    ] {
+        let mut simulator = Simulator::new(9);
+        let one_batch_each = LogConfig {
+            segment_bytes: 130,
+            ..LogConfig::default()
+        };
+        from_format_3_with(
+            &mut simulator,
+            one_batch_each,
+            &[(3, Plain), (3, Plain), (1, last)],
+        );
+        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let (sign, first) = (list(0).with_extension(file), list(0).with_extension("log"));
+        platter.put(&sign, &bytes_of(&[[2, 0, 0, 1]])).unwrap();
+        let mut bytes = platter.contents(&first).unwrap();
+        bytes[16] = 9; // the batch's version
+        platter.put(&first, &bytes).unwrap();
+        let opened = simulator.run(async {
+            let open = before_opening(disk).await;
+            open().await
+        });
+        if is_served {
+            assert_eq!(opened.unwrap(), 3);
+        } else {
+            let error = opened.unwrap_err();
+            assert!(matches!(error, LogError::Io { .. }) && !error.may_pass());
+            assert!(
+                error.to_string().contains("`corelog log repair`"),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[test]
+fn on_a_full_disk_an_upgrade_postpones_only_logs_with_transactions() {
+    for (batches, is_postponed, end) in [
+        (&[(3, Plain)][..], false, 1),
+        (&[(2, Transactional), (2, ABORT)], true, 2),
+        (&LEFT_BY_KAFKA, true, 6),
+    ] {
+        let mut simulator = Simulator::new(10);
+        from_format_3(&mut simulator, batches);
+        let (disk, platter) = (storage(&simulator), simulator.disk());
+        let sign = list(1).with_extension("snapshot");
+        platter.put(&sign, b"producers").unwrap();
+        simulator.run(async {
+            let open = before_opening(disk).await;
+            platter.leave_room(Some(0));
+            if is_postponed {
+                let error = open().await.unwrap_err();
+                assert!(error.may_pass(), "{error}");
+                platter.leave_room(None);
+            }
+            assert_eq!(open().await.unwrap(), end);
+        });
+    }
 }
 
 #[test]
