@@ -15,6 +15,7 @@ mod cores;
 mod description;
 #[cfg(test)]
 mod document;
+mod internal_topics;
 mod layers;
 mod listen_address;
 mod meant;
@@ -35,6 +36,7 @@ pub use chosen::Chosen;
 pub use contradiction::Contradiction;
 pub use cores::{Cores, CoresError};
 pub use description::{ConfigDescription, ValueSource, ValueType};
+pub(crate) use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;
 pub use table::{InvalidValue, Key};

@@ -15,6 +15,7 @@ mod settings_owner;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use crate::config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub(crate) use codec::{RecordError, decode_record, encode_record};
 pub(crate) use defaults::BrokerDefaults;
 pub(crate) use image::{ApplyError, MetadataImage, PartitionImage, TopicImage};
@@ -25,12 +26,6 @@ pub(crate) use settings_owner::SettingsOwner;
 /// The longest name of a topic, in bytes: a partition's folder is named after its topic, and file names end
 /// at 255 bytes.
 pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
-
-/// The topic where groups keep their offsets and members. Only coordinators write to it.
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// The topic where the state of transactional ids is kept. Only coordinators write to it.
-pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// True for the names of topics that the cluster keeps for itself.
 pub(crate) fn is_internal(topic: &str) -> bool {

@@ -13,11 +13,11 @@ use std::pin::pin;
 use corelog_protocol::{LeaderEpoch, Offset};
 use futures_util::future::{Either, select};
 
+use crate::config::OFFSETS_TOPIC;
 use crate::log::partition::{PartitionLog, PartitionStart};
 use crate::log::recovery::adoption::markers_for_open;
 use crate::log::transactions::{Aborted, AbortedList, EXTENSION, Scan, Summary, Transactions};
 use crate::log::{AppendError, LogError, ReadError, ShardLog};
-use crate::metadata::OFFSETS_TOPIC;
 use crate::runtime::{DirEntry, is_short_of_files};
 
 /// Of the file in which Kafka keeps its producers, whenever it closes a segment or stops.

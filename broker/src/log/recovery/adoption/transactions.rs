@@ -11,9 +11,9 @@ use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp, TransactionOutcome};
 
 use super::{Adoption, Found, Whole};
+use crate::config::TRANSACTIONS_TOPIC;
 use crate::log::LogError;
 use crate::log::transactions::Scan;
-use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::runtime::unix_millis;
 
 impl Adoption<'_> {
