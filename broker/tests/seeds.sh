@@ -15,7 +15,8 @@ if [ "$seeds" -ge 5000 ]; then
     selection=(--profile seeds --package corelog-broker)
 elif [ "$seeds" -ge 300 ]; then
     # Only the broker is compiled once more, and optimised a little.
-    selection+=(--config profile.dev.package.corelog-broker.opt-level=1)
+    selection+=(--config profile.dev.package.corelog-broker.opt-level=1
+        --config profile.dev.package.corelog-broker.debug=false)
 fi
 cargo test "${selection[@]}" --locked --lib --no-run
 
