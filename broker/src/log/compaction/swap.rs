@@ -9,7 +9,7 @@
 //! 4. `.log.swap` takes the name of the first source's log. The folder is synced.
 //! 5. The new indexes and checksums are written; a log is right without.
 //!
-//! A start removes what ends in `.cleaned` and goes on from step 3 with what ends in `.swap`. A
+//! A start removes what ends in `.cleaned` and goes on from the sync of step 2 with what ends in `.swap`. A
 //! cleaned segment ends at the same offset as its last source, so its own last offset tells which
 //! segments it replaces. Kafka's names and Kafka's order (`LogSegments`, `UnifiedLog.replaceSegments`).
 //!
@@ -275,6 +275,9 @@ async fn complete(
         .filter_map(|entry| base_offset_of(&entry.name))
         .filter(|other| *other > base && *other < walked.next_offset);
     let sources = std::iter::once(base).chain(replaced);
+    // The process may have died in step 2. A power cut could then take the new name and keep the removals.
+    let synced = storage.sync_dir(folder).await;
+    synced.map_err(LogError::io("sync", folder))?;
     let removed = remove_sources(storage, folder, sources).await;
     removed.map_err(LogError::io("remove from", folder))?;
     let renamed = storage.rename(&swap, &log).await;
