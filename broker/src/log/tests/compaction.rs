@@ -8,15 +8,17 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::record::{BatchBuilder, Header, split_batches};
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
+use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::rig::{EPOCH, Rig, small_options, start_any, storage};
+use super::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
 use super::workload::{Stop, seeds};
 use crate::log::canary::{Canary, plant};
 use crate::log::{CompactionConfig, CompactionOptions, LogConfig, LogOptions, PartitionLog};
@@ -375,6 +377,72 @@ fn no_crash_during_a_compaction_loses_a_value_or_brings_one_back() {
         }
     }
     assert!(removed > 0, "nothing was compacted");
+}
+
+/// The process died when the new segment had just got its name, which no sync had covered. The next start removed
+/// the sources, and the power went: the removals stayed and the name did not.
+#[test]
+fn a_start_makes_the_new_segment_durable_before_it_removes_the_sources() {
+    let mut interrupted = 0;
+    for seed in seeds(SEEDS) {
+        let mut plan = plan(&mut StdRng::seed_from_u64(seed));
+        plan.configs.truncate(1);
+        // Segments that are closed for their age, so that several become one.
+        plan.configs[0].segment_bytes = 1 << 20;
+        plan.configs[0].segment_age = Duration::from_millis(1);
+        plan.options.open_files = 8;
+        plan.options.compaction.map_bytes = 1 << 20;
+        let mut simulator = Simulator::new(seed);
+        let (disk, platter, models) = (storage(&simulator), simulator.disk(), [Rc::default()]);
+        let count = |extension: &str| {
+            let files = platter.files().into_iter();
+            let files = files.filter(|(path, _)| path.starts_with("data"));
+            files
+                .filter(|(path, _)| path.extension().is_some_and(|it| it == extension))
+                .count()
+        };
+        let until = async |has_come: &dyn Fn() -> bool| {
+            while !has_come() {
+                sleep(Duration::from_micros(50)).await;
+            }
+        };
+        let longest = Duration::from_secs(2);
+        simulator.run_until(longest, async {
+            let rig = start_checked(&disk, &plan, &models, "at first")
+                .await
+                .unwrap();
+            let (log, mut random) = (&rig.logs[&0], StdRng::seed_from_u64(seed));
+            while log.segments().len() < 6 {
+                append_one(log, &models[0], 100, &mut random).await;
+                sleep(Duration::from_millis(2)).await;
+                log.roll_if_due().await;
+            }
+            // A replay would sync the folder for reasons of its own.
+            synced(log).await;
+            rig.shard.checkpoint_now().await.unwrap();
+            let compact = async { while compact_once(&rig).await {} };
+            let is_named = || count("swap") > 0;
+            select(pin!(compact), pin!(until(&is_named))).await;
+        });
+        simulator.kill();
+        let logs = count("log");
+        let stopped = simulator.run_until(longest, async {
+            let start = start_any(disk.clone(), plan.options.clone(), &plan.configs);
+            let is_removing = || count("log") < logs;
+            select(pin!(start), pin!(until(&is_removing))).await;
+            is_removing()
+        });
+        interrupted += usize::from(stopped == Some(true));
+        simulator.crash();
+        let context = format!("seed {seed}");
+        let checked = simulator.run(async {
+            start_checked(&disk, &plan, &models, &context)
+                .await
+                .map(drop)
+        });
+        checked.unwrap_or_else(|fault| panic!("{fault}"));
+    }
+    assert!(interrupted > 0, "no start had sources to remove");
 }
 
 #[test]

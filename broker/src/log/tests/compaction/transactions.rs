@@ -306,7 +306,7 @@ async fn run_load(rig: &Rig, history: &Rc<RefCell<History>>, keys: u32, seed: u6
             sleep(Duration::from_micros(random.random_range(1..5000))).await;
         }
     };
-    let both = futures_util::future::select(Box::pin(compactor), Box::pin(reader));
+    let both = select(Box::pin(compactor), Box::pin(reader));
     both.await.factor_first().0
 }
 
