@@ -8,15 +8,12 @@ cd "$(dirname "$0")/../.."
 seeds=$1 first=${2:-0} tests=("${@:3}")
 # A seed takes the memory that the last one has freed.
 export MIMALLOC_PURGE_DELAY=-1
-# That of .ci/run: nothing is compiled once more.
-selection=(--workspace ${CORELOG_TEST_FEATURES:+--features "$CORELOG_TEST_FEATURES"})
-if [ "$seeds" -ge 5000 ]; then
+if [ "$seeds" -ge "${CORELOG_TEST_OPTIMISE_FROM:-500}" ]; then
     # Optimised code is worth its compilation, which takes five minutes or more.
     selection=(--profile seeds --package corelog-broker)
-elif [ "$seeds" -ge 300 ]; then
-    # Only the broker is compiled once more, and optimised a little.
-    selection+=(--config profile.dev.package.corelog-broker.opt-level=1
-        --config profile.dev.package.corelog-broker.debug=false)
+else
+    # That of .ci/run: nothing is compiled once more.
+    selection=(--workspace ${CORELOG_TEST_FEATURES:+--features "$CORELOG_TEST_FEATURES"})
 fi
 cargo test "${selection[@]}" --locked --lib --no-run
 

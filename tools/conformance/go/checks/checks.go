@@ -106,7 +106,7 @@ func newTopicWith(configs map[string]string, what string, partitions int) (strin
 		return topic, err
 	}
 	// Apache Kafka's controller answers before its brokers know of the topic.
-	return topic, eventually("the topic is known", func() (bool, error) {
+	return topic, Eventually("the topic is known", func() (bool, error) {
 		all, err := client.Topics()
 		return all[topic] == partitions, err
 	})
@@ -294,7 +294,7 @@ func twoShareAndOneLeaves(join func(group, topic string, read func(string)) (fun
 			return err
 		}
 		sent = append(sent, values...)
-		return eventually("all is read", func() (bool, error) {
+		return Eventually("all is read", func() (bool, error) {
 			return len(first.all())+len(second.all()) >= len(sent), nil
 		})
 	}
@@ -335,7 +335,7 @@ func goesOn() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if err := eventually("all is read", func() (bool, error) { return len(member.all()) >= len(sent), nil }); err != nil {
+		if err := Eventually("all is read", func() (bool, error) { return len(member.all()) >= len(sent), nil }); err != nil {
 			return "", err
 		}
 		if err := leave(); err != nil {
@@ -376,7 +376,7 @@ func topics() (string, error) {
 		return "", err
 	}
 	// Some clients keep what they know of topics for a while.
-	if err := eventually("the topic has 5 partitions", func() (bool, error) {
+	if err := Eventually("the topic has 5 partitions", func() (bool, error) {
 		all, err := client.Topics()
 		return all[topic] == 5, err
 	}); err != nil {
@@ -385,7 +385,7 @@ func topics() (string, error) {
 	if err := client.DeleteTopic(topic); err != nil {
 		return "", err
 	}
-	return "", eventually("the topic is gone", func() (bool, error) {
+	return "", Eventually("the topic is gone", func() (bool, error) {
 		all, err := client.Topics()
 		return all[topic] == 0, err
 	})
@@ -400,7 +400,7 @@ func configs() (string, error) {
 		if err := client.AlterTopicConfig(topic, "retention.ms", expected); err != nil {
 			return "", err
 		}
-		if err := eventually("retention.ms is "+expected, func() (bool, error) {
+		if err := Eventually("retention.ms is "+expected, func() (bool, error) {
 			found, err := client.TopicConfig(topic, "retention.ms")
 			return found == expected, err
 		}); err != nil {

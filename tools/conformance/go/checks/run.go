@@ -146,7 +146,7 @@ func Unique(what string) string {
 }
 
 // Waits until the condition holds.
-func eventually(what string, condition func() (bool, error)) error {
+func Eventually(what string, condition func() (bool, error)) error {
 	deadline := time.Now().Add(waitLimit)
 	for {
 		holds, err := condition()

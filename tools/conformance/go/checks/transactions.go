@@ -147,7 +147,7 @@ func (it *story) follow(topic string, partition int, committed bool) *reading {
 
 func (it *story) hasRead(read *reading, values ...string) {
 	it.step("read", func() error {
-		late := eventually("all is read", func() (bool, error) { return len(read.all()) >= len(values), nil })
+		late := Eventually("all is read", func() (bool, error) { return len(read.all()) >= len(values), nil })
 		return errors.Join(late, equal("values", read.all(), values))
 	})
 }
@@ -242,7 +242,7 @@ func offsetsAcrossRebalances(it *story) {
 	it.sendPlain(to, 0, last)
 	reader := it.follow(to, 0, true)
 	it.step("the copy", func() error {
-		late := eventually("all is read", func() (bool, error) { return slices.Contains(reader.all(), last), nil })
+		late := Eventually("all is read", func() (bool, error) { return slices.Contains(reader.all(), last), nil })
 		return errors.Join(late, equal("values", slices.Sorted(slices.Values(reader.all())), append(sent, last)))
 	})
 }

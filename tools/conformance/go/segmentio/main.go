@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"corelog/conformance/checks"
@@ -192,8 +193,30 @@ func (it *client) Join(group, topic string, read func(string)) (func() error, er
 	}()
 	return func() error {
 		stop()
-		return <-done
-	}, nil
+		return errors.Join(<-done, it.settle(group, -1))
+	}, it.settle(group, +1)
+}
+
+// How many members each group is to have.
+var members sync.Map
+
+// Waits until the group has got over a member's coming or going. This client does not commit what it has in its
+// hands before it joins again, so records that are sent during a rebalance may be read twice.
+func (it *client) settle(group string, change int) error {
+	before, _ := members.LoadOrStore(group, 0)
+	expected := before.(int) + change
+	members.Store(group, expected)
+	return checks.Eventually("the group is stable", func() (bool, error) {
+		if expected == 0 {
+			return true, nil
+		}
+		answer, err := it.DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{group}})
+		if err != nil {
+			return false, err
+		}
+		found := answer.Groups[0]
+		return found.GroupState == "Stable" && len(found.Members) == expected, nil
+	})
 }
 
 func (it *client) Committed(group, topic string, partition int) (int64, error) {
