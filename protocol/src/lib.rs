@@ -41,6 +41,8 @@ mod partition;
 pub mod partitioner;
 mod position;
 pub mod record;
+#[cfg(feature = "serde")]
+mod serde_values;
 mod topic_id;
 
 pub use error_code::ErrorCode;
