@@ -7,6 +7,7 @@
 //! to it at once, on any core.
 
 mod applied;
+pub(crate) mod canary;
 mod command;
 mod decide;
 mod handle;
