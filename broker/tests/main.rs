@@ -5,6 +5,7 @@
 
 mod adding_partitions;
 mod bad_input;
+mod cluster;
 mod command_line;
 mod copied_folder;
 mod damaged_folder;

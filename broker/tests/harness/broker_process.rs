@@ -4,7 +4,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -15,6 +16,9 @@ use super::metrics::{Health, Metrics};
 
 /// Far beyond what a stop takes: its bounds add up to ten seconds with the default settings.
 const STOP_PATIENCE: Duration = Duration::from_secs(40);
+
+/// Far beyond what a start takes, also that of a whole cluster on a busy machine.
+const START_PATIENCE: Duration = Duration::from_secs(180);
 
 /// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names: a release build,
 /// which then need not be built for the tests as well.
@@ -39,12 +43,18 @@ fn speaks_of_journals(arguments: &[&str]) -> bool {
     arguments.iter().any(|argument| names_them(argument)) || file.is_some_and(|it| names_them(&it))
 }
 
-/// A running broker. Dropped, it is killed.
+/// A broker's process. Dropped, it is killed.
 pub(crate) struct BrokerProcess {
     child: Child,
-    ports: Ports,
-    /// Reads on, so that the broker never blocks on a full pipe.
-    output: Vec<JoinHandle<String>>,
+    data_dir: PathBuf,
+    /// Known once it serves.
+    ports: Option<Ports>,
+    /// Gets a message with the first line of standard output, and ends without one with the process.
+    first_line: Mutex<Receiver<()>>,
+    /// Its standard error so far.
+    said: Arc<Mutex<String>>,
+    /// They read on, so that the broker never blocks on a full pipe.
+    readers: Vec<JoinHandle<()>>,
 }
 
 /// A broker that ended instead of starting.
@@ -85,6 +95,11 @@ impl BrokerProcess {
         cores: usize,
         options: &[&str],
     ) -> Result<Self, Refused> {
+        Self::spawn(data_dir, cores, options).serving()
+    }
+
+    /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when others run.
+    pub(crate) fn spawn(data_dir: &Path, cores: usize, options: &[&str]) -> Self {
         Self::launch(Command::new(binary()), data_dir, cores, options)
     }
 
@@ -98,15 +113,10 @@ impl BrokerProcess {
         let mut limited = Command::new("prlimit");
         limited.arg(format!("--nofile={open_files}:{open_files}"));
         limited.arg(binary());
-        Self::launch(limited, data_dir, cores, options)
+        Self::launch(limited, data_dir, cores, options).serving()
     }
 
-    fn launch(
-        mut command: Command,
-        data_dir: &Path,
-        cores: usize,
-        options: &[&str],
-    ) -> Result<Self, Refused> {
+    fn launch(mut command: Command, data_dir: &Path, cores: usize, options: &[&str]) -> Self {
         let (environment, arguments): (Vec<&str>, Vec<&str>) = options
             .iter()
             .partition(|option| option.starts_with("CORELOG_"));
@@ -128,31 +138,69 @@ impl BrokerProcess {
             .stderr(Stdio::piped())
             .spawn()
             .expect("the broker's binary is built with the tests");
-        let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
+        let stdout = child.stdout.take().expect("piped");
         let stderr = child.stderr.take().expect("piped");
-        let errors = std::thread::spawn(move || read_all(stderr));
-        let mut first_line = String::new();
-        stdout.read_line(&mut first_line).unwrap();
-        if first_line.is_empty() {
-            let status = child.wait().unwrap();
-            let errors = errors.join().expect("reading does not panic");
-            return Err(Refused { status, errors });
-        }
-        let ports = std::fs::read(data_dir.join("ports.json")).unwrap();
-        Ok(Self {
+        let (came, first_line) = mpsc::sync_channel(1);
+        let said = Arc::new(Mutex::new(String::new()));
+        let heard = Arc::clone(&said);
+        let readers = vec![
+            read_lines(stdout, move |_| _ = came.try_send(())),
+            read_lines(stderr, move |line| heard.lock().unwrap().push_str(line)),
+        ];
+        Self {
             child,
-            ports: serde_json::from_slice(&ports).unwrap(),
-            output: vec![errors, std::thread::spawn(move || read_all(stdout))],
-        })
+            data_dir: data_dir.to_owned(),
+            ports: None,
+            first_line: Mutex::new(first_line),
+            said,
+            readers,
+        }
+    }
+
+    /// Waits until the broker serves, or tells why it ended instead.
+    pub(crate) fn serving(mut self) -> Result<Self, Refused> {
+        if self.ports.is_some() {
+            return Ok(self);
+        }
+        let first_line = self.first_line.get_mut().unwrap();
+        match first_line.recv_timeout(START_PATIENCE) {
+            Ok(()) => {
+                let ports = std::fs::read(self.data_dir.join("ports.json")).unwrap();
+                self.ports = Some(serde_json::from_slice(&ports).unwrap());
+                Ok(self)
+            }
+            Err(RecvTimeoutError::Disconnected) => Err(Refused {
+                status: self.child.wait().unwrap(),
+                errors: self.last_words(),
+            }),
+            Err(RecvTimeoutError::Timeout) => panic!("the broker neither serves nor ends"),
+        }
+    }
+
+    /// What the broker has written to standard error so far.
+    pub(crate) fn said(&self) -> String {
+        self.said.lock().unwrap().clone()
+    }
+
+    /// All that a broker which has ended wrote to standard error.
+    fn last_words(&mut self) -> String {
+        for reader in self.readers.drain(..) {
+            reader.join().expect("reading does not panic");
+        }
+        self.said()
+    }
+
+    fn ports(&self) -> &Ports {
+        self.ports.as_ref().expect("the broker serves")
     }
 
     pub(crate) fn native(&self) -> SocketAddr {
-        self.ports.native
+        self.ports().native
     }
 
     /// Where Kafka's clients connect first.
     pub(crate) fn kafka(&self) -> SocketAddr {
-        self.ports.kafka
+        self.ports().kafka
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -199,11 +247,11 @@ impl BrokerProcess {
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
-        Metrics::read(self.ports.http)
+        Metrics::read(self.ports().http)
     }
 
     pub(crate) fn health(&self) -> Health {
-        Health::read(self.ports.http)
+        Health::read(self.ports().http)
     }
 
     /// Asks for a clean stop (SIGTERM) and waits for the end. A broker that does not come to it is
@@ -225,12 +273,18 @@ impl BrokerProcess {
         let status = self.child.wait().unwrap();
         drop(ended);
         watchdog.join().unwrap();
-        let output = self.output.drain(..);
-        let text: String = output
-            .map(|output| output.join().expect("reading does not panic"))
-            .collect();
+        let text = self.last_words();
         assert!(!text.contains("panicked"), "{text}");
         (status, text)
+    }
+
+    /// Has the process stand still (SIGSTOP): its connections stay open, and nothing is answered.
+    pub(crate) fn pause(&self) {
+        signal(self.pid(), "STOP");
+    }
+
+    pub(crate) fn resume(&self) {
+        signal(self.pid(), "CONT");
     }
 
     /// Kills the broker with SIGKILL.
@@ -245,13 +299,10 @@ impl Drop for BrokerProcess {
         // Ended already after `stop` and `kill`; both calls then say so, harmlessly.
         drop(self.child.kill());
         drop(self.child.wait());
-        for output in self.output.drain(..) {
-            // A failing test shows what its broker said.
-            if let Ok(text) = output.join()
-                && std::thread::panicking()
-            {
-                eprintln!("{text}");
-            }
+        let text = self.last_words();
+        // A failing test shows what its broker said.
+        if std::thread::panicking() {
+            eprintln!("{}:\n{text}", self.data_dir.display());
         }
     }
 }
@@ -264,9 +315,17 @@ fn signal(pid: u32, name: &str) {
     assert!(sent.success());
 }
 
-fn read_all(mut from: impl Read) -> String {
-    let mut text = String::new();
-    // A broker that is killed may leave half a character behind.
-    drop(from.read_to_string(&mut text));
-    text
+/// Hands on each line as it comes, until the pipe ends.
+fn read_lines(
+    from: impl Read + Send + 'static,
+    mut take: impl FnMut(&str) + Send + 'static,
+) -> JoinHandle<()> {
+    std::thread::spawn(move || {
+        let (mut from, mut line) = (BufReader::new(from), Vec::new());
+        while from.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
+            // A broker that is killed may leave half a character behind.
+            take(&String::from_utf8_lossy(&line));
+            line.clear();
+        }
+    })
 }

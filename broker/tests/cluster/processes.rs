@@ -1,0 +1,178 @@
+//! Several brokers with one configuration file, and what can befall each.
+//!
+//! Brokers must know each other's addresses before they start, and find theirs free again at a restart. So each has an
+//! address of 127.0.0.0/8 that no other test uses, with a port that the system picked there. Outgoing connections come
+//! from 127.0.0.1 and take none of these ports.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use tempfile::TempDir;
+
+use crate::harness::{BrokerProcess, Refused};
+
+/// So that requests cross cores as well as brokers.
+const CORES: usize = 2;
+
+/// Few partitions of the cluster's own topics, which still reach every broker.
+const SETTINGS: &str = "offsets.topic.num.partitions = 6\n\
+                        transaction.state.log.num.partitions = 6\n";
+
+/// Dropped, it kills its brokers and removes their folders.
+pub(crate) struct Cluster {
+    running: BTreeMap<i32, BrokerProcess>,
+    addresses: BTreeMap<i32, SocketAddr>,
+    settings: String,
+    folder: TempDir,
+}
+
+impl Cluster {
+    /// Brokers 1 to `brokers`, all serving. `settings` are lines of their configuration file.
+    pub(crate) fn start(brokers: i32, settings: &str) -> Self {
+        let ids: Vec<i32> = (1..=brokers).collect();
+        let mut cluster = Self::plan(&ids, settings);
+        cluster.run(&ids);
+        cluster
+    }
+
+    /// A cluster whose file lists these brokers. None runs yet.
+    pub(crate) fn plan(listed: &[i32], settings: &str) -> Self {
+        let mut cluster = Self {
+            running: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            settings: settings.to_owned(),
+            folder: tempfile::tempdir().unwrap(),
+        };
+        cluster.list(listed);
+        cluster
+    }
+
+    /// Rewrites `cluster.nodes` in the file, for the starts to come.
+    pub(crate) fn list(&mut self, listed: &[i32]) {
+        let (nodes, settings) = (self.nodes(listed), &self.settings);
+        let text = format!("cluster.nodes = \"{nodes}\"\n{SETTINGS}{settings}\n");
+        std::fs::write(self.file(), text).unwrap();
+    }
+
+    /// `cluster.nodes` with these brokers.
+    pub(crate) fn nodes(&mut self, listed: &[i32]) -> String {
+        let nodes = listed
+            .iter()
+            .map(|&id| format!("{id}@{}", self.address(id)));
+        nodes.collect::<Vec<_>>().join(",")
+    }
+
+    /// Where the broker serves native clients and other brokers, whenever it runs.
+    pub(crate) fn address(&mut self, id: i32) -> SocketAddr {
+        *self.addresses.entry(id).or_insert_with(unused_address)
+    }
+
+    pub(crate) fn data_dir(&self, id: i32) -> PathBuf {
+        self.folder().join(format!("broker-{id}"))
+    }
+
+    /// For further files of a test.
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    fn file(&self) -> PathBuf {
+        self.folder().join("cluster.toml")
+    }
+
+    /// Starts these brokers, or starts them again, and waits until all of them serve.
+    pub(crate) fn run(&mut self, ids: &[i32]) {
+        for &id in ids {
+            self.spawn(id, &[]);
+        }
+        self.wait_for(ids);
+    }
+
+    /// Starts a broker and does not wait for it. `options` win over the file.
+    pub(crate) fn spawn(&mut self, id: i32, options: &[&str]) {
+        assert!(!self.running.contains_key(&id), "broker {id} runs");
+        let address = self.address(id);
+        let broker = self.spawn_at(id, address, &self.data_dir(id), options);
+        self.running.insert(id, broker);
+    }
+
+    /// A further process with the cluster's file, which the cluster does not look after.
+    pub(crate) fn spawn_at(
+        &self,
+        id: i32,
+        address: SocketAddr,
+        data_dir: &Path,
+        options: &[&str],
+    ) -> BrokerProcess {
+        let (file, any_port) = (self.file(), format!("{}:0", address.ip()));
+        let (id, address) = (id.to_string(), address.to_string());
+        let own = [
+            ["--config", file.to_str().unwrap()],
+            ["--broker-id", &id],
+            ["--listen", &address],
+            ["--kafka-listen", &any_port],
+            ["--http-listen", &any_port],
+        ];
+        BrokerProcess::spawn(data_dir, CORES, &[own.as_flattened(), options].concat())
+    }
+
+    /// Waits until brokers that were spawned serve.
+    pub(crate) fn wait_for(&mut self, ids: &[i32]) {
+        for &id in ids {
+            let broker = self.take(id).serving();
+            let broker = broker.unwrap_or_else(|it| panic!("broker {id} did not start: {it:?}"));
+            self.running.insert(id, broker);
+        }
+    }
+
+    /// Waits until a broker that was spawned ends without having served.
+    pub(crate) fn refusal_of(&mut self, id: i32) -> Refused {
+        let started = self.take(id).serving();
+        started.err().expect("the broker must not start")
+    }
+
+    /// A broker that runs: to connect to, to pause, to read what it said.
+    pub(crate) fn broker(&self, id: i32) -> &BrokerProcess {
+        let broker = self.running.get(&id);
+        broker.unwrap_or_else(|| panic!("broker {id} does not run"))
+    }
+
+    /// `bootstrap.servers` for the native client: all brokers, whether they run or not.
+    pub(crate) fn bootstrap(&self) -> String {
+        let addresses = self.addresses.values().map(SocketAddr::to_string);
+        addresses.collect::<Vec<_>>().join(",")
+    }
+
+    /// SIGKILL.
+    pub(crate) fn kill(&mut self, id: i32) {
+        self.take(id).kill();
+    }
+
+    /// SIGTERM; the stop must be a clean one.
+    pub(crate) fn stop(&mut self, id: i32) {
+        let (status, said) = self.take(id).stop_and_tell();
+        assert!(status.success(), "broker {id}: {status}\n{said}");
+    }
+
+    /// Gives a broker that does not run an empty disk.
+    pub(crate) fn wipe(&self, id: i32) {
+        assert!(!self.running.contains_key(&id), "broker {id} runs");
+        std::fs::remove_dir_all(self.data_dir(id)).unwrap();
+    }
+
+    fn take(&mut self, id: i32) -> BrokerProcess {
+        let broker = self.running.remove(&id);
+        broker.unwrap_or_else(|| panic!("broker {id} does not run"))
+    }
+}
+
+/// An address that this process has not given out before. Its middle is the process's id, which keeps test runs apart.
+pub(crate) fn unused_address() -> SocketAddr {
+    static GIVEN: AtomicU8 = AtomicU8::new(0);
+    let last = GIVEN.fetch_add(1, Ordering::Relaxed) % 250 + 2;
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let host = Ipv4Addr::new(127, high, low, last);
+    TcpListener::bind((host, 0)).unwrap().local_addr().unwrap()
+}
