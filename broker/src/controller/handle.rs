@@ -3,9 +3,10 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_protocol::{ErrorCode, ShardId, TopicId};
+use corelog_protocol::{ShardId, TopicId};
 
 use super::applied::Applied;
+use super::cluster::ControllerError;
 use super::command::{Command, NewTopic, Outcome, TopicError};
 use super::decide::{Rules, decide};
 use super::store::{MetadataError, MetadataStore};
@@ -14,25 +15,6 @@ use crate::runtime::{Task, oneshot, queue, random_u64, spawn};
 
 /// Commands that may wait for the controller. At the bound, senders wait.
 const MAILBOX_COMMANDS: usize = 64;
-
-/// Why a command was not carried out, whatever it was.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum ControllerError {
-    /// The command may or may not be found carried out after the next start.
-    #[error("the metadata could not be written: {message}")]
-    Storage { message: String },
-    #[error("the broker is stopping")]
-    Stopping,
-}
-
-impl ControllerError {
-    pub(crate) fn code(&self) -> ErrorCode {
-        match self {
-            Self::Storage { .. } => ErrorCode::KafkaStorageError,
-            Self::Stopping => ErrorCode::NotController,
-        }
-    }
-}
 
 /// Hands commands to the controller's task. A clone reaches the same controller.
 #[derive(Clone)]

@@ -8,17 +8,19 @@
 
 mod applied;
 pub(crate) mod canary;
+mod cluster;
 mod command;
 mod decide;
 mod handle;
 mod store;
 mod topic_name;
 
+pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{
     AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, MorePartitions,
     NewTopic, Outcome, ProducerIdBlock, TopicError, TopicSelector,
 };
 pub(crate) use decide::Rules;
-pub(crate) use handle::{ControllerError, ControllerHandle, create_topics_at_start};
+pub(crate) use handle::{ControllerHandle, create_topics_at_start};
 pub(crate) use store::{BrokerStart, MetadataError, MetadataStore};
 pub(crate) use topic_name::check_name;

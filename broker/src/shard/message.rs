@@ -81,6 +81,15 @@ pub(crate) enum ShardMessage {
         command: controller::Command,
         reply: remote::ReplySender<Result<controller::Outcome, ControllerError>>,
     },
+    /// To the metadata thread.
+    ViewCluster {
+        reply: remote::ReplySender<Result<controller::ClusterView, ControllerError>>,
+    },
+    /// To the metadata thread.
+    ChangeVoters {
+        change: controller::VoterChange,
+        reply: remote::ReplySender<Result<(), ControllerError>>,
+    },
     /// To shard 0: the sender has done all that the metadata image at `offset` asks of it.
     Applied {
         offset: i64,

@@ -12,6 +12,7 @@
 //! (`ownership`), and only then acknowledges the image, so that whoever created a topic finds it
 //! on every shard.
 
+mod cluster;
 mod compaction;
 mod connection_limit;
 mod coordinator;
@@ -41,6 +42,7 @@ mod snapshot;
 mod state;
 mod transactions;
 
+pub(crate) use cluster::metadata_seat;
 pub(crate) use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use groups::OffsetsTopicOptions;
 pub(crate) use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReport};

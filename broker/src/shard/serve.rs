@@ -131,6 +131,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.control(command).await)) }).detach();
             }
+            ShardMessage::ViewCluster { .. } | ShardMessage::ChangeVoters { .. } => {
+                unreachable!("that is asked of the metadata thread")
+            }
             ShardMessage::Applied { offset } => shard.note_applied(from, offset),
             ShardMessage::HandOff(connection) => {
                 // At the bound the connection is closed: its client tries again.

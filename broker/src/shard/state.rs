@@ -10,6 +10,7 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
 use futures_util::{StreamExt, stream};
 
+use super::cluster::metadata_seat;
 use super::foreign_epochs::ForeignEpochs;
 use super::forwarder::Forwarder;
 use super::groups::{Groups, OffsetsTopicOptions};
@@ -62,6 +63,7 @@ pub(crate) struct ShardState {
     request_forwarders: Vec<Rc<Forwarder>>,
     fetch_forwarders: Vec<Rc<Forwarder>>,
     waiting_forwarders: Vec<Rc<Forwarder>>,
+    pub(super) metadata_forwarder: Rc<Forwarder>,
     pub(super) partitions: Partitions,
     pub(super) postponed: Postponed,
     pub(super) foreign_epochs: ForeignEpochs,
@@ -121,6 +123,12 @@ impl ShardState {
             request_forwarders: forwarders(parts.mesh_messages),
             fetch_forwarders: forwarders(parts.mesh_messages * FETCHES_PER_REQUEST),
             waiting_forwarders: forwarders(usize::MAX),
+            metadata_forwarder: Forwarder::new(
+                Rc::clone(&mesh),
+                Rc::clone(&parts.metrics),
+                metadata_seat(parts.shards),
+                parts.mesh_messages,
+            ),
             mesh,
             partitions: Partitions::default(),
             postponed: Postponed::default(),
@@ -430,5 +438,6 @@ impl ShardState {
         for forwarder in forwarders.chain(&self.waiting_forwarders) {
             forwarder.close();
         }
+        self.metadata_forwarder.close();
     }
 }

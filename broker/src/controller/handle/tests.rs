@@ -9,7 +9,7 @@ use crate::config::{BrokerConfig, ByteSize};
 use crate::metadata::BrokerDefaults;
 use crate::runtime::sim::{Fault, Operation};
 use crate::runtime::{SimulatedDisk, Simulator, Storage, oneshot, yield_now};
-use corelog_protocol::BrokerId;
+use corelog_protocol::{BrokerId, ErrorCode};
 
 fn rules() -> Rules {
     Rules {
