@@ -50,6 +50,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ID")]
     broker_id: Option<String>,
 
+    /// Nodes of the cluster, this one included: `1@a:9190,2@b:9190,3@c:9190` [default: none, a cluster of one]
+    #[arg(long, value_name = "NODES")]
+    cluster_nodes: Option<String>,
+
     /// Any setting by its name; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
     settings: Vec<(String, String)>,
@@ -91,6 +95,7 @@ impl Arguments {
             ("http.listen", &self.http_listen),
             ("cores", &self.cores),
             ("broker.id", &self.broker_id),
+            ("cluster.nodes", &self.cluster_nodes),
         ];
         for (key, value) in flags {
             if let Some(value) = value {

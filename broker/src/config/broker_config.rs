@@ -3,9 +3,11 @@ use std::time::Duration;
 
 use corelog_protocol::BrokerId;
 
+use super::secret::HIDDEN;
 use super::table::config_table;
 use super::{
-    Allowed, Assignors, ByteSize, Chosen, ConfigError, Cores, ListenAddress, Origin, TopicConfig,
+    Allowed, Assignors, ByteSize, Chosen, ClusterNodes, ConfigError, Cores, ListenAddress, Origin,
+    ProcessRoles, Secret, TopicConfig,
 };
 
 /// Kafka's group times are numbers of 32 bits.
@@ -34,7 +36,8 @@ config_table! {
             Allowed::Text("HOST:PORT");
 
         /// The host name that clients are told to connect to. Not set: the host of `listen`, or where that means
-        /// every address, such as 0.0.0.0, the one that the client has reached.
+        /// every address, such as 0.0.0.0, this broker's host in `cluster.nodes`, or else the one that the client
+        /// has reached.
         "advertised.host" =>
             advertised_host: Option<String> = None,
             Allowed::OptionalText("a host name or address that clients can reach");
@@ -51,7 +54,8 @@ config_table! {
             Allowed::OptionalText("HOST:PORT");
 
         /// The host name that Kafka's clients are told to connect to. Not set: `advertised.host`, or else the host
-        /// of `kafka.listen`, or where that means every address the one that the client has reached.
+        /// of `kafka.listen`, or where that means every address this broker's host in `cluster.nodes`, or else the one
+        /// that the client has reached.
         "kafka.advertised.host" =>
             kafka_advertised_host: Option<String> = None,
             Allowed::OptionalText("a host name or address that clients can reach");
@@ -110,6 +114,55 @@ config_table! {
         "cluster.id" =>
             cluster_id: Option<String> = None,
             Allowed::OptionalText("1 to 64 letters, digits, `_` and `-`");
+
+        /// The nodes of the cluster, this one included, each with the address at which the others reach it. A new
+        /// cluster forms when all of them are there and have the same list; a new node joins the cluster that one
+        /// of them belongs to. Empty: a new folder is a cluster of one.
+        "cluster.nodes" =>
+            cluster_nodes: ClusterNodes = ClusterNodes::default(),
+            Allowed::OptionalText(
+                "`ID@HOST:PORT` for each node, separated by commas, with no id or address twice, no port 0 and no host such as 0.0.0.0"
+            );
+
+        /// What every node of the cluster knows, and proves to know when it connects to another. It is never sent
+        /// or shown. Not set: only connections from the addresses of `cluster.nodes`, of registered brokers and of
+        /// loopback may speak as a node.
+        "cluster.secret" =>
+            cluster_secret: Option<Secret> = None,
+            Allowed::OptionalText("a text that nobody guesses, such as 32 random letters");
+
+        /// A `broker` holds partitions and serves clients; a `controller` may vote on the metadata.
+        "process.roles" =>
+            process_roles: ProcessRoles = ProcessRoles::Both,
+            Allowed::AnyOf(&["broker", "controller"]);
+
+        /// A port for other nodes alone, for a network of their own. Not set: they connect to `listen`.
+        "peer.listen" =>
+            peer_listen: Option<ListenAddress> = None,
+            Allowed::OptionalText("HOST:PORT");
+
+        /// Where other nodes are told to connect. Not set: this node's address in `cluster.nodes`, or else that of
+        /// `peer.listen`, or else the one that clients are told.
+        "peer.advertised" =>
+            peer_advertised: Option<ListenAddress> = None,
+            Allowed::OptionalText("HOST:PORT");
+
+        /// The rack or zone that this broker stands in. New partitions are spread over the racks.
+        "broker.rack" =>
+            broker_rack: Option<String> = None,
+            Allowed::OptionalText("a name");
+
+        /// A broker that the controller has not heard for so long is fenced: it leads nothing until it is heard
+        /// again.
+        "broker.session.timeout.ms" =>
+            broker_session_timeout: Duration = Duration::from_secs(3),
+            Allowed::millis(100, 600_000);
+
+        /// How often a broker tells the controller that it lives; at most half of `broker.session.timeout.ms`. The
+        /// only node of a cluster sends no heartbeats.
+        "broker.heartbeat.interval.ms" =>
+            broker_heartbeat_interval: Duration = Duration::from_millis(250),
+            Allowed::millis(10, 60_000);
 
         /// Partitions of a topic that is created without a number of partitions.
         "num.partitions" =>
@@ -503,6 +556,7 @@ impl BrokerConfig {
         self.topic_defaults
             .check_defaults(None)
             .map_err(|found| contradiction(found.to_string()))?;
+        self.check_cluster().map_err(contradiction)?;
         self.check_groups()?;
         if self.kafka_shard_listeners {
             let most = u64::from(i32::MAX.unsigned_abs() / KAFKA_NODES_PER_BROKER.unsigned_abs());
@@ -583,13 +637,16 @@ impl BrokerConfig {
         )
     }
 
-    /// Every setting in force, as a configuration file.
+    /// Every setting in force but the secret, as a configuration file.
     pub fn to_toml(&self) -> String {
         let broker = Self::KEYS.iter().map(|key| (key.name, key.get(self)));
         let topics = TopicConfig::KEYS
             .iter()
             .filter_map(|key| Some((key.broker_name?, key.get(&self.topic_defaults))));
         let line = |(name, value): (&str, String)| {
+            if value == HIDDEN {
+                return format!("# {name} is set, and not shown\n");
+            }
             let value = match value.parse() {
                 Ok(number) => toml::Value::Integer(number),
                 Err(_) => toml::Value::String(value),
@@ -609,7 +666,7 @@ impl BrokerConfig {
 
     /// The host that Kafka's clients are told.
     pub fn kafka_advertised_host(&self) -> &str {
-        let listening = self.kafka_listen.as_ref().map(ListenAddress::host);
+        let listening = self.kafka_listen.as_ref().map(|it| self.host_for(it));
         self.kafka_advertised_host
             .as_deref()
             .or(self.advertised_host.as_deref())
@@ -621,7 +678,7 @@ impl BrokerConfig {
     pub fn advertised_host(&self) -> &str {
         self.advertised_host
             .as_deref()
-            .unwrap_or_else(|| self.listen.host())
+            .unwrap_or_else(|| self.host_for(&self.listen))
     }
 }
 

@@ -1,12 +1,14 @@
 use std::fmt;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+
+use serde::{Deserialize, Serialize};
 
 use super::Allowed;
 use super::value::ConfigValue;
 
-/// Where to listen: a host name or address, and a port. Port 0 lets the system pick one.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// Where to listen or to connect: a host name or address, and a port. Port 0 lets the system pick one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ListenAddress {
     host: String,
     port: u16,
@@ -28,6 +30,27 @@ impl ListenAddress {
         self.port
     }
 
+    /// Whether the host stands for all addresses of the machine, such as 0.0.0.0.
+    pub(crate) fn is_every_address(&self) -> bool {
+        self.host
+            .parse()
+            .is_ok_and(|ip: IpAddr| ip.is_unspecified())
+    }
+
+    pub(crate) fn is_loopback(&self) -> bool {
+        is_loopback(&self.host)
+    }
+
+    /// Whether it names one port of one host.
+    pub(crate) fn is_destination(&self) -> bool {
+        self.port != 0 && !self.is_every_address()
+    }
+
+    /// Reads `HOST:PORT`.
+    pub(super) fn from_text(text: &str) -> Option<Self> {
+        Self::parse(text, &Allowed::Text("HOST:PORT"))
+    }
+
     /// The address to bind: the first one that the host name stands for. May ask the resolver,
     /// so call it before the executors start.
     pub fn resolve(&self) -> io::Result<SocketAddr> {
@@ -46,6 +69,12 @@ impl ListenAddress {
             .next()
             .ok_or_else(|| no_address("the name has no address".to_owned()))
     }
+}
+
+/// Whether `host` leads everybody to their own machine, as far as that shows without a resolver.
+pub(super) fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.is_loopback())
 }
 
 impl From<SocketAddr> for ListenAddress {
