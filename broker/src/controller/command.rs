@@ -1,12 +1,15 @@
+//! What the controller is asked, and what it answers. Both travel between brokers: a new field needs a default.
+
 use std::collections::BTreeMap;
 
-use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
+use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
+use serde::{Deserialize, Serialize};
 
 use crate::config::ConfigDescription;
 use crate::metadata::SettingsOwner;
 
 /// What the controller can be asked to change. Both dialects translate into this.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     CreateTopics {
         topics: Vec<NewTopic>,
@@ -39,10 +42,17 @@ pub(crate) enum Command {
         owners: Vec<AlterSettings>,
         validate_only: bool,
     },
+    /// A broker that does not run is gone for good.
+    UnregisterBroker {
+        id: BrokerId,
+        /// Partitions whose only replica it holds begin anew, empty, on other brokers. Otherwise they are a
+        /// reason to refuse.
+        abandon_partitions: bool,
+    },
 }
 
 /// A topic to be created.
-#[derive(Clone, Default, PartialEq, Debug)]
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct NewTopic {
     pub name: String,
     /// `None`: the broker's `num.partitions`.
@@ -53,29 +63,31 @@ pub(crate) struct NewTopic {
     /// The id that it had in another cluster, which records may name. It gets a new one if there is none, or if
     /// a topic has or had it here.
     pub id: Option<TopicId>,
+    /// The replicas of each partition, in place of both numbers. `None`: the controller places them.
+    pub assignment: Option<Vec<Vec<BrokerId>>>,
 }
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum TopicSelector {
     Name(String),
     Id(TopicId),
 }
 
 /// Changes to what a topic sets itself.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct AlterTopic {
     pub name: String,
     pub changes: Vec<ConfigChange>,
 }
 
 /// Changes to what a broker, a group or a subscription to client metrics sets itself.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct AlterSettings {
     pub owner: SettingsOwner,
     pub changes: Vec<ConfigChange>,
 }
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigChange {
     pub name: String,
     /// `None`: it is no longer set.
@@ -83,15 +95,17 @@ pub(crate) struct ConfigChange {
 }
 
 /// More partitions for a topic.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct MorePartitions {
     pub name: String,
     /// How many partitions the topic shall have in all.
     pub count: i32,
+    /// The replicas of each new partition. `None`: the controller places them.
+    pub assignment: Option<Vec<Vec<BrokerId>>>,
 }
 
 /// What became of a command: one result per topic, in the order of the command.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     CreateTopics(Vec<Result<CreatedTopic, TopicError>>),
     DeleteTopics(Vec<Result<DeletedTopic, TopicError>>),
@@ -105,10 +119,12 @@ pub(crate) enum Outcome {
     LeaderEpochsRaised,
     /// In the order of the command.
     AlterSettings(Vec<Result<(), TopicError>>),
+    /// How many partitions were abandoned.
+    UnregisterBroker(Result<usize, TopicError>),
 }
 
 /// Producer ids to be given out one by one.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ProducerIdBlock {
     /// The first that is left.
     pub first: ProducerId,
@@ -129,7 +145,7 @@ impl ProducerIdBlock {
     }
 }
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct CreatedTopic {
     pub name: String,
     /// Zero when the command only validated.
@@ -137,17 +153,18 @@ pub(crate) struct CreatedTopic {
     pub partitions: i32,
     pub replication_factor: i16,
     /// Every setting in force.
+    #[serde(with = "described")]
     pub configs: Vec<ConfigDescription>,
 }
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct DeletedTopic {
     pub name: String,
     pub id: TopicId,
 }
 
 /// Why nothing was changed for one topic, or whatever else has settings.
-#[derive(Clone, PartialEq, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{message}")]
 pub(crate) struct TopicError {
     /// As the command named it, if it did.
@@ -166,5 +183,41 @@ impl TopicError {
             code,
             message,
         }
+    }
+}
+
+/// A topic's settings travel as names and values. What they mean is known at both ends.
+mod described {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use crate::config::{ConfigDescription, TopicConfig, ValueSource};
+
+    pub(super) fn serialize<S: Serializer>(
+        settings: &[ConfigDescription],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let settings = settings.iter();
+        serializer
+            .collect_map(settings.map(|it| (it.name, (&it.value, it.source == ValueSource::Topic))))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<ConfigDescription>, D::Error> {
+        let mut sent = BTreeMap::<String, (String, bool)>::deserialize(deserializer)?;
+        let known = TopicConfig::default().describe(&BTreeMap::new());
+        let settings = known.into_iter().filter_map(|mut setting| {
+            let (value, is_own) = sent.remove(setting.name)?;
+            setting.source = match is_own {
+                true => ValueSource::Topic,
+                false if value == setting.default_value => ValueSource::Default,
+                false => ValueSource::Broker,
+            };
+            setting.value = value;
+            Some(setting)
+        });
+        Ok(settings.collect())
     }
 }

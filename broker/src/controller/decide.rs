@@ -2,13 +2,18 @@
 
 mod add_partitions;
 mod alter_settings;
+pub(super) mod brokers;
+mod elections;
+mod placement;
+mod unregister;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, TopicId};
+use corelog_protocol::{ErrorCode, ProducerId, TopicId};
 
+use self::placement::Placement;
 use super::command::{
     AlterTopic, Command, CreatedTopic, DeletedTopic, NewTopic, Outcome, ProducerIdBlock,
     TopicError, TopicSelector,
@@ -16,8 +21,7 @@ use super::command::{
 use super::topic_name::{check_name, collision_key, may_collide};
 use crate::config::{BrokerConfig, GroupConfig, TopicConfig, TopicConfigError};
 use crate::metadata::{
-    MetadataImage, MetadataRecord, OFFSETS_TOPIC, PartitionImage, TRANSACTIONS_TOPIC, TopicImage,
-    is_internal,
+    MetadataImage, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, is_internal,
 };
 
 /// The bounds that the broker's configuration sets.
@@ -87,11 +91,13 @@ pub(crate) fn decide(
             validate_only,
         } => add_partitions::add_partitions(rules, image, topics, *validate_only),
         Command::ForgetDeletedTopics { through_offset } => Decision {
-            records: match image.deleted_topic_ids().next() {
-                Some(_) => vec![MetadataRecord::DeletedTopicsForgotten {
-                    through_offset: *through_offset,
-                }],
-                None => Vec::new(),
+            records: match image.earliest_deletion() {
+                Some(offset) if offset <= *through_offset => {
+                    vec![MetadataRecord::DeletedTopicsForgotten {
+                        through_offset: *through_offset,
+                    }]
+                }
+                _ => Vec::new(),
             },
             outcome: Outcome::DeletedTopicsForgotten,
         },
@@ -112,6 +118,10 @@ pub(crate) fn decide(
             owners,
             validate_only,
         } => alter_settings::alter_settings(rules, image, owners, *validate_only),
+        Command::UnregisterBroker {
+            id,
+            abandon_partitions,
+        } => unregister::unregister(image, *id, *abandon_partitions),
     }
 }
 
@@ -137,6 +147,7 @@ struct Creation<'a> {
     /// Names that can collide, by what they look like to metric systems.
     collisions: HashMap<String, String>,
     partitions: usize,
+    placement: Placement<'a>,
     records: Vec<MetadataRecord>,
 }
 
@@ -153,6 +164,7 @@ impl<'a> Creation<'a> {
             named_twice: repeated(topics.iter().map(|topic| topic.name.as_str())),
             collisions,
             partitions: held_partitions(image),
+            placement: Placement::new(image),
             records: Vec::new(),
         }
     }
@@ -187,7 +199,9 @@ impl<'a> Creation<'a> {
         }
         let partitions = self.partition_count(topic)?;
         let replication_factor = topic.replication_factor.unwrap_or(1);
-        check_replication_factor(self.image, &topic.name, replication_factor)?;
+        let assignment = topic.assignment.as_deref();
+        self.placement
+            .check(&topic.name, replication_factor, assignment)?;
         let configs = explicit_configs(&topic.name, &topic.configs)?;
         let in_force = self.image.topic_defaults();
         check_agreement(&topic.name, in_force, &configs, |_| true)?;
@@ -216,7 +230,7 @@ impl<'a> Creation<'a> {
                 name: topic.name.clone(),
                 internal: is_internal(&topic.name),
                 configs,
-                partitions: place(self.image, 0..partitions, replication_factor),
+                partitions: self.placement.place(&[], partitions as usize, assignment),
             });
         }
         Ok(created)
@@ -230,9 +244,11 @@ impl<'a> Creation<'a> {
     }
 
     fn partition_count(&self, topic: &NewTopic) -> Result<i32, TopicError> {
-        let wanted = topic
-            .partitions
-            .map_or(i64::from(self.rules.num_partitions), i64::from);
+        let wanted = match (&topic.assignment, topic.partitions) {
+            (Some(assignment), _) => assignment.len() as i64,
+            (None, Some(partitions)) => partitions.into(),
+            (None, None) => self.rules.num_partitions.into(),
+        };
         check_topic_bound(self.rules, &topic.name, wanted)?;
         check_cluster_bound(self.rules, &topic.name, self.partitions, wanted)?;
         Ok(wanted as i32)
@@ -276,56 +292,6 @@ fn check_cluster_bound(
              {held}"
         ),
     ))
-}
-
-fn check_replication_factor(
-    image: &MetadataImage,
-    topic: &str,
-    wanted: i16,
-) -> Result<(), TopicError> {
-    let live = image.brokers.len();
-    if wanted >= 1 && wanted as usize <= live {
-        return Ok(());
-    }
-    let ids: Vec<String> = image.brokers.keys().map(BrokerId::to_string).collect();
-    let message = if wanted < 1 {
-        format!("the replication factor must be at least 1, not {wanted}")
-    } else {
-        format!(
-            "replication factor {wanted} needs as many brokers; live is {live}: {}",
-            ids.join(", ")
-        )
-    };
-    Err(TopicError::named(
-        topic,
-        ErrorCode::InvalidReplicationFactor,
-        message,
-    ))
-}
-
-/// Leaders go round the brokers; the other replicas follow the leader in the same circle.
-fn place(
-    image: &MetadataImage,
-    partitions: Range<i32>,
-    replication_factor: i16,
-) -> Vec<PartitionImage> {
-    let brokers: Vec<BrokerId> = image.brokers.keys().copied().collect();
-    let circle = |start: i32| brokers.iter().cycle().skip(start as usize % brokers.len());
-    partitions
-        .map(|partition| {
-            let replicas: Vec<BrokerId> = circle(partition)
-                .take(replication_factor as usize)
-                .copied()
-                .collect();
-            PartitionImage {
-                leader: replicas.first().copied(),
-                leader_epoch: LeaderEpoch::ZERO,
-                in_sync_replicas: replicas.clone(),
-                replicas,
-                partition_epoch: 0,
-            }
-        })
-        .collect()
 }
 
 fn delete_topics(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision {

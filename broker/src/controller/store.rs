@@ -199,11 +199,8 @@ impl MetadataStore {
             epoch: self.image.epoch.saturating_add(1),
         };
         let registered = MetadataRecord::BrokerRegistered(BrokerRegistration {
-            id: broker.id,
-            host: broker.host,
-            port: broker.port,
-            shards: broker.shards,
             broker_epoch: self.image.offset + 2,
+            ..BrokerRegistration::new(broker.id, &broker.host, broker.port, broker.shards)
         });
         self.append(&[started, registered]).await
     }
@@ -370,6 +367,10 @@ fn needs_room(record: &MetadataRecord) -> bool {
         MetadataRecord::ClusterFormed { .. }
         | MetadataRecord::ControllerStarted { .. }
         | MetadataRecord::BrokerRegistered(_)
+        | MetadataRecord::BrokerChanged { .. }
+        | MetadataRecord::BrokerRemoved { .. }
+        | MetadataRecord::PartitionsChanged { .. }
+        | MetadataRecord::ClusterDefaultsChanged { .. }
         | MetadataRecord::TopicDeleted { .. }
         | MetadataRecord::TopicConfigChanged { .. }
         | MetadataRecord::DeletedTopicsForgotten { .. }

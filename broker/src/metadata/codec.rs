@@ -1,15 +1,18 @@
 //! The bytes of one metadata record. `broker/docs/metadata_log.md` draws them.
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex};
+mod partitions;
+mod registration;
 
+use self::partitions::{
+    read_changes, read_leader_epoch, read_partition_index, read_partitions, write_changes,
+    write_partitions,
+};
+use self::registration::{read_registration, write_registration};
 use super::fields::{Reader, Writer};
-use super::{BrokerRegistration, MetadataRecord, PartitionImage, SettingsOwner};
+use super::{MetadataRecord, SettingsOwner};
 
 /// Bytes before a record's body: length, CRC, kind, version.
 const HEADER_BYTES: usize = 10;
-
-/// The version that this code writes, of every kind of record, and the newest that it reads.
-const VERSION: u8 = 1;
 
 /// Why bytes are not a metadata record.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -21,8 +24,7 @@ pub enum RecordError {
     #[error("no kind of record has the number {found}")]
     UnknownKind { found: u8 },
     #[error(
-        "the record has version {found}, this broker reads versions 1 to {VERSION}: \
-         it was written by a newer one"
+        "the record has version {found}, which this broker does not read: it was written by a newer one"
     )]
     Version { found: u8 },
     #[error("the record's {what} is not UTF-8")]
@@ -49,10 +51,14 @@ enum Kind {
     LeaderEpochsRaised = 11,
     SettingsChanged = 12,
     GroupsLieAsInKafka = 13,
+    BrokerChanged = 14,
+    BrokerRemoved = 15,
+    PartitionsChanged = 16,
+    ClusterDefaultsChanged = 17,
 }
 
 impl Kind {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 17] = [
         Self::ClusterFormed,
         Self::ControllerStarted,
         Self::BrokerRegistered,
@@ -66,7 +72,19 @@ impl Kind {
         Self::LeaderEpochsRaised,
         Self::SettingsChanged,
         Self::GroupsLieAsInKafka,
+        Self::BrokerChanged,
+        Self::BrokerRemoved,
+        Self::PartitionsChanged,
+        Self::ClusterDefaultsChanged,
     ];
+
+    /// The newest version of it that this code reads.
+    fn newest_version(self) -> u8 {
+        match self {
+            Self::BrokerRegistered => 2,
+            _ => 1,
+        }
+    }
 
     fn from_number(number: u8) -> Result<Self, RecordError> {
         Self::ALL
@@ -81,10 +99,14 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES]);
     let kind = write_body(record, &mut Writer::new(out));
+    let version = match record {
+        MetadataRecord::BrokerRegistered(broker) => registration::version(broker),
+        _ => kind.newest_version(),
+    };
     let length = u32::try_from(out.len() - start - HEADER_BYTES).expect("a record is below 4 GiB");
     let record = &mut out[start..];
     record[8] = kind as u8;
-    record[9] = VERSION;
+    record[9] = version;
     record[0..4].copy_from_slice(&length.to_le_bytes());
     let crc = record_crc(length, &record[8..]);
     record[4..8].copy_from_slice(&crc.to_le_bytes());
@@ -104,10 +126,10 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<(MetadataRecord, &[u8]), Rec
     let mut body = Reader::new(checked);
     let kind = Kind::from_number(body.u8("kind")?)?;
     let version = body.u8("version")?;
-    if !(1..=VERSION).contains(&version) {
+    if !(1..=kind.newest_version()).contains(&version) {
         return Err(RecordError::Version { found: version });
     }
-    let record = read_body(kind, &mut body)?;
+    let record = read_body(kind, version, &mut body)?;
     match body.rest().len() {
         0 => Ok((record, header.rest())),
         count => Err(RecordError::LeftOver { count }),
@@ -130,11 +152,7 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             Kind::ControllerStarted
         }
         MetadataRecord::BrokerRegistered(broker) => {
-            out.i32(broker.id.get());
-            out.i64(broker.broker_epoch);
-            out.u16(broker.shards);
-            out.u16(broker.port);
-            out.text(&broker.host);
+            write_registration(broker, out);
             Kind::BrokerRegistered
         }
         MetadataRecord::TopicCreated {
@@ -198,6 +216,24 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             out.configs(settings);
             Kind::SettingsChanged
         }
+        MetadataRecord::BrokerChanged { id, fenced } => {
+            out.i32(id.get());
+            out.u8((*fenced).into());
+            Kind::BrokerChanged
+        }
+        MetadataRecord::BrokerRemoved { id } => {
+            out.i32(id.get());
+            Kind::BrokerRemoved
+        }
+        MetadataRecord::PartitionsChanged { id, changes } => {
+            out.topic_id(*id);
+            write_changes(changes, out);
+            Kind::PartitionsChanged
+        }
+        MetadataRecord::ClusterDefaultsChanged { settings } => {
+            out.configs(settings);
+            Kind::ClusterDefaultsChanged
+        }
     }
 }
 
@@ -234,7 +270,11 @@ fn read_owner(body: &mut Reader<'_>) -> Result<SettingsOwner, RecordError> {
     })
 }
 
-fn read_body(kind: Kind, body: &mut Reader<'_>) -> Result<MetadataRecord, RecordError> {
+fn read_body(
+    kind: Kind,
+    version: u8,
+    body: &mut Reader<'_>,
+) -> Result<MetadataRecord, RecordError> {
     Ok(match kind {
         Kind::ClusterFormed => MetadataRecord::ClusterFormed {
             cluster_id: body.text("cluster id")?,
@@ -243,35 +283,11 @@ fn read_body(kind: Kind, body: &mut Reader<'_>) -> Result<MetadataRecord, Record
             epoch: body.i32("controller epoch")?,
         },
         Kind::BrokerRegistered => {
-            let id = body.broker("broker id")?;
-            let broker_epoch = body.i64("broker epoch")?;
-            let shards = body.u16("number of shards")?;
-            if shards == 0 {
-                return Err(RecordError::OutOfRange {
-                    what: "number of shards",
-                    found: 0,
-                });
-            }
-            MetadataRecord::BrokerRegistered(BrokerRegistration {
-                id,
-                broker_epoch,
-                shards,
-                port: body.u16("port")?,
-                host: body.text("host")?,
-            })
+            MetadataRecord::BrokerRegistered(read_registration(version, body)?)
         }
         Kind::TopicCreated => {
             let id = body.topic_id()?;
-            let internal = match body.u8("internal flag")? {
-                0 => false,
-                1 => true,
-                found => {
-                    return Err(RecordError::OutOfRange {
-                        what: "internal flag",
-                        found: found.into(),
-                    });
-                }
-            };
+            let internal = body.flag("internal flag")?;
             let name = body.text("topic name")?;
             MetadataRecord::TopicCreated {
                 id,
@@ -321,58 +337,19 @@ fn read_body(kind: Kind, body: &mut Reader<'_>) -> Result<MetadataRecord, Record
             owner: read_owner(body)?,
             settings: body.configs()?,
         },
-    })
-}
-
-fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'_>) {
-    out.count(partitions.len());
-    for partition in partitions {
-        out.i32(BrokerId::to_sentinel(partition.leader));
-        out.i32(partition.leader_epoch.get());
-        out.i32(partition.partition_epoch);
-        out.brokers(&partition.replicas);
-        out.brokers(&partition.in_sync_replicas);
-    }
-}
-
-fn read_partitions(body: &mut Reader<'_>) -> Result<Vec<PartitionImage>, RecordError> {
-    // A partition takes at least its three numbers and two counts.
-    let count = body.count("number of partitions", 20)?;
-    let mut partitions = Vec::with_capacity(count);
-    for _ in 0..count {
-        partitions.push(read_partition(body)?);
-    }
-    Ok(partitions)
-}
-
-fn read_partition_index(
-    what: &'static str,
-    body: &mut Reader<'_>,
-) -> Result<PartitionIndex, RecordError> {
-    let index = body.i32(what)?;
-    let out_of_range = |_| RecordError::OutOfRange {
-        what,
-        found: index.into(),
-    };
-    PartitionIndex::try_from(index).map_err(out_of_range)
-}
-
-fn read_leader_epoch(body: &mut Reader<'_>) -> Result<LeaderEpoch, RecordError> {
-    let epoch = body.i32("leader epoch")?;
-    let out_of_range = |_| RecordError::OutOfRange {
-        what: "leader epoch",
-        found: epoch.into(),
-    };
-    LeaderEpoch::try_from(epoch).map_err(out_of_range)
-}
-
-fn read_partition(body: &mut Reader<'_>) -> Result<PartitionImage, RecordError> {
-    let leader = BrokerId::from_sentinel(body.i32("leader")?);
-    Ok(PartitionImage {
-        leader,
-        leader_epoch: read_leader_epoch(body)?,
-        partition_epoch: body.i32("partition epoch")?,
-        replicas: body.brokers("replicas")?,
-        in_sync_replicas: body.brokers("in-sync replicas")?,
+        Kind::BrokerChanged => MetadataRecord::BrokerChanged {
+            id: body.broker("broker id")?,
+            fenced: body.flag("fenced flag")?,
+        },
+        Kind::BrokerRemoved => MetadataRecord::BrokerRemoved {
+            id: body.broker("broker id")?,
+        },
+        Kind::PartitionsChanged => MetadataRecord::PartitionsChanged {
+            id: body.topic_id()?,
+            changes: read_changes(body)?,
+        },
+        Kind::ClusterDefaultsChanged => MetadataRecord::ClusterDefaultsChanged {
+            settings: body.configs()?,
+        },
     })
 }

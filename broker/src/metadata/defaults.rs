@@ -1,12 +1,12 @@
-//! What brokers give their topics: what they were started with, and what was changed while they ran.
+//! What brokers give their topics: what they were started with, or the cluster's defaults once there are
+//! several, and above that what was changed while they ran.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use corelog_protocol::BrokerId;
 
-use super::image::{ApplyError, MetadataImage, TopicImage};
-use super::{SettingsOwner, is_internal};
+use super::{ApplyError, MetadataImage, SettingsOwner, is_internal};
 use crate::config::{BrokerConfig, CompressionType, Settings, TopicConfig};
 
 /// What this broker was started with to give its topics.
@@ -39,58 +39,74 @@ impl MetadataImage {
         owners.find_map(|owner| Some(self.settings(owner).get(name)?.as_str()))
     }
 
-    /// What this broker would give its topics if these owners had other settings.
+    /// What stands in place of the brokers' own configurations; `None` while there was never more than one.
+    pub(crate) fn cluster_defaults(&self) -> Option<&Settings> {
+        self.cluster_defaults.as_ref()
+    }
+
+    /// What a broker would give its topics if these owners had other settings.
     pub(crate) fn defaults_with(
         &self,
+        broker: BrokerId,
         changed: &BTreeMap<&SettingsOwner, Settings>,
     ) -> TopicConfig {
-        let own = SettingsOwner::Broker(self.started_with.broker);
+        let own = SettingsOwner::Broker(broker);
         let layers = [&SettingsOwner::AllBrokers, &own].map(|owner| {
             let changed = changed.get(owner);
             changed.unwrap_or_else(|| self.settings(owner))
         });
-        let started_with = &self.started_with.topics;
-        started_with.with_changed(layers[0]).with_changed(layers[1])
+        let for_all = match &self.cluster_defaults {
+            Some(cluster) => TopicConfig::default().with_changed(cluster),
+            None => TopicConfig::clone(&self.started_with.topics),
+        };
+        for_all.with_changed(layers[0]).with_changed(layers[1])
     }
 
     /// Gives the topics what this broker gives them now.
     pub(super) fn settle_defaults(&mut self) -> Result<(), ApplyError> {
-        let defaults = self.defaults_with(&BTreeMap::new());
+        let defaults = self.defaults_with(self.started_with.broker, &BTreeMap::new());
         if defaults == *self.topic_defaults {
             return Ok(());
         }
         self.topic_defaults = Arc::new(defaults);
-        let topics: Vec<Arc<TopicImage>> = self.topics().cloned().collect();
-        for topic in topics {
-            let mut topic = TopicImage::clone(&topic);
-            topic.config = self.resolve(&topic.name, &topic.configs)?;
-            self.put_topic(topic);
+        for topic in self.topics.values_mut().map(Arc::make_mut) {
+            topic.config = resolve(&self.topic_defaults, &topic.name, &topic.configs)?;
         }
         Ok(())
     }
+}
 
-    /// All settings in force of a topic that sets these itself.
-    pub(super) fn resolve(
-        &self,
-        name: &str,
-        configs: &BTreeMap<String, String>,
-    ) -> Result<Arc<TopicConfig>, ApplyError> {
-        if configs.is_empty() {
-            return Ok(Arc::clone(&self.topic_defaults));
-        }
-        match self.topic_defaults.with_explicit(configs) {
-            // What the cluster writes itself stays as it is, whatever its brokers give their topics.
-            Ok(config) if is_internal(name) => Ok(Arc::new(TopicConfig {
-                compression_type: CompressionType::Producer,
-                message_timestamp_before_max_ms: None,
-                message_timestamp_after_max_ms: None,
-                ..config
-            })),
-            Ok(config) => Ok(Arc::new(config)),
-            Err(error) => Err(ApplyError::Config {
-                name: name.to_owned(),
-                error,
-            }),
-        }
+/// What a broker's configuration gives topics, where that is not the built-in default, under the broker's names.
+pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
+    let built_in = TopicConfig::default();
+    let differing = TopicConfig::KEYS.iter().filter_map(|key| {
+        let (name, value) = (key.broker_name?, key.get(&config.topic_defaults));
+        (value != key.get(&built_in)).then(|| (name.to_owned(), value))
+    });
+    differing.collect()
+}
+
+/// All settings in force of a topic that sets `configs` itself.
+pub(super) fn resolve(
+    defaults: &Arc<TopicConfig>,
+    name: &str,
+    configs: &BTreeMap<String, String>,
+) -> Result<Arc<TopicConfig>, ApplyError> {
+    if configs.is_empty() {
+        return Ok(Arc::clone(defaults));
+    }
+    match defaults.with_explicit(configs) {
+        // What the cluster writes itself stays as it is, whatever its brokers give their topics.
+        Ok(config) if is_internal(name) => Ok(Arc::new(TopicConfig {
+            compression_type: CompressionType::Producer,
+            message_timestamp_before_max_ms: None,
+            message_timestamp_after_max_ms: None,
+            ..config
+        })),
+        Ok(config) => Ok(Arc::new(config)),
+        Err(error) => Err(ApplyError::Config {
+            name: name.to_owned(),
+            error,
+        }),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
-use super::RecordError;
+use super::{RecordError, Replicas};
 use crate::field_reader::FieldReader;
 
 /// Appends little-endian fields.
@@ -33,6 +33,10 @@ impl<'a> Writer<'a> {
 
     pub(super) fn i64(&mut self, value: i64) {
         self.0.extend_from_slice(&value.to_le_bytes());
+    }
+
+    pub(super) fn bytes(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
     }
 
     pub(super) fn count(&mut self, count: usize) {
@@ -90,13 +94,27 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], RecordError> {
+    pub(super) fn array<const N: usize>(
+        &mut self,
+        what: &'static str,
+    ) -> Result<[u8; N], RecordError> {
         let bytes = self.bytes(what, N)?;
         Ok(bytes.try_into().expect("exactly N bytes were taken"))
     }
 
     pub(super) fn u8(&mut self, what: &'static str) -> Result<u8, RecordError> {
         self.array(what).map(u8::from_le_bytes)
+    }
+
+    pub(super) fn flag(&mut self, what: &'static str) -> Result<bool, RecordError> {
+        match self.u8(what)? {
+            0 => Ok(false),
+            1 => Ok(true),
+            found => Err(RecordError::OutOfRange {
+                what,
+                found: found.into(),
+            }),
+        }
     }
 
     pub(super) fn u16(&mut self, what: &'static str) -> Result<u16, RecordError> {
@@ -162,7 +180,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    pub(super) fn brokers(&mut self, what: &'static str) -> Result<Vec<BrokerId>, RecordError> {
+    pub(super) fn brokers(&mut self, what: &'static str) -> Result<Replicas, RecordError> {
         let count = self.count(what, 4)?;
         (0..count).map(|_| self.broker(what)).collect()
     }

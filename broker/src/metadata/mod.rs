@@ -4,24 +4,32 @@
 //! in, images go out; the controller makes the records durable and the shards act on the images.
 //! The records' bytes are drawn in `broker/docs/metadata_log.md`.
 
+mod apply;
 mod codec;
 mod defaults;
 mod fields;
+mod identity;
 mod image;
 mod placement;
 mod record;
+mod registration;
 mod settings_owner;
+mod topic;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use crate::config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub(crate) use apply::ApplyError;
 pub(crate) use codec::{RecordError, decode_record, encode_record};
-pub(crate) use defaults::BrokerDefaults;
-pub(crate) use image::{ApplyError, MetadataImage, PartitionImage, TopicImage};
+pub(crate) use defaults::{BrokerDefaults, topic_defaults_of};
+pub(crate) use identity::{DirectoryId, Incarnation};
+pub(crate) use image::MetadataImage;
 pub(crate) use placement::shard_of;
-pub(crate) use record::{BrokerRegistration, MetadataRecord};
+pub(crate) use record::{MetadataRecord, PartitionChange};
+pub(crate) use registration::{BrokerRegistration, FeatureLevels, KafkaPorts};
 pub(crate) use settings_owner::SettingsOwner;
+pub(crate) use topic::{PartitionImage, Replicas, TopicImage};
 
 /// The longest name of a topic, in bytes: a partition's folder is named after its topic, and file names end
 /// at 255 bytes.

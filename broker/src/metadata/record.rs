@@ -2,21 +2,7 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 
-use super::{PartitionImage, SettingsOwner};
-
-/// A broker as the cluster knows it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct BrokerRegistration {
-    pub id: BrokerId,
-    /// What clients are told to connect to.
-    pub host: String,
-    pub port: u16,
-    /// The shards that the broker runs; a partition's shard follows from it.
-    pub shards: u16,
-    /// The metadata offset of this registration: a later start of the broker has a higher one,
-    /// which fences what an earlier start left behind.
-    pub broker_epoch: i64,
-}
+use super::{BrokerRegistration, PartitionImage, Replicas, SettingsOwner};
 
 /// One step from a metadata image to the next.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,4 +57,26 @@ pub(crate) enum MetadataRecord {
         owner: SettingsOwner,
         settings: BTreeMap<String, String>,
     },
+    /// A broker stops or begins to serve. What that means for partitions stands in records of their own.
+    BrokerChanged { id: BrokerId, fenced: bool },
+    /// A broker is gone for good, and what was set for it. No partition names it any more.
+    BrokerRemoved { id: BrokerId },
+    /// Leaders, replicas or in-sync sets of some partitions of one topic.
+    PartitionsChanged {
+        id: TopicId,
+        changes: Vec<PartitionChange>,
+    },
+    /// What all brokers give their topics, in place of what each was started with: where it is not the built-in
+    /// default, under the names of a broker's settings.
+    ClusterDefaultsChanged { settings: BTreeMap<String, String> },
+}
+
+/// What changes of a partition; `None` stays as it is. Its partition epoch rises.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PartitionChange {
+    pub partition: PartitionIndex,
+    /// Who leads from now on, if anybody. The leader epoch rises.
+    pub leader: Option<Option<BrokerId>>,
+    pub replicas: Option<Replicas>,
+    pub in_sync_replicas: Option<Replicas>,
 }

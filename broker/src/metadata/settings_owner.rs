@@ -1,9 +1,10 @@
 use std::fmt;
 
 use corelog_protocol::BrokerId;
+use serde::{Deserialize, Serialize};
 
 /// Who has settings in the metadata, beside topics.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum SettingsOwner {
     /// Every broker, where it does not set something else itself.
     AllBrokers,

@@ -16,8 +16,8 @@ fn partition(leader_epoch: i32) -> PartitionImage {
     PartitionImage {
         leader: Some(BrokerId::new(1)),
         leader_epoch: LeaderEpoch::new(leader_epoch),
-        replicas: vec![BrokerId::new(1)],
-        in_sync_replicas: vec![BrokerId::new(1)],
+        replicas: vec![BrokerId::new(1)].into(),
+        in_sync_replicas: vec![BrokerId::new(1)].into(),
         partition_epoch: leader_epoch,
     }
 }
@@ -42,11 +42,8 @@ fn added(first: i32, partitions: Vec<PartitionImage>) -> MetadataRecord {
 
 fn registered(id: i32, broker_epoch: i64) -> MetadataRecord {
     MetadataRecord::BrokerRegistered(BrokerRegistration {
-        id: BrokerId::new(id),
-        host: "127.0.0.1".to_owned(),
-        port: 9190,
-        shards: 2,
         broker_epoch,
+        ..BrokerRegistration::new(BrokerId::new(id), "127.0.0.1", 9190, 2)
     })
 }
 
@@ -86,15 +83,15 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                     PartitionImage {
                         leader: Some(BrokerId::new(1)),
                         leader_epoch: LeaderEpoch::new(3),
-                        replicas: vec![BrokerId::new(1), BrokerId::new(2)],
-                        in_sync_replicas: vec![BrokerId::new(1)],
+                        replicas: vec![BrokerId::new(1), BrokerId::new(2)].into(),
+                        in_sync_replicas: vec![BrokerId::new(1)].into(),
                         partition_epoch: 4,
                     },
                     PartitionImage {
                         leader: None,
                         leader_epoch: LeaderEpoch::new(0),
-                        replicas: vec![BrokerId::new(2)],
-                        in_sync_replicas: vec![],
+                        replicas: vec![BrokerId::new(2)].into(),
+                        in_sync_replicas: vec![].into(),
                         partition_epoch: 1,
                     },
                 ],
@@ -132,8 +129,8 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                 vec![PartitionImage {
                     leader: Some(BrokerId::new(2)),
                     leader_epoch: LeaderEpoch::ZERO,
-                    replicas: vec![BrokerId::new(2), BrokerId::new(1)],
-                    in_sync_replicas: vec![BrokerId::new(2)],
+                    replicas: vec![BrokerId::new(2), BrokerId::new(1)].into(),
+                    in_sync_replicas: vec![BrokerId::new(2)].into(),
                     partition_epoch: 0,
                 }],
             ),
@@ -442,8 +439,8 @@ fn any_id() -> impl Strategy<Value = TopicId> {
     any::<[u8; 16]>().prop_map(TopicId::from_bytes)
 }
 
-fn any_brokers() -> impl Strategy<Value = Vec<BrokerId>> {
-    vec((0..i32::MAX).prop_map(BrokerId::new), 0..4)
+fn any_brokers() -> impl Strategy<Value = Replicas> {
+    vec((0..i32::MAX).prop_map(BrokerId::new), 0..7).prop_map(Replicas::from_vec)
 }
 
 fn any_partition() -> impl Strategy<Value = PartitionImage> {
@@ -488,11 +485,8 @@ fn any_record() -> impl Strategy<Value = MetadataRecord> {
         )
             .prop_map(|(id, host, port, shards, broker_epoch)| {
                 MetadataRecord::BrokerRegistered(BrokerRegistration {
-                    id: BrokerId::new(id),
-                    host,
-                    port,
-                    shards,
                     broker_epoch,
+                    ..BrokerRegistration::new(BrokerId::new(id), &host, port, shards)
                 })
             }),
         (

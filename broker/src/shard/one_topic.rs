@@ -36,8 +36,8 @@ impl OneTopic {
         let partition = PartitionImage {
             leader: Some(BROKER),
             leader_epoch: LeaderEpoch::ZERO,
-            replicas: vec![BROKER],
-            in_sync_replicas: vec![BROKER],
+            replicas: vec![BROKER].into(),
+            in_sync_replicas: vec![BROKER].into(),
             partition_epoch: 0,
         };
         let configs = self.configs.iter();

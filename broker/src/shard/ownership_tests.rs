@@ -34,8 +34,8 @@ fn led_by(leader: BrokerId) -> PartitionImage {
     PartitionImage {
         leader: Some(leader),
         leader_epoch: LeaderEpoch::ZERO,
-        replicas: vec![leader],
-        in_sync_replicas: vec![leader],
+        replicas: vec![leader].into(),
+        in_sync_replicas: vec![leader].into(),
         partition_epoch: 0,
     }
 }
@@ -130,13 +130,8 @@ fn added_partitions_are_opened_and_the_others_stay_open() {
 #[test]
 fn a_new_registration_updates_the_leader_epoch() {
     let old = image(&[topic(1, "a", &[HERE])]);
-    let registered = MetadataRecord::BrokerRegistered(BrokerRegistration {
-        id: HERE,
-        host: "localhost".to_owned(),
-        port: 9190,
-        shards: 1,
-        broker_epoch: 1,
-    });
+    let registered =
+        MetadataRecord::BrokerRegistered(BrokerRegistration::new(HERE, "localhost", 9190, 1));
     let new = old.apply(&[registered]).unwrap();
     let changes = owner(0, 1).changes(&old, &new);
     assert!(changes.opened.is_empty());

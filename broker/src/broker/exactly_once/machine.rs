@@ -142,6 +142,7 @@ impl Broker {
                 replication_factor: None,
                 configs: configs.into_iter().map(owned).collect(),
                 id: None,
+                assignment: None,
             }
         };
         let any = ["sync", "written", "memory"];

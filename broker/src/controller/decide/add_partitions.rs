@@ -2,9 +2,10 @@
 
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
+use super::placement::Placement;
 use super::{
-    Decision, Rules, check_cluster_bound, check_replication_factor, check_topic_bound, find,
-    held_partitions, named_twice, place, repeated,
+    Decision, Rules, check_cluster_bound, check_topic_bound, find, held_partitions, named_twice,
+    repeated,
 };
 use crate::controller::command::{MorePartitions, Outcome, TopicError, TopicSelector};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
@@ -17,6 +18,7 @@ pub(super) fn add_partitions(
 ) -> Decision {
     let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
     let mut held = held_partitions(image);
+    let mut placement = Placement::new(image);
     let mut records = Vec::new();
     let outcomes = topics
         .iter()
@@ -25,7 +27,7 @@ pub(super) fn add_partitions(
                 return Err(named_twice(&more.name));
             }
             let topic = find(image, &TopicSelector::Name(more.name.clone()))?;
-            let record = addition(rules, image, held, topic, more.count)?;
+            let record = addition(rules, &mut placement, held, topic, more)?;
             held += more.count as usize - topic.partitions.len();
             if !validate_only {
                 records.push(record);
@@ -39,14 +41,15 @@ pub(super) fn add_partitions(
     }
 }
 
-/// Brings `topic` to `count` partitions, in a cluster that holds `held`.
+/// Brings `topic` to more partitions, in a cluster that holds `held`.
 fn addition(
     rules: &Rules,
-    image: &MetadataImage,
+    placement: &mut Placement<'_>,
     held: usize,
     topic: &TopicImage,
-    count: i32,
+    more: &MorePartitions,
 ) -> Result<MetadataRecord, TopicError> {
+    let count = more.count;
     let refuse = |message| {
         Err(TopicError::named(
             &topic.name,
@@ -73,15 +76,17 @@ fn addition(
     }
     check_topic_bound(rules, &topic.name, count.into())?;
     check_cluster_bound(rules, &topic.name, held, (count - now).into())?;
-    let replicas = topic
-        .partitions
-        .first()
-        .map_or(1, |first| first.replicas.len());
-    let replication_factor = i16::try_from(replicas).unwrap_or(i16::MAX);
-    check_replication_factor(image, &topic.name, replication_factor)?;
+    let (added, assignment) = ((count - now) as usize, more.assignment.as_deref());
+    if let Some(assigned) = assignment.map(<[_]>::len).filter(|it| *it != added) {
+        let message =
+            format!("{added} partitions are added, but {assigned} are assigned to brokers");
+        let code = ErrorCode::InvalidReplicaAssignment;
+        return Err(TopicError::named(&topic.name, code, message));
+    }
+    placement.check(&topic.name, 1, assignment)?;
     Ok(MetadataRecord::PartitionsAdded {
         id: topic.id,
         first: PartitionIndex::new(now),
-        partitions: place(image, now..count, replication_factor),
+        partitions: placement.place(&topic.partitions, added, assignment),
     })
 }

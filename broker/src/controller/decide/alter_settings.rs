@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use corelog_protocol::ErrorCode;
+use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::super::command::{AlterSettings, Outcome, TopicError};
 use super::{Decision, Rules};
@@ -12,7 +12,7 @@ use crate::config::{
 use crate::group::{GroupId, ID_BYTES_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord, SettingsOwner};
 
-/// What all of them may take: every change of the metadata copies them.
+/// What all of them may take: every change of one copies all.
 const BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn alter_settings(
@@ -59,11 +59,15 @@ pub(super) fn alter_settings(
         }
         let is_changed = settings != *before;
         // Those that follow must agree with this one.
-        let earlier = image.defaults_with(&changed);
+        let brokers = concerned(image, owner);
+        let earlier = brokers.iter().map(|id| image.defaults_with(*id, &changed));
+        let earlier: Vec<_> = earlier.collect();
         changed.insert(owner, settings);
         if let Err(message) = check(rules, owner, &changed[owner], || {
-            let defaults = image.defaults_with(&changed);
-            defaults.check_defaults(Some(&earlier))
+            brokers.iter().zip(&earlier).try_for_each(|(id, earlier)| {
+                let defaults = image.defaults_with(*id, &changed);
+                defaults.check_defaults(Some(earlier))
+            })
         }) {
             changed.remove(owner);
             return refuse(code_of_values(owner), message);
@@ -79,6 +83,15 @@ pub(super) fn alter_settings(
     });
     let outcome = Outcome::AlterSettings(outcomes.collect());
     Decision { records, outcome }
+}
+
+/// The brokers whose topics get what this owner sets.
+fn concerned(image: &MetadataImage, owner: &SettingsOwner) -> Vec<BrokerId> {
+    match owner {
+        SettingsOwner::AllBrokers => image.brokers.keys().copied().collect(),
+        SettingsOwner::Broker(id) => vec![*id],
+        SettingsOwner::Group(_) | SettingsOwner::ClientMetrics(_) => Vec::new(),
+    }
 }
 
 /// What they count: an owner of one setting has a name, too.

@@ -21,13 +21,7 @@ fn image_of_brokers(ids: &[i32]) -> MetadataImage {
     let records: Vec<MetadataRecord> = ids
         .iter()
         .map(|&id| {
-            MetadataRecord::BrokerRegistered(BrokerRegistration {
-                id: BrokerId::new(id),
-                host: "h".to_owned(),
-                port: 1,
-                shards: 2,
-                broker_epoch: 0,
-            })
+            MetadataRecord::BrokerRegistered(BrokerRegistration::new(BrokerId::new(id), "h", 1, 2))
         })
         .collect();
     MetadataImage::empty(BrokerDefaults::default())
@@ -95,8 +89,8 @@ fn a_topic_takes_the_brokers_defaults() {
     assert_eq!(topic.partitions.len(), 3);
     for partition in &topic.partitions {
         assert_eq!(partition.leader, Some(BrokerId::new(1)));
-        assert_eq!(partition.replicas, [BrokerId::new(1)]);
-        assert_eq!(partition.in_sync_replicas, [BrokerId::new(1)]);
+        assert_eq!(partition.replicas[..], [BrokerId::new(1)]);
+        assert_eq!(partition.in_sync_replicas[..], [BrokerId::new(1)]);
         assert_eq!(partition.leader_epoch, LeaderEpoch::ZERO);
     }
 }
@@ -374,6 +368,7 @@ fn more_partitions(topics: &[(&str, i32)]) -> Vec<MorePartitions> {
     let topics = topics.iter().map(|&(name, count)| MorePartitions {
         name: name.to_owned(),
         count,
+        assignment: None,
     });
     topics.collect()
 }

@@ -47,8 +47,8 @@ fn created(number: u32, partitions: usize) -> MetadataRecord {
     let partition = PartitionImage {
         leader: Some(BrokerId::new(1)),
         leader_epoch: LeaderEpoch::ZERO,
-        replicas: vec![BrokerId::new(1)],
-        in_sync_replicas: vec![BrokerId::new(1)],
+        replicas: vec![BrokerId::new(1)].into(),
+        in_sync_replicas: vec![BrokerId::new(1)].into(),
         partition_epoch: 0,
     };
     MetadataRecord::TopicCreated {

@@ -20,6 +20,7 @@ pub(super) async fn answer(
         .map(|topic| MorePartitions {
             name: topic.name,
             count: topic.count,
+            assignment: None,
         })
         .collect();
     let command = Command::CreatePartitions {

@@ -21,6 +21,7 @@ pub(super) async fn answer(
         replication_factor: topic.replication_factor,
         configs: topic.configs,
         id: None,
+        assignment: None,
     });
     let results = topics::create(&router, topics.collect(), request.validate_only).await?;
     Ok(CreateTopicsResponse {

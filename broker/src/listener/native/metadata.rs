@@ -91,8 +91,8 @@ fn describe(image: &MetadataImage, topic: &TopicImage) -> TopicMetadata {
         leader: partition.leader,
         leader_shard: leader_shard(image, topic.id, index, partition.leader),
         leader_epoch: partition.leader_epoch,
-        replicas: partition.replicas.clone(),
-        in_sync_replicas: partition.in_sync_replicas.clone(),
+        replicas: partition.replicas.to_vec(),
+        in_sync_replicas: partition.in_sync_replicas.to_vec(),
     };
     TopicMetadata {
         error: ErrorCode::None,

@@ -43,6 +43,7 @@ pub(in crate::shard) fn compacted_topic(
         name: name.to_owned(),
         partitions: i32::try_from(partitions).ok(),
         replication_factor: None,
+        assignment: None,
         configs: vec![
             config("cleanup.policy", "compact".to_owned()),
             config("segment.bytes", segment_bytes.to_string()),

@@ -71,8 +71,8 @@ pub(super) fn image_of(topics: &[(u8, &str, usize)]) -> MetadataImage {
     let partition = PartitionImage {
         leader: None,
         leader_epoch: LeaderEpoch::ZERO,
-        replicas: Vec::new(),
-        in_sync_replicas: Vec::new(),
+        replicas: smallvec::SmallVec::new(),
+        in_sync_replicas: smallvec::SmallVec::new(),
         partition_epoch: 0,
     };
     let created = topics.iter();

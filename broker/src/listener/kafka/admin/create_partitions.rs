@@ -67,5 +67,6 @@ fn more(call: &Call, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions
     Ok(MorePartitions {
         name: asked.name.to_owned(),
         count: asked.count,
+        assignment: None,
     })
 }

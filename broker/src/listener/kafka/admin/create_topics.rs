@@ -102,6 +102,7 @@ fn new_topic(nodes: &Nodes, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refu
         replication_factor,
         configs: asked.configs.iter().map(config).collect::<Result<_, _>>()?,
         id: None,
+        assignment: None,
     })
 }
 

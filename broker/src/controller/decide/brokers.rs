@@ -1,0 +1,187 @@
+//! A broker's life as the metadata has it: registered and fenced, unfenced, fenced again.
+//!
+//! Whether a broker lives is for the sessions to say. Each function gives the records of one entry, and none where
+//! the image has what is asked for already.
+
+use std::collections::BTreeSet;
+
+use corelog_protocol::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use super::elections::elect;
+use super::unregister::{remedy_for_lost_disk, sole_replicas};
+use crate::config::{ListenAddress, Settings};
+use crate::metadata::{BrokerRegistration, DirectoryId, MetadataImage, MetadataRecord};
+
+/// Why a broker is not registered.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
+pub(crate) enum RegistrationError {
+    /// It ends by itself if the other is in fact dead, when its session does.
+    #[error(
+        "broker id {id} is in use by {address}, which is alive: give this broker another `broker.id`"
+    )]
+    IdInUse { id: BrokerId, address: String },
+    #[error(
+        "broker {id} had another data folder ({directory}), which holds the only replica of {partitions}: \
+         start it with that folder. {}",
+        remedy_for_lost_disk(*.id)
+    )]
+    OtherDirectory {
+        id: BrokerId,
+        directory: DirectoryId,
+        partitions: String,
+    },
+    #[error(
+        "Kafka's clients would know this broker and broker {other} both as node {node}: give \
+         `kafka.shard.listeners` the same value on all brokers, or this broker another `broker.id`"
+    )]
+    NodeIdTaken { other: BrokerId, node: i64 },
+    #[error(
+        "the versions of this broker and of broker {other} are too far apart to work together: \
+         upgrade by one minor version at a time"
+    )]
+    VersionsApart { other: BrokerId },
+    #[error("the registration names no shard: a broker has at least one")]
+    NoShards,
+}
+
+/// A broker has started. It is fenced until it has applied this, and what an earlier start led is taken from it.
+/// Its `broker_epoch` and `fenced` are set here.
+pub(crate) fn register(
+    image: &MetadataImage,
+    broker: BrokerRegistration,
+) -> Result<Vec<MetadataRecord>, RegistrationError> {
+    let before = image.brokers.get(&broker.id);
+    if before
+        .is_some_and(|it| (it.incarnation, it.directory) == (broker.incarnation, broker.directory))
+    {
+        return Ok(Vec::new());
+    }
+    check_directory(image, broker.id, broker.directory)?;
+    check_fit(image, &broker)?;
+    let records = elect(image, |it| it != broker.id && image.is_live(it));
+    Ok(with_registration(image, records, broker, true))
+}
+
+/// The only member of its cluster has started, and serves at once. One record raises the epochs of all that it led.
+/// Other brokers are left only in a cluster that was recovered from one folder: they are fenced.
+pub(crate) fn register_alone(
+    image: &MetadataImage,
+    broker: BrokerRegistration,
+) -> Vec<MetadataRecord> {
+    let id = broker.id;
+    let others = image.live_brokers().filter(|other| other.id != id);
+    let fenced = others.map(|other| MetadataRecord::BrokerChanged {
+        id: other.id,
+        fenced: true,
+    });
+    let mut records = with_registration(image, fenced.collect(), broker, false);
+    records.extend(elect(image, |it| it == id));
+    records
+}
+
+/// A broker has applied its registration, or is heard again: it leads what waited for it, in new epochs.
+pub(crate) fn unfence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
+    if !image.brokers.get(&id).is_some_and(|broker| broker.fenced) {
+        return Vec::new();
+    }
+    let mut records = vec![MetadataRecord::BrokerChanged { id, fenced: false }];
+    records.extend(elect(image, |it| it == id || image.is_live(it)));
+    records
+}
+
+/// A broker is silent, or stops: it leads nothing any more.
+pub(crate) fn fence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
+    if !image.is_live(id) {
+        return Vec::new();
+    }
+    let mut records = elect(image, |it| it != id && image.is_live(it));
+    records.push(MetadataRecord::BrokerChanged { id, fenced: true });
+    records
+}
+
+/// Whether this data folder may be that broker's. An empty disk must not pass for the replicas that another one
+/// holds (KIP-903).
+pub(crate) fn check_directory(
+    image: &MetadataImage,
+    id: BrokerId,
+    directory: DirectoryId,
+) -> Result<(), RegistrationError> {
+    let before = image.brokers.get(&id);
+    let Some(before) =
+        before.filter(|it| ![DirectoryId::UNKNOWN, directory].contains(&it.directory))
+    else {
+        return Ok(());
+    };
+    if !before.fenced {
+        return Err(RegistrationError::IdInUse {
+            id: before.id,
+            address: ListenAddress::new(&*before.host, before.port).to_string(),
+        });
+    }
+    match sole_replicas(image, before.id) {
+        None => Ok(()),
+        Some(partitions) => Err(RegistrationError::OtherDirectory {
+            id: before.id,
+            directory: before.directory,
+            partitions,
+        }),
+    }
+}
+
+/// It can work with the other brokers, and clients can tell it from them.
+fn check_fit(image: &MetadataImage, broker: &BrokerRegistration) -> Result<(), RegistrationError> {
+    if broker.shards == 0 {
+        return Err(RegistrationError::NoShards);
+    }
+    let nodes = broker.kafka_node_ids();
+    for other in image.brokers.values().filter(|other| other.id != broker.id) {
+        if !other.fenced && !other.features.meet(broker.features) {
+            return Err(RegistrationError::VersionsApart { other: other.id });
+        }
+        let others = other.kafka_node_ids();
+        let node = nodes.start.max(others.start);
+        if node < nodes.end.min(others.end) {
+            let other = other.id;
+            return Err(RegistrationError::NodeIdTaken { other, node });
+        }
+    }
+    Ok(())
+}
+
+/// `records`, then the cluster's defaults if they change, then the registration.
+fn with_registration(
+    image: &MetadataImage,
+    mut records: Vec<MetadataRecord>,
+    broker: BrokerRegistration,
+    fenced: bool,
+) -> Vec<MetadataRecord> {
+    let defaults = cluster_defaults(image, &broker);
+    let defaults = defaults.filter(|defaults| image.cluster_defaults() != Some(defaults));
+    records.extend(defaults.map(|settings| MetadataRecord::ClusterDefaultsChanged { settings }));
+    let broker_epoch = image.offset + 1 + records.len() as i64;
+    records.push(MetadataRecord::BrokerRegistered(BrokerRegistration {
+        broker_epoch,
+        fenced,
+        ..broker
+    }));
+    records
+}
+
+/// What all brokers give their topics once this one is registered; `None` while it was always alone.
+///
+/// At first it is what the first broker had, so that a newcomer's shorter retention deletes nothing. A setting
+/// changes when all brokers were started with the same other value.
+fn cluster_defaults(image: &MetadataImage, broker: &BrokerRegistration) -> Option<Settings> {
+    let others = image.brokers.values().filter(|other| other.id != broker.id);
+    let first = others.clone().next().map(|first| &first.topic_defaults);
+    let before = image.cluster_defaults().or(first)?;
+    let names: BTreeSet<_> = before.keys().chain(broker.topic_defaults.keys()).collect();
+    let settings = names.into_iter().filter_map(|name| {
+        let own = broker.topic_defaults.get(name);
+        let all_agree = others.clone().all(|it| it.topic_defaults.get(name) == own);
+        let value = if all_agree { own } else { before.get(name) };
+        Some((name.clone(), value?.clone()))
+    });
+    Some(settings.collect())
+}

@@ -1,0 +1,242 @@
+//! What each record does to an image. Nothing is decided here: brokers of different versions must come to the same.
+
+use std::sync::Arc;
+
+use corelog_protocol::{BrokerId, PartitionIndex, ProducerId, TopicId};
+
+use super::defaults::resolve;
+use super::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
+use crate::config::TopicConfigError;
+
+/// A record that does not follow from the image: the log is damaged, or was written by a version
+/// that allowed what this one does not.
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
+pub enum ApplyError {
+    #[error("the cluster was formed twice: as `{first}` and as `{second}`")]
+    FormedTwice { first: String, second: String },
+    #[error("controller epoch {found} does not follow epoch {current}")]
+    EpochNotRaised { current: i32, found: i32 },
+    #[error("topic `{name}` ({id}) is created although its name or id is taken")]
+    TopicExists { name: String, id: TopicId },
+    #[error("a change names topic {id}, which does not exist")]
+    UnknownTopic { id: TopicId },
+    #[error("the settings of topic `{name}` are not valid here: {error}")]
+    Config {
+        name: String,
+        #[source]
+        error: TopicConfigError,
+    },
+    #[error("producer ids up to {found} are handed out although those up to {current} were")]
+    ProducerIdsTwice {
+        current: ProducerId,
+        found: ProducerId,
+    },
+    #[error(
+        "partitions from {first} on are added to topic `{name}`, which has {held}: they do not follow"
+    )]
+    PartitionsDoNotFollow {
+        name: String,
+        held: usize,
+        first: PartitionIndex,
+    },
+    #[error("the leader epoch of {topic}-{partition} cannot be raised any further")]
+    EpochExhausted { topic: String, partition: usize },
+    #[error("a change names broker {id}, which is not registered")]
+    UnknownBroker { id: BrokerId },
+    #[error("a change names {topic}-{partition}, which does not exist")]
+    UnknownPartition {
+        topic: String,
+        partition: PartitionIndex,
+    },
+}
+
+impl MetadataImage {
+    pub(super) fn change(
+        &mut self,
+        offset: i64,
+        record: &MetadataRecord,
+    ) -> Result<(), ApplyError> {
+        match record {
+            MetadataRecord::ClusterFormed { cluster_id } => {
+                if !self.cluster_id.is_empty() {
+                    return Err(ApplyError::FormedTwice {
+                        first: self.cluster_id.to_string(),
+                        second: cluster_id.clone(),
+                    });
+                }
+                self.cluster_id = Arc::from(cluster_id.as_str());
+            }
+            MetadataRecord::ControllerStarted { epoch } => {
+                if *epoch <= self.epoch {
+                    return Err(ApplyError::EpochNotRaised {
+                        current: self.epoch,
+                        found: *epoch,
+                    });
+                }
+                self.epoch = *epoch;
+            }
+            MetadataRecord::BrokerRegistered(registration) => {
+                self.brokers.insert(registration.id, registration.clone());
+                self.raise_leader_epochs(registration.id)?;
+            }
+            MetadataRecord::BrokerChanged { id, fenced } => {
+                let broker = self.brokers.get_mut(id);
+                broker.ok_or(ApplyError::UnknownBroker { id: *id })?.fenced = *fenced;
+            }
+            MetadataRecord::BrokerRemoved { id } => {
+                let removed = self.brokers.remove(id);
+                removed.ok_or(ApplyError::UnknownBroker { id: *id })?;
+                Arc::make_mut(&mut self.settings).remove(&SettingsOwner::Broker(*id));
+                self.settle_defaults()?;
+            }
+            MetadataRecord::ClusterDefaultsChanged { settings } => {
+                self.cluster_defaults = Some(settings.clone());
+                self.settle_defaults()?;
+            }
+            MetadataRecord::TopicCreated {
+                id,
+                name,
+                internal,
+                configs,
+                partitions,
+            } => {
+                let taken = self.topic_ids.contains_key(name.as_str())
+                    || self.topics.contains_key(id)
+                    || self.deleted_topics.contains_key(id);
+                if taken {
+                    return Err(ApplyError::TopicExists {
+                        name: name.clone(),
+                        id: *id,
+                    });
+                }
+                let topic = TopicImage {
+                    id: *id,
+                    name: Arc::from(name.as_str()),
+                    internal: *internal,
+                    config: resolve(&self.topic_defaults, name, configs)?,
+                    configs: configs.clone(),
+                    partitions: partitions.clone(),
+                };
+                Arc::make_mut(&mut self.topic_ids).insert(Arc::clone(&topic.name), *id);
+                self.topics.insert(*id, Arc::new(topic));
+            }
+            MetadataRecord::TopicDeleted { id } => {
+                let topic = self.topics.remove(id);
+                let topic = topic.ok_or(ApplyError::UnknownTopic { id: *id })?;
+                Arc::make_mut(&mut self.topic_ids).remove(&topic.name);
+                Arc::make_mut(&mut self.deleted_topics).insert(*id, offset);
+            }
+            MetadataRecord::TopicConfigChanged { id, configs } => {
+                let defaults = Arc::clone(&self.topic_defaults);
+                let topic = self.topic_mut(*id)?;
+                topic.config = resolve(&defaults, &topic.name, configs)?;
+                topic.configs.clone_from(configs);
+            }
+            MetadataRecord::PartitionsAdded {
+                id,
+                first,
+                partitions,
+            } => {
+                let topic = self.topic_mut(*id)?;
+                let held = topic.partitions.len();
+                if usize::try_from(first.get()) != Ok(held) {
+                    return Err(ApplyError::PartitionsDoNotFollow {
+                        name: topic.name.to_string(),
+                        held,
+                        first: *first,
+                    });
+                }
+                topic.partitions.extend_from_slice(partitions);
+            }
+            MetadataRecord::PartitionsChanged { id, changes } => {
+                change_partitions(self.topic_mut(*id)?, changes)?;
+            }
+            MetadataRecord::LeaderEpochsRaised { id, epochs } => {
+                let topic = self.topic_mut(*id)?;
+                for (partition, epoch) in epochs {
+                    let index = partition.get() as usize;
+                    let partition = topic.partitions.get_mut(index);
+                    if let Some(partition) = partition.filter(|it| it.leader_epoch < *epoch) {
+                        partition.leader_epoch = *epoch;
+                    }
+                }
+            }
+            MetadataRecord::DeletedTopicsForgotten { through_offset } => {
+                Arc::make_mut(&mut self.deleted_topics)
+                    .retain(|_, deleted_at| *deleted_at > *through_offset);
+            }
+            MetadataRecord::TopicTombstone { id, deleted_at } => {
+                Arc::make_mut(&mut self.deleted_topics).insert(*id, *deleted_at);
+            }
+            MetadataRecord::GroupsLieAsInKafka => self.groups_lie_as_in_kafka = true,
+            MetadataRecord::ProducerIdsAllocated { next } => {
+                if *next <= self.next_producer_id {
+                    return Err(ApplyError::ProducerIdsTwice {
+                        current: self.next_producer_id,
+                        found: *next,
+                    });
+                }
+                self.next_producer_id = *next;
+            }
+            MetadataRecord::SettingsChanged { owner, settings } => {
+                let all = Arc::make_mut(&mut self.settings);
+                match settings.is_empty() {
+                    true => all.remove(owner),
+                    false => all.insert(owner.clone(), settings.clone()),
+                };
+                if matches!(owner, SettingsOwner::AllBrokers | SettingsOwner::Broker(_)) {
+                    self.settle_defaults()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the topic if another image holds it too.
+    fn topic_mut(&mut self, id: TopicId) -> Result<&mut TopicImage, ApplyError> {
+        let topic = self.topics.get_mut(&id);
+        topic
+            .map(Arc::make_mut)
+            .ok_or(ApplyError::UnknownTopic { id })
+    }
+
+    fn raise_leader_epochs(&mut self, leader: BrokerId) -> Result<(), ApplyError> {
+        let leader = Some(leader);
+        let topics = self.topics.values_mut();
+        for topic in topics.filter(|topic| topic.partitions.iter().any(|it| it.leader == leader)) {
+            let topic = Arc::make_mut(topic);
+            for (index, partition) in topic.partitions.iter_mut().enumerate() {
+                if partition.leader == leader {
+                    let raised = partition.lead(leader);
+                    raised.ok_or_else(|| exhausted(&topic.name, index))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn change_partitions(
+    topic: &mut TopicImage,
+    changes: &[PartitionChange],
+) -> Result<(), ApplyError> {
+    for change in changes {
+        let index = change.partition.get() as usize;
+        let Some(partition) = topic.partitions.get_mut(index) else {
+            return Err(ApplyError::UnknownPartition {
+                topic: topic.name.to_string(),
+                partition: change.partition,
+            });
+        };
+        let changed = partition.change(change);
+        changed.ok_or_else(|| exhausted(&topic.name, index))?;
+    }
+    Ok(())
+}
+
+fn exhausted(topic: &str, partition: usize) -> ApplyError {
+    ApplyError::EpochExhausted {
+        topic: topic.to_owned(),
+        partition,
+    }
+}

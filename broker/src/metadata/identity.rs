@@ -1,0 +1,71 @@
+//! What tells one data folder from another, and one start of a broker from the next.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::runtime::random_u64;
+
+/// Names a data folder for as long as it exists. A new disk under an old broker id has another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct DirectoryId([u8; 16]);
+
+impl DirectoryId {
+    /// Of a registration of version 1, which names none. Never drawn.
+    pub(crate) const UNKNOWN: Self = Self([0; 16]);
+
+    /// A random UUID (version 4).
+    pub(crate) fn draw() -> Self {
+        let random = (u128::from(random_u64()) << 64) | u128::from(random_u64());
+        let uuid = uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid();
+        Self(uuid.into_bytes())
+    }
+
+    pub(crate) const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
+    pub(crate) const fn as_bytes(&self) -> &[u8; 16] {
+        &self.0
+    }
+}
+
+/// As Kafka's tools show it: in URL-safe Base64, like a topic's id.
+impl fmt::Display for DirectoryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&corelog_protocol::TopicId::from_bytes(self.0), f)
+    }
+}
+
+impl fmt::Debug for DirectoryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "DirectoryId({self})")
+    }
+}
+
+/// Names one start of a broker. It is known before the cluster has heard of that start, as the broker epoch is not.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub(crate) struct Incarnation(u64);
+
+impl Incarnation {
+    /// Of a registration of version 1, which names none. Never drawn.
+    pub(crate) const UNKNOWN: Self = Self(0);
+
+    pub(crate) fn draw() -> Self {
+        Self(random_u64().max(1))
+    }
+
+    pub(crate) const fn new(number: u64) -> Self {
+        Self(number)
+    }
+
+    pub(crate) const fn get(self) -> u64 {
+        self.0
+    }
+}
+
+impl fmt::Display for Incarnation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
