@@ -17,7 +17,7 @@ use bytes::BufMut;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use super::backend::{self, Backend};
-use super::sim::{SimulatedListener, SimulatedSocket, SimulatedStream};
+use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStream};
 use super::{engine, real};
 
 /// Connections that the kernel keeps for us until they are accepted.
@@ -28,13 +28,22 @@ const ADDRESS_IN_USE: Duration = Duration::from_secs(2);
 /// A socket that listens, on no executor yet. Bind before the shards start, so that a port in use is an
 /// error of the start. Clones share one queue of connections, and each is taken by one of them.
 #[derive(Debug)]
-pub struct ListeningSocket(TcpListener);
+pub struct ListeningSocket(Bound);
+
+#[derive(Debug)]
+enum Bound {
+    Real(TcpListener),
+    Simulated(SimulatedPort),
+}
 
 impl ListeningSocket {
     /// Binds and listens; port 0 picks a free one. A port that another process listens on is refused.
     /// Waits a moment for an address in use: the kernel ends the rings of a process that was killed, and with
     /// them its sockets, some time after the process.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
+        if let Some(Backend::Simulated(core)) = backend::current() {
+            return Ok(Self(Bound::Simulated(SimulatedPort::bind(&core, address)?)));
+        }
         let give_up = std::time::Instant::now() + ADDRESS_IN_USE;
         loop {
             match Self::try_bind(address) {
@@ -63,23 +72,31 @@ impl ListeningSocket {
             .map_err(|error| {
                 io::Error::new(error.kind(), format!("listen on {address}: {error}"))
             })?;
-        Ok(Self(socket.into()))
+        Ok(Self(Bound::Real(socket.into())))
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        match &self.0 {
+            Bound::Real(socket) => socket.local_addr(),
+            Bound::Simulated(port) => Ok(port.local_addr()),
+        }
     }
 
     pub fn try_clone(&self) -> io::Result<Self> {
-        Ok(Self(self.0.try_clone()?))
+        Ok(Self(match &self.0 {
+            Bound::Real(socket) => Bound::Real(socket.try_clone()?),
+            Bound::Simulated(port) => Bound::Simulated(port.try_clone()?),
+        }))
     }
 
     /// Listens on this thread's executor.
     pub fn into_listener(self) -> io::Result<Listener> {
-        let local_addr = self.0.local_addr()?;
-        Ok(Listener(Listening::Real {
-            acceptor: engine::Acceptor::new(self.0)?,
-            local_addr,
+        Ok(Listener(match self.0 {
+            Bound::Real(socket) => Listening::Real {
+                local_addr: socket.local_addr()?,
+                acceptor: engine::Acceptor::new(socket)?,
+            },
+            Bound::Simulated(port) => Listening::Simulated(port.into_listener()?),
         }))
     }
 }
@@ -97,13 +114,7 @@ enum Listening {
 
 impl Listener {
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        match backend::expect_current() {
-            Backend::Real => ListeningSocket::bind(address)?.into_listener(),
-            Backend::Simulated(core) => {
-                let listener = SimulatedListener::bind(&core, address)?;
-                Ok(Self(Listening::Simulated(listener)))
-            }
-        }
+        ListeningSocket::bind(address)?.into_listener()
     }
 
     pub fn local_addr(&self) -> SocketAddr {
@@ -260,7 +271,7 @@ impl Connection {
                 let address = stream.with_socket(|socket| socket.local_addr());
                 address.ok()?.as_socket()
             }
-            Stream::Simulated(_) => None,
+            Stream::Simulated(stream) => stream.local_addr(),
         }
     }
 
@@ -375,21 +386,13 @@ impl Stream {
     }
 
     async fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Real(stream, _) => stream.read_buf(&mut &mut *buffer).await,
-            Self::Simulated(stream) => poll_fn(|context| stream.poll_read(context, buffer)).await,
-        }
+        self.read_buf(&mut &mut *buffer).await
     }
 
     async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         match self {
             Self::Real(stream, _) => stream.read_buf(buffer).await,
-            Self::Simulated(stream) => {
-                let mut received = vec![0; buffer.chunk_mut().len()];
-                let read = poll_fn(|context| stream.poll_read(context, &mut received)).await?;
-                buffer.put_slice(&received[..read]);
-                Ok(read)
-            }
+            Self::Simulated(stream) => poll_fn(|context| stream.poll_read(context, buffer)).await,
         }
     }
 

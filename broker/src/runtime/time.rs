@@ -12,7 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::backend::{self, Backend};
 use super::engine;
 
-/// A point on the monotonic clock of this process, or of the simulation.
+/// A point on the monotonic clock of this process, or of a simulated machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant {
     nanos: u64,
@@ -74,7 +74,7 @@ impl Sub<Instant> for Instant {
 pub fn now() -> Instant {
     static START: OnceLock<std::time::Instant> = OnceLock::new();
     match backend::current() {
-        Some(Backend::Simulated(core)) => core.now(),
+        Some(Backend::Simulated(core)) => core.shown_now(),
         Some(Backend::Real) | None => {
             let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
             Instant::from_nanos(0) + elapsed
@@ -107,10 +107,7 @@ pub fn thread_cpu_time() -> Duration {
 pub async fn sleep(duration: Duration) {
     match backend::expect_current() {
         Backend::Real => engine::sleep(duration).await,
-        Backend::Simulated(core) => {
-            let deadline = core.now() + duration;
-            core.sleep_until(deadline).await;
-        }
+        Backend::Simulated(core) => core.sleep(duration).await,
     }
 }
 

@@ -92,6 +92,8 @@ pub struct DiskCounters {
 
 type FaultHook = Box<dyn FnMut(Operation, &Path) -> Option<Fault>>;
 
+type Completion = Box<dyn FnOnce(&SimulatedDisk)>;
+
 #[derive(Default, Clone)]
 struct Inode {
     /// What reads see.
@@ -124,6 +126,8 @@ struct State {
     flushes_as_one: bool,
     counters: DiskCounters,
     hook: Option<FaultHook>,
+    /// While it is stalled: what would have completed meanwhile.
+    stalled: Option<Vec<Completion>>,
 }
 
 /// A disk in memory. A clone is the same disk.
@@ -148,6 +152,7 @@ impl SimulatedDisk {
             flushes_as_one: false,
             counters: DiskCounters::default(),
             hook: None,
+            stalled: None,
         })))
     }
 
@@ -167,6 +172,20 @@ impl SimulatedDisk {
 
     pub fn clear_faults(&self) {
         self.0.borrow_mut().hook = None;
+    }
+
+    /// No operation completes from now on, and none fails.
+    pub fn stall(&self) {
+        self.0.borrow_mut().stalled.get_or_insert_default();
+    }
+
+    /// Ends a stall: what has waited completes.
+    pub fn resume(&self) {
+        let waited = self.0.borrow_mut().stalled.take();
+        waited
+            .into_iter()
+            .flatten()
+            .for_each(|complete| complete(self));
     }
 
     /// Bytes that all files together may hold, each rounded up to 4 KiB; `None` is no limit.
@@ -374,6 +393,7 @@ impl SimulatedDisk {
         path: &Path,
         action: impl FnOnce(&mut State) -> io::Result<T> + 'static,
     ) -> io::Result<T> {
+        trace(operation as u64, path.as_os_str().as_encoded_bytes());
         if let Some(fault) = self.fault(operation, path) {
             return self
                 .complete_later(operation, move |_| Err(fault.into()))
@@ -395,8 +415,7 @@ impl SimulatedDisk {
             let mut state = self.0.borrow_mut();
             (state.delay(operation), state.life)
         };
-        let disk = self.clone();
-        core.run_at(core.now() + delay, move || {
+        let complete = move |disk: &Self| {
             let mut state = disk.0.borrow_mut();
             if state.life == life {
                 let result = action(&mut state);
@@ -404,10 +423,23 @@ impl SimulatedDisk {
                 // The caller may have lost interest.
                 let _ = sender.send(result);
             }
+        };
+        let disk = self.clone();
+        core.run_at(core.now() + delay, move || {
+            if let Some(waiting) = &mut disk.0.borrow_mut().stalled {
+                return waiting.push(Box::new(complete));
+            }
+            complete(&disk);
         });
         completed
             .await
             .unwrap_or_else(|_| Err(io::Error::other("the machine crashed")))
+    }
+}
+
+fn trace(place: u64, bytes: &[u8]) {
+    if let Some(Backend::Simulated(core)) = backend::current() {
+        core.note_bytes(place, bytes);
     }
 }
 

@@ -1,85 +1,46 @@
 //! The tasks, the clock and the timers of one simulation.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::net::IpAddr;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
+use super::super::backend::{self, Backend};
 use super::super::sync::oneshot;
 use super::super::time::Instant;
+use super::host::{Host, TRUE_RATE};
 use super::network::Network;
+use super::ready::Ready;
 
 /// Virtual time that one poll of a task takes, so that a task that spins still meets its deadlines.
 const STEP: Duration = Duration::from_micros(1);
 
-/// Wall clock at the start of every simulation: 2023-11-14T22:13:20Z.
-const START_UNIX_MILLIS: i64 = 1_700_000_000_000;
-
-type BoxedTask = Pin<Box<dyn Future<Output = ()>>>;
 type Action = Box<dyn FnOnce()>;
 
-/// Tasks that were woken. A set, not a list: the order of wake-ups within a step has no influence.
-#[derive(Default)]
-struct Ready(Mutex<BTreeSet<u64>>);
-
-impl Ready {
-    fn insert(&self, id: u64) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(id);
-    }
-
-    fn len(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
-    }
-
-    fn take_nth(&self, index: usize) -> Option<u64> {
-        let mut ready = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = ready.iter().nth(index).copied()?;
-        ready.remove(&id);
-        Some(id)
-    }
-
-    fn remove(&self, id: u64) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&id);
-    }
-
-    fn clear(&self) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
-    }
+struct Spawned {
+    future: Pin<Box<dyn Future<Output = ()>>>,
+    waker: Waker,
+    host: Rc<Host>,
 }
 
-struct TaskWaker {
-    id: u64,
-    ready: Arc<Ready>,
-}
-
-impl Wake for TaskWaker {
-    fn wake(self: Arc<Self>) {
-        self.ready.insert(self.id);
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.ready.insert(self.id);
-    }
+/// When a run stops although its root has not finished.
+#[derive(Clone, Copy)]
+pub(super) enum Limit {
+    Never,
+    At(Instant),
+    Steps(u64),
 }
 
 /// What a simulation does next.
-pub(super) enum Next {
+enum Next {
     Task(u64),
     Deadline,
     /// Nothing is ready and no timer is set.
@@ -96,7 +57,9 @@ pub(in crate::runtime) struct Core {
     seed: u64,
     random: RefCell<StdRng>,
     now: Cell<u64>,
-    tasks: RefCell<BTreeMap<u64, BoxedTask>>,
+    /// The machine whose task runs.
+    host: RefCell<Rc<Host>>,
+    tasks: RefCell<BTreeMap<u64, Spawned>>,
     ready: Arc<Ready>,
     events: RefCell<BTreeMap<(u64, u64), Event>>,
     next_id: Cell<u64>,
@@ -106,7 +69,9 @@ pub(in crate::runtime) struct Core {
 }
 
 impl Core {
-    pub(super) fn new(seed: u64) -> Self {
+    /// With one machine, at this address or at all.
+    pub(super) fn new(seed: u64, address: Option<IpAddr>) -> Self {
+        let host = Rc::new(Host::new(0, address, TRUE_RATE));
         Self {
             seed,
             random: RefCell::new(StdRng::seed_from_u64(seed)),
@@ -117,7 +82,8 @@ impl Core {
             next_id: Cell::new(1),
             steps: Cell::new(0),
             trace: Cell::new(0),
-            network: Network::default(),
+            network: Network::new(Rc::clone(&host)),
+            host: RefCell::new(host),
         }
     }
 
@@ -137,17 +103,45 @@ impl Core {
         self.trace.get()
     }
 
-    pub(super) fn task_count(&self) -> usize {
-        self.tasks.borrow().len()
+    /// Adds bytes that went to a disk or over the network to the trace. Only a world does: a `Simulator`
+    /// moves many more of them.
+    pub(super) fn note_bytes(&self, place: u64, bytes: &[u8]) {
+        if self.host.borrow().address.is_some() {
+            self.note(place);
+            self.note(u64::from(crc32c::crc32c(bytes)));
+        }
     }
 
-    pub(in crate::runtime) fn now(&self) -> Instant {
+    fn note(&self, value: u64) {
+        let mixed = (self.trace.get().rotate_left(5) ^ value).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        self.trace.set(mixed);
+    }
+
+    /// The machine whose task runs.
+    pub(super) fn host(&self) -> Rc<Host> {
+        Rc::clone(&self.host.borrow())
+    }
+
+    /// Does something as that machine.
+    pub(super) fn on<T>(&self, host: &Rc<Host>, act: impl FnOnce() -> T) -> T {
+        let before = self.host.replace(Rc::clone(host));
+        let output = act();
+        self.host.replace(before);
+        output
+    }
+
+    /// The true time.
+    pub(super) fn now(&self) -> Instant {
         Instant::from_nanos(self.now.get())
     }
 
+    /// The time on the clock of the machine whose task runs.
+    pub(in crate::runtime) fn shown_now(&self) -> Instant {
+        self.host.borrow().shown_at(self.now())
+    }
+
     pub(in crate::runtime) fn unix_millis(&self) -> i64 {
-        let since = i64::try_from(self.now.get() / 1_000_000).unwrap_or(i64::MAX);
-        START_UNIX_MILLIS.saturating_add(since)
+        self.host.borrow().unix_millis_at(self.now())
     }
 
     pub(in crate::runtime) fn random_u64(&self) -> u64 {
@@ -165,19 +159,6 @@ impl Core {
         id
     }
 
-    /// A task id and the waker that makes it ready.
-    pub(super) fn waker(&self) -> (u64, Waker) {
-        let id = self.fresh_id();
-        (id, self.waker_of(id))
-    }
-
-    fn waker_of(&self, id: u64) -> Waker {
-        Waker::from(Arc::new(TaskWaker {
-            id,
-            ready: Arc::clone(&self.ready),
-        }))
-    }
-
     /// Runs an action at a point of the virtual clock, whether or not the task that asked for it still
     /// lives then: the device finishes what it was given.
     pub(super) fn run_at(&self, at: Instant, action: impl FnOnce() + 'static) {
@@ -187,7 +168,13 @@ impl Core {
             .insert(key, Event::Run(Box::new(action)));
     }
 
-    pub(in crate::runtime) async fn sleep_until(self: &Rc<Self>, deadline: Instant) {
+    /// Sleeps by the clock of the machine whose task runs.
+    pub(in crate::runtime) async fn sleep(self: &Rc<Self>, duration: Duration) {
+        let deadline = self.host().time_of(self.shown_now() + duration);
+        self.sleep_until(deadline).await;
+    }
+
+    pub(super) async fn sleep_until(self: &Rc<Self>, deadline: Instant) {
         let mut timer = Timer {
             core: Rc::clone(self),
             key: None,
@@ -196,7 +183,7 @@ impl Core {
             if timer.core.now() >= deadline {
                 return Poll::Ready(());
             }
-            let core = Rc::clone(&timer.core);
+            let core = &timer.core;
             let key = *timer
                 .key
                 .get_or_insert_with(|| (deadline.as_nanos(), core.fresh_id()));
@@ -214,10 +201,16 @@ impl Core {
     ) -> Task<T> {
         let (sender, output) = oneshot::channel();
         let id = self.fresh_id();
-        let task: BoxedTask = Box::pin(async move {
+        let future = Box::pin(async move {
             // The handle may have been detached.
             let _ = sender.send(future.await);
         });
+        let (waker, host) = (self.ready.waker_of(id), self.host());
+        let task = Spawned {
+            future,
+            waker,
+            host,
+        };
         self.tasks.borrow_mut().insert(id, task);
         self.ready.insert(id);
         Task {
@@ -228,21 +221,54 @@ impl Core {
         }
     }
 
+    /// Runs the root on the first machine, and all tasks beside it. `None`: the limit was reached.
+    pub(super) fn run<T>(
+        self: &Rc<Self>,
+        limit: Limit,
+        root: impl Future<Output = T>,
+    ) -> Option<T> {
+        let _entered = backend::enter(Backend::Simulated(Rc::clone(self)));
+        let root_id = self.fresh_id();
+        let waker = self.ready.waker_of(root_id);
+        let mut context = Context::from_waker(&waker);
+        let mut root = pin!(root);
+        waker.wake_by_ref();
+        let (deadline, last_step) = match limit {
+            Limit::Never => (None, u64::MAX),
+            Limit::At(deadline) => (Some(deadline), u64::MAX),
+            Limit::Steps(steps) => (None, self.steps() + steps),
+        };
+        while self.steps() < last_step {
+            match self.next(deadline) {
+                Next::Task(id) if id == root_id => {
+                    if let Poll::Ready(output) = root.as_mut().poll(&mut context) {
+                        return Some(output);
+                    }
+                }
+                Next::Task(id) => self.poll_task(id),
+                Next::Deadline => return None,
+                Next::Stuck => panic!(
+                    "simulation with seed {} is stuck at {:?}: nothing is ready and no timer is set; \
+                     {} tasks wait besides the root",
+                    self.seed,
+                    self.now(),
+                    self.tasks.borrow().len(),
+                ),
+            }
+        }
+        None
+    }
+
     /// Fires the timers that are due and takes a ready task, chosen by the seed; when nothing is ready,
     /// jumps to the next timer, but not beyond the deadline.
-    pub(super) fn next(&self, deadline: Option<Instant>) -> Next {
+    fn next(&self, deadline: Option<Instant>) -> Next {
         loop {
             if deadline.is_some_and(|deadline| self.now() >= deadline) {
                 return Next::Deadline;
             }
             self.fire_due_events();
-            let ready = self.ready.len();
-            if ready > 0 {
-                let index = self.random_below(ready as u64) as usize;
-                let id = self
-                    .ready
-                    .take_nth(index)
-                    .expect("the index is below the length");
+            let choose = |count| self.random_below(count as u64) as usize;
+            if let Some(id) = self.ready.take(choose) {
                 self.note_step(id);
                 return Next::Task(id);
             }
@@ -278,31 +304,71 @@ impl Core {
         self.steps.set(self.steps.get() + 1);
         let now = (self.now() + STEP).as_nanos();
         self.now.set(now);
-        let mixed = (self.trace.get().rotate_left(5) ^ id).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        self.trace.set(mixed ^ now);
+        self.note(id);
+        self.note(now);
     }
 
     /// Polls a spawned task once. A task polled is not in the table, so it may spawn and cancel others.
-    pub(super) fn poll_task(&self, id: u64) {
+    fn poll_task(&self, id: u64) {
         let task = self.tasks.borrow_mut().remove(&id);
         let Some(mut task) = task else {
             return; // It finished or was cancelled after it was woken.
         };
-        let waker = self.waker_of(id);
-        let mut context = Context::from_waker(&waker);
-        if task.as_mut().poll(&mut context).is_pending() {
+        let (host, life) = (Rc::clone(&task.host), task.host.life.get());
+        if let Some(held) = &mut *host.held.borrow_mut() {
+            held.push(id);
             self.tasks.borrow_mut().insert(id, task);
+            return;
+        }
+        self.on(&host, || {
+            let mut context = Context::from_waker(&task.waker);
+            if task.future.as_mut().poll(&mut context).is_pending() && host.life.get() == life {
+                self.tasks.borrow_mut().insert(id, task);
+            } else {
+                drop(task);
+            }
+        });
+        if host.life.get() != life {
+            // It has ended its own machine, and may have spawned since.
+            self.end_tasks_of(&host);
         }
     }
 
     fn cancel(&self, id: u64) {
         let task = self.tasks.borrow_mut().remove(&id);
         self.ready.remove(id);
-        drop(task);
+        if let Some(Spawned { future, host, .. }) = task {
+            self.on(&host, || drop(future));
+        }
+    }
+
+    /// Lets the tasks of a paused machine run again.
+    pub(super) fn resume(&self, host: &Host) {
+        for id in host.held.take().unwrap_or_default() {
+            self.ready.insert(id);
+        }
+    }
+
+    /// Drops the tasks and the sockets of one machine, and the tasks that their destructors spawn.
+    pub(super) fn end_tasks_of(&self, host: &Rc<Host>) {
+        host.life.set(host.life.get() + 1);
+        host.held.take();
+        loop {
+            self.on(host, || self.network.clear_host(host));
+            let tasks = self.tasks.borrow();
+            let its = tasks.iter().filter(|(_, it)| Rc::ptr_eq(&it.host, host));
+            let ids: Vec<u64> = its.map(|(id, _)| *id).collect();
+            drop(tasks);
+            if ids.is_empty() {
+                return;
+            }
+            ids.into_iter().for_each(|id| self.cancel(id));
+        }
     }
 
     /// Drops every task and every event that has not happened. Destructors may spawn; those tasks go too.
-    pub(super) fn clear(&self) {
+    pub(super) fn clear(self: &Rc<Self>) {
+        let _entered = backend::enter(Backend::Simulated(Rc::clone(self)));
         loop {
             self.network.clear();
             let tasks = std::mem::take(&mut *self.tasks.borrow_mut());

@@ -6,24 +6,34 @@
 //! it takes its time, randomness and I/O from `runtime` and does not depend on the order of a
 //! `HashMap`. The clock stands still while tasks run, but for a microsecond a step, and jumps to the
 //! next timer when nothing is ready.
+//!
+//! A [`Simulator`] is one machine, which a test stops from outside. A [`World`] has several, and the test
+//! runs among them.
 
 mod disk;
 mod executor;
+mod host;
 mod image;
+mod links;
 mod namespace;
 mod network;
+mod ports;
+mod ready;
 #[cfg(test)]
 mod seeds;
 mod simulator;
+mod world;
 
 pub use disk::{DiskCounters, Fault, Operation, SimulatedDisk};
 pub(super) use disk::{SimulatedCachedFile, SimulatedFile};
 pub(super) use executor::{Core, Task};
-pub(super) use network::{SimulatedListener, SimulatedSocket, SimulatedStream};
 pub use network::{SimulatedNetwork, Weather};
+pub(super) use network::{SimulatedSocket, SimulatedStream};
+pub(super) use ports::{SimulatedListener, SimulatedPort};
 #[cfg(test)]
 pub(crate) use seeds::{seeds, seeds_for_steps};
 pub use simulator::Simulator;
+pub use world::{Machine, World};
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,5 @@
-//! The simulated network: connections between the tasks of one machine, which can go wrong.
+//! The simulated network: connections between tasks, which can go wrong. What lies between two
+//! machines is in `links`.
 //!
 //! What happens to the bytes follows from the seed. A write is taken in part, and what was taken
 //! arrives in pieces, each after a delay of its own, but never before the piece ahead of it; a read
@@ -13,21 +14,23 @@
 //! bytes it has not read cuts the connection, as Linux does.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, IoSlice, Read};
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::BufMut;
+
 use super::super::backend::{self, Backend};
-use super::super::time::Instant;
 use super::executor::Core;
+use super::host::Host;
+use super::links::{End, Link, Piece, Pipe, Routes, State};
+use super::ports::Ports;
 
 /// Bytes that arrive together at most.
 const LARGEST_PIECE: u64 = 32 << 10;
-/// Probes of a silent peer before keepalive gives up, the first wait included.
-const KEEPALIVE_WAITS: u32 = 4;
 
 /// How bad the network is, for connections made from now on.
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +58,7 @@ impl Weather {
     };
 }
 
-/// The network of one simulated machine. A clone is the same network.
+/// The network of one simulation. A clone is the same network.
 #[derive(Clone)]
 pub struct SimulatedNetwork(pub(super) Rc<Core>);
 
@@ -65,101 +68,40 @@ impl SimulatedNetwork {
     }
 }
 
-/// What the machine's core holds of the network.
+/// What the core holds of the network.
 pub(super) struct Network {
     weather: Cell<Weather>,
-    listeners: RefCell<BTreeMap<SocketAddr, Rc<Backlog>>>,
+    pub(super) routes: Routes,
+    pub(super) ports: Ports,
     /// Accepted, and not yet a connection of an executor.
     accepted: RefCell<BTreeMap<u64, SimulatedStream>>,
-    next_port: Cell<u16>,
     next_id: Cell<u64>,
 }
 
-impl Default for Network {
-    fn default() -> Self {
+impl Network {
+    pub(super) fn new(first: Rc<Host>) -> Self {
         Self {
             weather: Cell::new(Weather::FAIR),
-            listeners: RefCell::default(),
+            routes: Routes::new(first),
+            ports: Ports::default(),
             accepted: RefCell::default(),
-            next_port: Cell::new(40_000),
             next_id: Cell::new(1),
         }
     }
-}
 
-impl Network {
-    fn fresh_port(&self) -> u16 {
-        let port = self.next_port.get();
-        self.next_port.set(port.checked_add(1).unwrap_or(40_000));
-        port
-    }
-
-    /// Everything is gone with the machine's power.
+    /// Closes every socket that no task holds.
     pub(super) fn clear(&self) {
-        drop(self.listeners.take());
+        self.ports.close(|_| true);
         drop(self.accepted.take());
     }
-}
 
-#[derive(Default)]
-struct Backlog {
-    waiting: RefCell<VecDeque<SimulatedStream>>,
-    acceptor: RefCell<Option<Waker>>,
-}
-
-/// Listens on the simulated network until it is dropped.
-pub(in crate::runtime) struct SimulatedListener {
-    core: Rc<Core>,
-    address: SocketAddr,
-    backlog: Rc<Backlog>,
-}
-
-impl SimulatedListener {
-    pub(in crate::runtime) fn bind(core: &Rc<Core>, mut address: SocketAddr) -> io::Result<Self> {
-        let network = core.network();
-        if address.port() == 0 {
-            address.set_port(network.fresh_port());
-        }
-        let mut listeners = network.listeners.borrow_mut();
-        if listeners.contains_key(&address) {
-            return Err(io::ErrorKind::AddrInUse.into());
-        }
-        let backlog = Rc::<Backlog>::default();
-        listeners.insert(address, Rc::clone(&backlog));
-        Ok(Self {
-            core: Rc::clone(core),
-            address,
-            backlog,
-        })
-    }
-
-    pub(in crate::runtime) fn local_addr(&self) -> SocketAddr {
-        self.address
-    }
-
-    pub(in crate::runtime) fn poll_accept(
-        &self,
-        context: &mut Context<'_>,
-    ) -> Poll<(SimulatedSocket, SocketAddr)> {
-        let next = self.backlog.waiting.borrow_mut().pop_front();
-        match next {
-            Some(stream) => {
-                let peer = stream.peer_addr;
-                Poll::Ready((stream.into_socket(), peer))
-            }
-            None => {
-                *self.backlog.acceptor.borrow_mut() = Some(context.waker().clone());
-                Poll::Pending
-            }
-        }
-    }
-}
-
-impl Drop for SimulatedListener {
-    fn drop(&mut self) {
-        let network = self.core.network();
-        let removed = network.listeners.borrow_mut().remove(&self.address);
-        drop(removed);
+    /// The same for one machine.
+    pub(super) fn clear_host(&self, host: &Host) {
+        self.ports.close(|number| number == host.number);
+        let (its, others): (BTreeMap<_, _>, _) = (self.accepted.take().into_iter())
+            .partition(|(_, stream)| stream.host().number == host.number);
+        self.accepted.replace(others);
+        drop(its);
     }
 }
 
@@ -187,69 +129,13 @@ impl Drop for SimulatedSocket {
     }
 }
 
-/// One direction.
-#[derive(Default)]
-struct Pipe {
-    /// Arrived and not read.
-    arrived: VecDeque<u8>,
-    /// Taken from the writer and not read.
-    taken: usize,
-    /// Nothing arrives before this.
-    last_arrival: Option<Instant>,
-    /// The writer has ended its direction, ...
-    ended: bool,
-    /// ... and the reader may know.
-    end_arrived: bool,
-    reader: Option<Waker>,
-    writer: Option<Waker>,
-}
-
-impl Pipe {
-    fn wake(&mut self) -> [Option<Waker>; 2] {
-        [self.reader.take(), self.writer.take()]
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    Up,
-    Silent,
-    Cut,
-}
-
-struct Link {
-    state: Cell<State>,
-    window: usize,
-    delay: Duration,
-    /// By the end that writes.
-    pipes: [RefCell<Pipe>; 2],
-}
-
-impl Link {
-    fn cut(&self) {
-        self.state.set(State::Cut);
-        for pipe in &self.pipes {
-            let woken = pipe.borrow_mut().wake();
-            woken.into_iter().flatten().for_each(Waker::wake);
-        }
-    }
-
-    /// When what is sent now arrives.
-    fn arrival(&self, core: &Core, pipe: &mut Pipe) -> Instant {
-        let nanos = u64::try_from(self.delay.as_nanos()).unwrap_or(u64::MAX - 1);
-        let at = core.now() + Duration::from_nanos(core.random_below(nanos + 1));
-        let at = pipe.last_arrival.map_or(at, |last| last.max(at));
-        pipe.last_arrival = Some(at);
-        at
-    }
-}
-
 /// One end of a connection.
 pub(in crate::runtime) struct SimulatedStream {
     core: Rc<Core>,
     link: Rc<Link>,
     /// 0: who connected; 1: who accepted.
     end: usize,
+    local_addr: SocketAddr,
     peer_addr: SocketAddr,
 }
 
@@ -269,27 +155,28 @@ impl SimulatedStream {
         let delay = core.random_below(weather.delay.as_micros() as u64 + 1);
         core.sleep_until(core.now() + Duration::from_micros(delay))
             .await;
-        let backlog = network.listeners.borrow().get(&address).cloned();
+        let from = core.host();
+        let to = network.routes.reach(core, &from, address.ip()).await?;
+        let backlog = network.ports.find(&to, address);
         let backlog = backlog.ok_or(io::ErrorKind::ConnectionRefused)?;
-        let link = Rc::new(Link {
-            state: Cell::new(State::Up),
-            window: 1 + core.random_below(weather.window as u64) as usize,
-            delay: weather.delay,
-            pipes: Default::default(),
-        });
+        let source = from.address.filter(|_| !address.ip().is_loopback());
+        let window = 1 + core.random_below(weather.window as u64) as usize;
+        let link = Rc::new(Link::new(core, [from, to], window, weather.delay));
         decide_fate(core, &link, weather);
-        let here = SocketAddr::new(address.ip(), network.fresh_port());
-        let end = |end, peer_addr| Self {
+        let here = SocketAddr::new(source.unwrap_or(address.ip()), network.ports.fresh_port());
+        let end = |end, local_addr, peer_addr| Self {
             core: Rc::clone(core),
             link: Rc::clone(&link),
             end,
+            local_addr,
             peer_addr,
         };
-        backlog.waiting.borrow_mut().push_back(end(1, here));
-        if let Some(acceptor) = backlog.acceptor.take() {
-            acceptor.wake();
-        }
-        Ok(end(0, address))
+        backlog.offer(end(1, address, here));
+        Ok(end(0, here, address))
+    }
+
+    fn host(&self) -> &Host {
+        &self.link.hosts[self.end]
     }
 
     /// Takes the connection off its executor.
@@ -321,23 +208,22 @@ impl SimulatedStream {
     pub(in crate::runtime) fn poll_read(
         &self,
         context: &mut Context<'_>,
-        buffer: &mut [u8],
+        buffer: &mut impl BufMut,
     ) -> Poll<io::Result<usize>> {
-        if self.link.state.get() == State::Cut {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        if let Some(error) = self.link.error_at(self.end) {
+            return Poll::Ready(Err(error.into()));
         }
+        let room = buffer.chunk_mut().len();
         let mut pipe = self.incoming().borrow_mut();
-        if pipe.arrived.is_empty() {
-            if pipe.end_arrived || buffer.is_empty() {
+        if pipe.arrived.is_empty() || room == 0 {
+            if pipe.end_arrived || room == 0 {
                 return Poll::Ready(Ok(0));
             }
             pipe.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let count = self.part_of(buffer.len().min(pipe.arrived.len()));
-        pipe.arrived
-            .read_exact(&mut buffer[..count])
-            .expect("so many bytes arrived");
+        let count = self.part_of(room.min(pipe.arrived.len()));
+        buffer.put(bytes::Buf::take(&mut pipe.arrived, count));
         pipe.taken -= count;
         let writer = pipe.writer.take();
         drop(pipe);
@@ -353,7 +239,7 @@ impl SimulatedStream {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut pipe = self.outgoing().borrow_mut();
-        if self.link.state.get() == State::Cut || pipe.ended {
+        if self.link.error_at(self.end).is_some() || pipe.ended {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let room = self.link.window - pipe.taken;
@@ -369,82 +255,72 @@ impl SimulatedStream {
             bytes.extend_from_slice(&part[..taken]);
         }
         pipe.taken += count;
+        drop(pipe);
+        self.core.note_bytes(self.peer_addr.port().into(), &bytes);
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let most = LARGEST_PIECE.min(rest.len() as u64) as usize;
             let (piece, behind) = rest.split_at(self.part_of(most));
-            let at = self.link.arrival(&self.core, &mut pipe);
-            self.deliver(at, piece.to_vec());
+            self.link.send(self.end, Piece::Bytes(piece.to_vec()));
             rest = behind;
         }
         Poll::Ready(Ok(count))
     }
 
-    /// Has a piece arrive; an empty one is the end.
-    fn deliver(&self, at: Instant, piece: Vec<u8>) {
-        let (link, end) = (Rc::clone(&self.link), self.end);
-        self.core.run_at(at, move || {
-            if link.state.get() != State::Up {
-                return;
-            }
-            let mut pipe = link.pipes[end].borrow_mut();
-            pipe.end_arrived |= piece.is_empty();
-            pipe.arrived.extend(piece);
-            let reader = pipe.reader.take();
-            drop(pipe);
-            if let Some(reader) = reader {
-                reader.wake();
-            }
-        });
-    }
-
     pub(in crate::runtime) fn shutdown_write(&self) {
-        let mut pipe = self.outgoing().borrow_mut();
-        if !pipe.ended {
-            pipe.ended = true;
-            let at = self.link.arrival(&self.core, &mut pipe);
-            self.deliver(at, Vec::new());
+        let had_ended = std::mem::replace(&mut self.outgoing().borrow_mut().ended, true);
+        if !had_ended {
+            self.link.send(self.end, Piece::End);
         }
     }
 
     /// Ends both directions: nothing more is read here.
     pub(in crate::runtime) fn shutdown(&self) {
         self.shutdown_write();
-        let mut pipe = self.incoming().borrow_mut();
-        pipe.end_arrived = true;
-        let woken = pipe.wake();
-        drop(pipe);
-        woken.into_iter().flatten().for_each(Waker::wake);
+        self.incoming().borrow_mut().end_arrived = true;
+        Pipe::wake(self.incoming());
     }
 
     /// Looks for a peer that is silent: the connection is cut when it has been for four times `idle`.
     pub(in crate::runtime) fn set_keepalive(&self, idle: Duration) {
-        probe(&self.core, &self.link, idle, 0);
+        self.link.probe(self.end, idle, 0);
     }
 
     pub(in crate::runtime) fn peer_addr(&self) -> SocketAddr {
         self.peer_addr
     }
+
+    /// `None` on a machine that has every address.
+    pub(in crate::runtime) fn local_addr(&self) -> Option<SocketAddr> {
+        self.host().address.map(|_| self.local_addr)
+    }
 }
 
 impl Drop for SimulatedStream {
     fn drop(&mut self) {
+        if !self.host().has_power.get() {
+            return self.link.ends[self.end].set(End::Forgotten);
+        }
         self.shutdown_write();
-        let unread = self.incoming().borrow().taken > 0;
-        if unread {
+        let pipe = self.incoming().borrow();
+        let (has_arrived, is_under_way) = (!pipe.arrived.is_empty(), pipe.taken > 0);
+        drop(pipe);
+        if self.link.leaves_the_machine() {
+            // What is under way finds the end closed when it comes.
+            if has_arrived {
+                self.link.send(self.end, Piece::Reset);
+            }
+            if self.link.ends[self.end].get() == End::Open {
+                self.link.ends[self.end].set(End::Closed);
+            }
+        } else if is_under_way {
             let link = Rc::clone(&self.link);
-            let at = self
-                .link
-                .arrival(&self.core, &mut self.outgoing().borrow_mut());
+            let at = self.link.arrival(&self.core, self.end);
             self.core.run_at(at, move || link.cut());
         } else {
             // Who writes to an end that is gone learns it.
-            let woken = {
-                let mut pipe = self.incoming().borrow_mut();
-                pipe.ended = true;
-                pipe.wake()
-            };
-            woken.into_iter().flatten().for_each(Waker::wake);
+            self.incoming().borrow_mut().ended = true;
+            Pipe::wake(self.incoming());
         }
     }
 }
@@ -462,21 +338,5 @@ fn decide_fate(core: &Rc<Core>, link: &Rc<Link>, weather: Weather) {
     core.run_at(at, move || match state {
         State::Cut => link.cut(),
         state => link.state.set(state),
-    });
-}
-
-/// Looks again after `idle` for as long as the connection is in use.
-fn probe(core: &Rc<Core>, link: &Rc<Link>, idle: Duration, unanswered: u32) {
-    let (weak_core, weak_link) = (Rc::downgrade(core), Rc::downgrade(link));
-    core.run_at(core.now() + idle, move || {
-        let (Some(core), Some(link)) = (weak_core.upgrade(), weak_link.upgrade()) else {
-            return;
-        };
-        match link.state.get() {
-            State::Cut => {}
-            State::Silent if unanswered + 2 >= KEEPALIVE_WAITS => link.cut(),
-            State::Silent => probe(&core, &link, idle, unanswered + 1),
-            State::Up => probe(&core, &link, idle, 0),
-        }
     });
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::super::super::fs::{Device, DirEntry, FreeSpace, OpenMode};
 use super::super::image::Change;
 use super::super::namespace::Entry;
-use super::{DIRECTORY, Operation, SimulatedDisk};
+use super::{DIRECTORY, Operation, SimulatedDisk, trace};
 
 /// A file that is open on a simulated disk.
 pub(in crate::runtime) struct SimulatedFile {
@@ -204,6 +204,7 @@ impl SimulatedCachedFile {
         let SimulatedFile { disk, inode, .. } = &self.0;
         self.0.check_life()?;
         let fault = disk.fault(Operation::Write, &self.0.path);
+        trace(position, bytes);
         let bytes = bytes.into();
         let change = Change::Write { position, bytes };
         disk.0.borrow_mut().finish_change(*inode, change, fault)
@@ -259,6 +260,7 @@ impl SimulatedFile {
 
     pub(in crate::runtime) async fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let written = bytes.len() as u64;
+        trace(position, bytes);
         let bytes = bytes.into();
         self.change(Operation::Write, Change::Write { position, bytes })
             .await?;

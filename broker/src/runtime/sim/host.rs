@@ -1,0 +1,62 @@
+//! A machine as the executor and the network see it: its address, its clocks, and whether it runs.
+
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
+
+use super::super::time::Instant;
+
+/// The rate of a clock that is right. One that gains 5 % has 5 % more.
+pub(super) const TRUE_RATE: u64 = 1 << 16;
+
+/// Wall clock at the start of every simulation: 2023-11-14T22:13:20Z.
+const START_UNIX_MILLIS: i64 = 1_700_000_000_000;
+
+pub(super) struct Host {
+    /// Its place among the machines. The first one is the test's.
+    pub(super) number: usize,
+    /// `None` for the only machine of a `Simulator`, which has every address.
+    pub(super) address: Option<IpAddr>,
+    rate: u64,
+    /// Milliseconds that its wall clock is ahead.
+    pub(super) skew: Cell<i64>,
+    /// Grows whenever its tasks are ended.
+    pub(super) life: Cell<u64>,
+    pub(super) has_power: Cell<bool>,
+    /// While it is paused: the tasks that were woken meanwhile.
+    pub(super) held: RefCell<Option<Vec<u64>>>,
+}
+
+impl Host {
+    pub(super) fn new(number: usize, address: Option<IpAddr>, rate: u64) -> Self {
+        Self {
+            number,
+            address,
+            rate,
+            skew: Cell::new(0),
+            life: Cell::new(0),
+            has_power: Cell::new(true),
+            held: RefCell::new(None),
+        }
+    }
+
+    /// What its monotonic clock shows at a true time.
+    pub(super) fn shown_at(&self, time: Instant) -> Instant {
+        let nanos = u128::from(time.as_nanos()) * u128::from(self.rate) / u128::from(TRUE_RATE);
+        Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    }
+
+    /// The first true time at which its monotonic clock shows this.
+    pub(super) fn time_of(&self, shown: Instant) -> Instant {
+        if self.rate == TRUE_RATE {
+            return shown;
+        }
+        let nanos =
+            (u128::from(shown.as_nanos()) * u128::from(TRUE_RATE)).div_ceil(self.rate.into());
+        Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    }
+
+    pub(super) fn unix_millis_at(&self, time: Instant) -> i64 {
+        let since = i64::try_from(self.shown_at(time).as_nanos() / 1_000_000).unwrap_or(i64::MAX);
+        (START_UNIX_MILLIS + self.skew.get()).saturating_add(since)
+    }
+}

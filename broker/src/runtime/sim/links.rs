@@ -1,0 +1,311 @@
+//! What lies between the two ends of a simulated connection.
+//!
+//! From one machine to another leads a *route*, which may be slow or cut, each direction by itself. A piece
+//! that finds its route cut, or the machine behind it without power, waits with all that follows it and is
+//! tried again, as TCP does. If it has not come through within [`PATIENCE`], the end that sent it fails, and
+//! the other is not told. A piece that comes to an end that is gone is answered with a reset, which takes the
+//! route back. A dial needs both directions.
+//!
+//! Left out: that a cut in one direction stops the other one's acknowledgements, and so in the end its bytes.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::IpAddr;
+use std::rc::{Rc, Weak};
+use std::task::Waker;
+use std::time::Duration;
+
+use super::super::time::Instant;
+use super::executor::Core;
+use super::host::Host;
+
+/// How long a dial or a piece is tried. Linux takes minutes; this lets a short story see the end of it.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// The longest pause between two tries.
+const RETRY: Duration = Duration::from_millis(200);
+/// Probes of a silent peer before keepalive gives up, the first wait included.
+const KEEPALIVE_WAITS: u32 = 4;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Route {
+    pub(super) is_cut: bool,
+    /// Added to what the weather takes.
+    pub(super) delay: Duration,
+}
+
+/// The machines, and the routes between them.
+pub(super) struct Routes {
+    pub(super) hosts: RefCell<Vec<Rc<Host>>>,
+    /// Those that were ever changed, by the numbers of the machines from and to which they lead.
+    changed: RefCell<BTreeMap<(usize, usize), Route>>,
+}
+
+impl Routes {
+    pub(super) fn new(first: Rc<Host>) -> Self {
+        Self {
+            hosts: RefCell::new(vec![first]),
+            changed: RefCell::default(),
+        }
+    }
+
+    pub(super) fn change(&self, from: &Host, to: &Host, change: impl FnOnce(&mut Route)) {
+        if from.number != to.number {
+            change((self.changed.borrow_mut().entry((from.number, to.number))).or_default());
+        }
+    }
+
+    pub(super) fn heal(&self) {
+        self.changed.take();
+    }
+
+    fn route(&self, from: &Host, to: &Host) -> Route {
+        let changed = self.changed.borrow();
+        let route = changed.get(&(from.number, to.number));
+        route.copied().unwrap_or_default()
+    }
+
+    fn passes(&self, from: &Host, to: &Host) -> bool {
+        to.has_power.get() && !self.route(from, to).is_cut
+    }
+
+    /// The machine at this address, once a dial has got there and back.
+    pub(super) async fn reach(
+        &self,
+        core: &Rc<Core>,
+        from: &Rc<Host>,
+        address: IpAddr,
+    ) -> io::Result<Rc<Host>> {
+        let is_here = address.is_loopback() || address.is_unspecified();
+        if is_here || from.address.is_none_or(|own| own == address) {
+            return Ok(Rc::clone(from));
+        }
+        let is_there = |host: &&Rc<Host>| host.address == Some(address);
+        let to = self.hosts.borrow().iter().find(is_there).cloned();
+        let to = to.ok_or(io::ErrorKind::HostUnreachable)?;
+        let give_up = core.now() + PATIENCE;
+        while core.now() < give_up {
+            let both_ways = self.route(from, &to).delay + self.route(&to, from).delay;
+            core.sleep_until(core.now() + both_ways).await;
+            if self.passes(from, &to) && self.passes(&to, from) {
+                return Ok(to);
+            }
+            core.sleep_until(next_try(core)).await;
+        }
+        Err(io::ErrorKind::TimedOut.into())
+    }
+}
+
+fn next_try(core: &Core) -> Instant {
+    core.now() + RETRY / 4 * (1 + core.random_below(4) as u32)
+}
+
+/// What arrives together.
+pub(super) enum Piece {
+    Bytes(Vec<u8>),
+    /// The writer has ended its direction.
+    End,
+    /// The writer's machine knows no such connection.
+    Reset,
+}
+
+/// One direction.
+#[derive(Default)]
+pub(super) struct Pipe {
+    /// Arrived and not read.
+    pub(super) arrived: VecDeque<u8>,
+    /// Taken from the writer and not read.
+    pub(super) taken: usize,
+    /// Pieces that did not come through.
+    waiting: Vec<Piece>,
+    /// Nothing arrives before this.
+    last_arrival: Option<Instant>,
+    /// The writer has ended its direction, ...
+    pub(super) ended: bool,
+    /// ... and the reader may know.
+    pub(super) end_arrived: bool,
+    pub(super) reader: Option<Waker>,
+    pub(super) writer: Option<Waker>,
+}
+
+impl Pipe {
+    pub(super) fn wake(pipe: &RefCell<Self>) {
+        let mut pipe = pipe.borrow_mut();
+        let woken = [pipe.reader.take(), pipe.writer.take()];
+        drop(pipe);
+        woken.into_iter().flatten().for_each(Waker::wake);
+    }
+}
+
+/// What the weather has done to a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Up,
+    Silent,
+    Cut,
+}
+
+/// What a machine knows of a connection to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Open,
+    /// Its owner has dropped it. What it had written is still sent.
+    Closed,
+    Failed(io::ErrorKind),
+    /// The power went.
+    Forgotten,
+}
+
+/// One connection. Its arrays are by the end: 0 has dialled, 1 has accepted.
+pub(super) struct Link {
+    core: Weak<Core>,
+    pub(super) hosts: [Rc<Host>; 2],
+    pub(super) ends: [Cell<End>; 2],
+    /// By the end that writes.
+    pub(super) pipes: [RefCell<Pipe>; 2],
+    pub(super) state: Cell<State>,
+    pub(super) window: usize,
+    delay: Duration,
+}
+
+impl Link {
+    pub(super) fn new(
+        core: &Rc<Core>,
+        hosts: [Rc<Host>; 2],
+        window: usize,
+        delay: Duration,
+    ) -> Self {
+        Self {
+            core: Rc::downgrade(core),
+            hosts,
+            ends: [Cell::new(End::Open), Cell::new(End::Open)],
+            pipes: Default::default(),
+            state: Cell::new(State::Up),
+            window,
+            delay,
+        }
+    }
+
+    fn core(&self) -> Rc<Core> {
+        self.core.upgrade().expect("only its core acts on a link")
+    }
+
+    pub(super) fn leaves_the_machine(&self) -> bool {
+        self.hosts[0].number != self.hosts[1].number
+    }
+
+    pub(super) fn error_at(&self, end: usize) -> Option<io::ErrorKind> {
+        match (self.state.get(), self.ends[end].get()) {
+            (_, End::Failed(error)) => Some(error),
+            (State::Cut, _) => Some(io::ErrorKind::ConnectionReset),
+            _ => None,
+        }
+    }
+
+    pub(super) fn cut(&self) {
+        self.state.set(State::Cut);
+        self.pipes.iter().for_each(Pipe::wake);
+    }
+
+    fn fail(&self, end: usize, error: io::ErrorKind) {
+        if matches!(self.ends[end].get(), End::Open | End::Closed) {
+            self.ends[end].set(End::Failed(error));
+        }
+        self.pipes.iter().for_each(Pipe::wake);
+    }
+
+    /// When what this end sends now arrives.
+    pub(super) fn arrival(&self, core: &Core, from: usize) -> Instant {
+        let route = (core.network().routes).route(&self.hosts[from], &self.hosts[1 - from]);
+        let nanos = u64::try_from(self.delay.as_nanos()).unwrap_or(u64::MAX - 1);
+        let at = core.now() + route.delay + Duration::from_nanos(core.random_below(nanos + 1));
+        let mut pipe = self.pipes[from].borrow_mut();
+        let at = pipe.last_arrival.map_or(at, |last| last.max(at));
+        pipe.last_arrival = Some(at);
+        at
+    }
+
+    fn passes(&self, core: &Core, from: usize) -> bool {
+        (core.network().routes).passes(&self.hosts[from], &self.hosts[1 - from])
+    }
+
+    pub(super) fn send(self: &Rc<Self>, from: usize, piece: Piece) {
+        if matches!(piece, Piece::End) && self.ends[from].get() != End::Open {
+            return;
+        }
+        let (core, link) = (self.core(), Rc::clone(self));
+        core.run_at(self.arrival(&core, from), move || {
+            let core = link.core();
+            let is_first = link.pipes[from].borrow().waiting.is_empty();
+            if is_first && link.passes(&core, from) {
+                return link.arrive(from, piece);
+            }
+            link.pipes[from].borrow_mut().waiting.push(piece);
+            if is_first {
+                link.try_again(from, core.now() + PATIENCE);
+            }
+        });
+    }
+
+    fn try_again(self: Rc<Self>, from: usize, give_up: Instant) {
+        let core = self.core();
+        core.run_at(next_try(&core), move || {
+            let core = self.core();
+            let passes = self.passes(&core, from) && self.hosts[from].has_power.get();
+            if !passes && core.now() < give_up {
+                return self.try_again(from, give_up);
+            }
+            let waited = std::mem::take(&mut self.pipes[from].borrow_mut().waiting);
+            if !passes {
+                return self.fail(from, io::ErrorKind::TimedOut);
+            }
+            let is_forgotten = self.ends[from].get() == End::Forgotten;
+            for piece in waited {
+                if !is_forgotten || matches!(piece, Piece::Reset) {
+                    self.arrive(from, piece);
+                }
+            }
+        });
+    }
+
+    fn arrive(self: &Rc<Self>, from: usize, piece: Piece) {
+        let to = 1 - from;
+        // Bytes that follow some that were given up would leave a hole.
+        let has_given_up = matches!(self.ends[from].get(), End::Failed(_));
+        match (piece, self.ends[to].get()) {
+            _ if self.state.get() != State::Up => {}
+            (Piece::Reset, _) => self.fail(to, io::ErrorKind::ConnectionReset),
+            _ if has_given_up => {}
+            (Piece::Bytes(bytes), End::Open) => self.pipes[from].borrow_mut().arrived.extend(bytes),
+            (Piece::End, End::Open | End::Closed) => {
+                self.pipes[from].borrow_mut().end_arrived = true
+            }
+            _ => self.send(to, Piece::Reset),
+        }
+        let reader = self.pipes[from].borrow_mut().reader.take();
+        if let Some(reader) = reader {
+            reader.wake();
+        }
+    }
+
+    /// Keepalive of one end: looks after `idle`, and again for as long as the connection is in use.
+    pub(super) fn probe(self: &Rc<Self>, end: usize, idle: Duration, unanswered: u32) {
+        let (core, link) = (self.core(), Rc::downgrade(self));
+        core.run_at(core.now() + idle, move || {
+            let Some(link) = link.upgrade().filter(|it| it.ends[end].get() == End::Open) else {
+                return;
+            };
+            let core = link.core();
+            let passes = link.passes(&core, end) && link.passes(&core, 1 - end);
+            let is_last = unanswered + 2 >= KEEPALIVE_WAITS;
+            match (link.state.get(), link.ends[1 - end].get()) {
+                (State::Cut, _) => {}
+                (State::Silent, _) if is_last => link.cut(),
+                (State::Up, End::Open | End::Closed) if passes => link.probe(end, idle, 0),
+                (State::Up, _) if passes => link.fail(end, io::ErrorKind::ConnectionReset),
+                _ if is_last => link.fail(end, io::ErrorKind::TimedOut),
+                _ => link.probe(end, idle, unanswered + 1),
+            }
+        });
+    }
+}

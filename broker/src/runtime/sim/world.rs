@@ -1,0 +1,228 @@
+//! Several simulated machines under one seed, with one true clock and one network.
+//!
+//! Each machine has an address, tasks, a disk, a wall clock, and a monotonic clock that runs up to 5 % fast or
+//! slow: an [`Instant`] means something only on the machine that read it. A task belongs to the machine of the
+//! task that spawned it. The test runs on a machine of its own, whose clocks are right, and does harm from there.
+
+use std::cell::RefCell;
+use std::future::Future;
+use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::super::sync::oneshot;
+use super::super::time::Instant;
+use super::disk::SimulatedDisk;
+use super::executor::{Core, Limit};
+use super::host::{Host, TRUE_RATE};
+use super::network::{SimulatedNetwork, Weather};
+
+const ADDRESS_OF_THE_TEST: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
+/// The most that a machine's wall clock is wrong at first, in milliseconds.
+const LARGEST_SKEW: u64 = 2_000;
+
+/// A clone is the same world.
+///
+/// ```text
+/// World::run(seed, async |world| {
+///     let [one, other] = [world.add_machine(), world.add_machine()];
+///     one.spawn(serve(one.address(), Storage::simulated(one.disk())));
+///     world.cut(&one, &other);
+///     assert!(other.run(ask(one.address())).await.unwrap().is_err());
+///     one.cut_power();
+///     world.trace()
+/// })
+/// ```
+#[derive(Clone)]
+pub struct World {
+    core: Rc<Core>,
+}
+
+impl World {
+    /// Runs a story to its end. Then every task is dropped.
+    ///
+    /// # Panics
+    /// With the seed, when nothing is ready and no timer is set: the story waits for itself.
+    pub fn run<T>(seed: u64, story: impl AsyncFnOnce(World) -> T) -> T {
+        let ending = Ending(Rc::new(Core::new(seed, Some(ADDRESS_OF_THE_TEST.into()))));
+        let core = Rc::clone(&ending.0);
+        let output = ending
+            .0
+            .run(Limit::Never, async { story(Self { core }).await });
+        output.expect("a run without a limit ends with its root")
+    }
+
+    /// A machine with an empty disk. The first is at 10.0.0.1, the next at 10.0.0.2.
+    pub fn add_machine(&self) -> Machine {
+        let core = &self.core;
+        let mut hosts = core.network().routes.hosts.borrow_mut();
+        let last = u8::try_from(hosts.len()).expect("a world has 255 machines at most");
+        let drift = TRUE_RATE / 20;
+        let rate = TRUE_RATE - drift + core.random_below(2 * drift + 1);
+        let address = Ipv4Addr::new(10, 0, 0, last).into();
+        let host = Rc::new(Host::new(hosts.len(), Some(address), rate));
+        let skew = core.random_below(2 * LARGEST_SKEW + 1) as i64 - LARGEST_SKEW as i64;
+        host.skew.set(skew);
+        hosts.push(Rc::clone(&host));
+        Machine {
+            core: Rc::clone(core),
+            host,
+            disk: Rc::new(RefCell::new(SimulatedDisk::new(core.random_u64()))),
+        }
+    }
+
+    pub fn seed(&self) -> u64 {
+        self.core.seed()
+    }
+
+    /// The true time, on whichever machine it is asked for.
+    pub fn now(&self) -> Instant {
+        self.core.now()
+    }
+
+    /// True time since the world began.
+    pub fn age(&self) -> Duration {
+        Duration::from_nanos(self.now().as_nanos())
+    }
+
+    /// A digest of every step taken, and of every byte that went over the network or to a disk.
+    pub fn trace(&self) -> u64 {
+        self.core.trace()
+    }
+
+    /// Polls of tasks so far.
+    pub fn steps(&self) -> u64 {
+        self.core.steps()
+    }
+
+    /// For all connections that are made from now on.
+    pub fn set_weather(&self, weather: Weather) {
+        SimulatedNetwork(Rc::clone(&self.core)).set_weather(weather);
+    }
+
+    /// Nothing passes between the two. Bytes and dials wait, for ten seconds at most.
+    pub fn cut(&self, one: &Machine, other: &Machine) {
+        self.cut_one_way(one, other);
+        self.cut_one_way(other, one);
+    }
+
+    pub fn cut_one_way(&self, from: &Machine, to: &Machine) {
+        let routes = &self.core.network().routes;
+        routes.change(&from.host, &to.host, |route| route.is_cut = true);
+    }
+
+    /// What one sends to the other from now on takes so much longer.
+    pub fn delay(&self, from: &Machine, to: &Machine, delay: Duration) {
+        let routes = &self.core.network().routes;
+        routes.change(&from.host, &to.host, |route| route.delay = delay);
+    }
+
+    /// Ends the cuts and delays between the two.
+    pub fn heal(&self, one: &Machine, other: &Machine) {
+        let routes = &self.core.network().routes;
+        for (from, to) in [(one, other), (other, one)] {
+            routes.change(&from.host, &to.host, |route| *route = Default::default());
+        }
+    }
+
+    /// Ends all cuts and delays.
+    pub fn heal_all(&self) {
+        self.core.network().routes.heal();
+    }
+}
+
+/// Tasks hold the core and the core holds the tasks: this parts them, also after a panic.
+struct Ending(Rc<Core>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.clear();
+    }
+}
+
+/// One machine of a [`World`]. A clone is the same machine.
+#[derive(Clone)]
+pub struct Machine {
+    core: Rc<Core>,
+    host: Rc<Host>,
+    disk: Rc<RefCell<SimulatedDisk>>,
+}
+
+impl Machine {
+    pub fn address(&self) -> IpAddr {
+        self.host.address.expect("a world's machine has an address")
+    }
+
+    /// The disk that it has now. [`SimulatedDisk::stall`] stalls it.
+    pub fn disk(&self) -> SimulatedDisk {
+        self.disk.borrow().clone()
+    }
+
+    /// Starts a task there, and gives the machine its power back if it had none.
+    pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.power_on();
+        self.core.on(&self.host, || self.core.spawn(task).detach());
+    }
+
+    /// As [`Machine::spawn`], and gives the task's output; `None` if the machine has ended it.
+    pub fn run<T: 'static, F: Future<Output = T> + 'static>(
+        &self,
+        task: F,
+    ) -> impl Future<Output = Option<T>> + use<T, F> {
+        let (sender, output) = oneshot::channel();
+        // Nobody needs to wait for it.
+        self.spawn(async move { drop(sender.send(task.await)) });
+        async { output.await.ok() }
+    }
+
+    /// The power goes: its tasks are dropped, its disk loses what no sync covered, and its peers hear nothing.
+    /// Once it has power again, it resets the connections on which they send.
+    pub fn cut_power(&self) {
+        self.host.has_power.set(false);
+        self.end_tasks();
+        self.disk().power_cut();
+    }
+
+    /// It answers on the network again, though nothing runs there.
+    pub fn power_on(&self) {
+        self.host.has_power.set(true);
+    }
+
+    /// The process dies (kill -9): its tasks are dropped, its connections closed or reset, dials refused.
+    /// Completed writes stay, and each write in flight is kept, dropped or torn.
+    pub fn kill(&self) {
+        self.end_tasks();
+        self.disk().process_death();
+    }
+
+    /// The power goes, and the machine gets an empty disk.
+    pub fn replace_disk(&self) {
+        self.cut_power();
+        self.disk
+            .replace(SimulatedDisk::new(self.core.random_u64()));
+    }
+
+    /// Its tasks stand still (SIGSTOP). Its clocks and its disk go on, and it takes dials and bytes.
+    pub fn pause(&self) {
+        self.host.held.borrow_mut().get_or_insert_default();
+    }
+
+    /// Ends a pause, as the end of its tasks does too.
+    pub fn resume(&self) {
+        self.core.resume(&self.host);
+    }
+
+    /// Sets its wall clock forwards, or backwards.
+    pub fn step_wall_clock(&self, millis: i64) {
+        self.host.skew.set(self.host.skew.get() + millis);
+    }
+
+    fn end_tasks(&self) {
+        // From here on the disk ignores what destructors do to it.
+        self.disk().detach_handles();
+        self.core.end_tasks_of(&self.host);
+    }
+}
+
+#[cfg(test)]
+mod tests;
