@@ -13,6 +13,7 @@
 //! DIR/import/          partitions of Kafka's that the next start takes over
 //! ```
 
+pub(crate) mod cluster_id;
 mod journal_room;
 mod properties;
 
@@ -36,6 +37,7 @@ use crate::log::inspect::CHECKSUMS_EXTENSION;
 
 const LOCK: &str = ".lock";
 const META: &str = "meta.properties";
+const META_BYTES_MAX: u64 = 64 << 10;
 const PORTS: &str = "ports.json";
 /// Keeps the place of `ports.json` while no broker serves.
 const NO_PORTS: &str = "ports.json.tmp";
@@ -186,6 +188,8 @@ impl DataDir {
         &self.path
     }
 
+    /// Empty if the folder is that of a node with `cluster.nodes` and had joined no cluster when it was
+    /// opened.
     pub fn cluster_id(&self) -> &str {
         &self.properties.cluster_id
     }
@@ -293,7 +297,7 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
         }
         _ => {}
     }
-    let properties = Properties::draw(config.broker_id, config.cluster_id.as_deref());
+    let properties = Properties::draw(config);
     replace(folder, META, properties.to_text().as_bytes())?;
     // The folder's own name must be as durable as what is kept in it.
     if let Some(parent) = folder.parent() {
@@ -380,14 +384,13 @@ fn take_ports_away(folder: &Path) -> Result<(), DataDirError> {
 
 /// The text of a small file, if it is there.
 fn read_bounded(path: &Path) -> Result<Option<String>, DataDirError> {
-    const MAX_BYTES: u64 = 64 << 10;
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed("open", path)(error)),
     };
     let mut text = String::new();
-    file.take(MAX_BYTES)
+    file.take(META_BYTES_MAX)
         .read_to_string(&mut text)
         .map_err(failed("read", path))?;
     Ok(Some(text))

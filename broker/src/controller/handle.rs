@@ -9,7 +9,8 @@ use super::applied::Applied;
 use super::cluster::ControllerError;
 use super::command::{Command, NewTopic, Outcome, TopicError};
 use super::decide::{Rules, decide};
-use super::store::{MetadataError, MetadataStore};
+use super::store::MetadataError;
+use super::store::old::MetadataStore;
 use crate::metadata::MetadataImage;
 use crate::runtime::{Task, oneshot, queue, random_u64, spawn};
 

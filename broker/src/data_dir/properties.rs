@@ -11,7 +11,12 @@ use crate::config::{BrokerConfig, is_cluster_id};
 const KAFKA_VERSION: &str = "1";
 
 /// The version of what stands below the folder: journals, checkpoints, metadata.
-pub(crate) const FORMAT_VERSION: u32 = 1;
+pub(crate) const FORMAT_VERSION: u32 = 2;
+
+pub(super) const CLUSTER_ID: &str = "cluster.id";
+const FORMAT: &str = "corelog.format.version";
+/// There when the cluster's id was added at the founding or joining.
+pub(super) const ADOPTED: &str = "corelog.cluster.id.adopted";
 
 /// Why the file cannot be used.
 #[derive(PartialEq, Eq, Debug)]
@@ -28,9 +33,35 @@ pub(super) fn are_kafkas(text: &str) -> bool {
     text.contains("cluster.id=") && !text.to_lowercase().contains("corelog")
 }
 
-/// What a data folder says about itself. Fixed at its first use.
+/// The value of a key, if the file has it.
+pub(super) fn value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| value_in(line, name))
+}
+
+fn value_in<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    let (key, value) = line.split_once('=')?;
+    (key.trim() == name).then(|| value.trim())
+}
+
+pub(super) fn with_adopted(text: &str, cluster_id: &str) -> String {
+    let text = text.trim_end();
+    format!("{text}\n{CLUSTER_ID}={cluster_id}\n{ADOPTED}=true\n")
+}
+
+/// The file with this build's format version. One digit differs, so it can be written in place.
+pub(super) fn with_newest_format(text: &str) -> String {
+    let raise = |line: &str| match value_in(line, FORMAT) {
+        Some(format) => line.replacen(format, &FORMAT_VERSION.to_string(), 1),
+        None => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(raise).collect()
+}
+
+/// What a data folder says about itself. Its ids never change once it has metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Properties {
+    pub(super) format: u32,
+    /// Empty until a node with `cluster.nodes` has founded or joined a cluster.
     pub(super) cluster_id: String,
     pub(super) node_id: BrokerId,
     pub(super) directory_id: String,
@@ -38,59 +69,64 @@ pub(super) struct Properties {
 
 impl Properties {
     /// Draws the ids of a new folder.
-    pub(super) fn draw(broker_id: BrokerId, cluster_id: Option<&str>) -> Self {
+    pub(super) fn draw(config: &BrokerConfig) -> Self {
         // Kafka's cluster and directory ids are UUIDs in the same spelling as its topic ids.
         let random_id = || TopicId::random().to_string();
         Self {
-            cluster_id: cluster_id.map_or_else(random_id, str::to_owned),
-            node_id: broker_id,
+            format: FORMAT_VERSION,
+            cluster_id: match config.cluster_nodes.is_empty() {
+                true => config.cluster_id.clone().unwrap_or_else(random_id),
+                false => String::new(),
+            },
+            node_id: config.broker_id,
             directory_id: random_id(),
         }
     }
 
     pub(super) fn to_text(&self) -> String {
+        let cluster = match self.cluster_id.as_str() {
+            "" => String::new(),
+            id => format!("{CLUSTER_ID}={id}\n"),
+        };
         format!(
             "# Written by Corelog at the first start in this folder. Do not edit.\n\
              version={KAFKA_VERSION}\n\
-             cluster.id={}\n\
+             {cluster}\
              node.id={}\n\
              directory.id={}\n\
-             corelog.format.version={FORMAT_VERSION}\n",
-            self.cluster_id, self.node_id, self.directory_id
+             {FORMAT}={}\n",
+            self.node_id, self.directory_id, self.format
         )
     }
 
     /// Reads what [`Properties::to_text`] wrote; keys that a later version added are left aside.
     pub(super) fn parse(text: &str) -> Result<Self, Unusable> {
+        let cluster_id = value(text, CLUSTER_ID);
         let value = |name: &str| {
-            text.lines()
-                .map(str::trim)
-                .filter(|line| !line.starts_with(['#', '!']))
-                .filter_map(|line| line.split_once('='))
-                .find(|(key, _)| key.trim() == name)
-                .map(|(_, value)| value.trim())
-                .ok_or_else(|| Unusable::Damaged(format!("`{name}` is missing")))
+            value(text, name).ok_or_else(|| Unusable::Damaged(format!("`{name}` is missing")))
         };
         let invalid =
             |name: &str, value: &str| Unusable::Damaged(format!("`{name}` cannot be `{value}`"));
         // First the format, because a newer one may mean anything by the other keys.
-        let format = value("corelog.format.version")?;
-        match format.parse() {
-            Ok(1..=FORMAT_VERSION) => {}
+        let spelt = value(FORMAT)?;
+        let format = match spelt.parse() {
+            Ok(format @ 1..=FORMAT_VERSION) => format,
             Ok(found) if found > FORMAT_VERSION => return Err(Unusable::NewerFormat { found }),
-            _ => return Err(invalid("corelog.format.version", format)),
-        }
+            _ => return Err(invalid(FORMAT, spelt)),
+        };
         let node = value("node.id")?;
         let node_id: i32 = node.parse().map_err(|_| invalid("node.id", node))?;
-        let cluster_id = value("cluster.id")?;
-        if !is_cluster_id(cluster_id) {
-            return Err(invalid("cluster.id", cluster_id));
-        }
+        let cluster_id = match cluster_id {
+            Some(id) if !is_cluster_id(id) => return Err(invalid(CLUSTER_ID, id)),
+            None if format > 1 => "",
+            _ => value(CLUSTER_ID)?,
+        };
         let version = value("version")?;
         if version != KAFKA_VERSION {
             return Err(invalid("version", version));
         }
         Ok(Self {
+            format,
             cluster_id: cluster_id.to_owned(),
             node_id: BrokerId::try_from(node_id).map_err(|_| invalid("node.id", node))?,
             directory_id: value("directory.id")?.to_owned(),
@@ -108,6 +144,7 @@ impl Properties {
             });
         }
         match &config.cluster_id {
+            Some(_) if self.cluster_id.is_empty() => Ok(()),
             Some(configured) if *configured != self.cluster_id => Err(DataDirError::OtherCluster {
                 path: path(),
                 found: self.cluster_id.clone(),

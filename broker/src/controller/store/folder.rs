@@ -1,33 +1,50 @@
 //! The files of the metadata folder: which there are, and in which order they come and go.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{MetadataError, snapshot};
-use crate::metadata::MetadataImage;
+use super::MetadataError;
+use crate::data_dir::cluster_id;
 use crate::runtime::{File, OpenMode, Storage};
 
 pub(super) const FOLDER: &str = "metadata";
 pub(super) const SNAPSHOT: &str = "metadata/snapshot";
 
+/// The largest snapshot that is read.
+const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
+
 /// Folders that are empty or missing as long as nothing was ever appended.
 const RECORD_FOLDERS: [&str; 2] = ["journal", "data"];
 
-/// Creates the log `number` and then the snapshot that names it, each durable before the next step.
-pub(super) async fn begin_log(
-    storage: &Storage,
-    image: &MetadataImage,
-    number: u64,
-) -> Result<File, MetadataError> {
+/// Creates an empty log, durably, for the next snapshot to name.
+pub(super) async fn create_log(storage: &Storage, number: u64) -> io::Result<File> {
     let path = log_path(number);
     // Left behind by a start or a snapshot that a crash cut short; no snapshot names it.
-    if storage.exists(&path).await? {
-        storage.remove_file(&path).await?;
-    }
+    storage.remove_if_there(&path).await?;
     let log = storage.open(&path, OpenMode::CreateNew).await?;
     storage.sync_dir(Path::new(FOLDER)).await?;
-    let bytes = snapshot::encode(image, number);
-    storage.replace_if_room(Path::new(SNAPSHOT), &bytes).await?;
     Ok(log)
+}
+
+pub(super) async fn open_log(
+    storage: &Storage,
+    number: u64,
+    mode: OpenMode,
+) -> Result<File, MetadataError> {
+    let path = log_path(number);
+    if !storage.exists(&path).await? {
+        let name = path.display().to_string();
+        return Err(MetadataError::LogMissing { name });
+    }
+    Ok(storage.open(&path, mode).await?)
+}
+
+pub(super) async fn read_snapshot(storage: &Storage) -> io::Result<Vec<u8>> {
+    storage.read_file(Path::new(SNAPSHOT), SNAPSHOT_MAX_BYTES).await
+}
+
+pub(super) async fn replace_snapshot(storage: &Storage, bytes: &[u8]) -> io::Result<()> {
+    storage.replace_if_room(Path::new(SNAPSHOT), bytes).await
 }
 
 /// A missing snapshot means a new folder only if nothing else was ever kept there.
@@ -46,6 +63,11 @@ pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), Metadata
                 found: format!("{FOLDER}/{}", entry.name),
             });
         }
+    }
+    // A voter without partitions has nothing else to show, and must not vote again with an empty log.
+    if cluster_id::read(storage).await?.was_adopted {
+        let found = "a cluster's id in meta.properties".to_owned();
+        return Err(MetadataError::SnapshotMissing { found });
     }
     Ok(())
 }

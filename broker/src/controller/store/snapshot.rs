@@ -1,98 +1,136 @@
-//! The bytes of the metadata snapshot.
+//! The bytes of the file `metadata/snapshot`: whose copy this is, a state, and what the log that it
+//! replaced held beyond that.
 
-use crate::metadata::{
-    ApplyError, BrokerDefaults, MetadataImage, RecordError, decode_record, encode_record,
-};
+use corelog_protocol::BrokerId;
 
-const HEADER_BYTES: usize = 44;
+use super::fields::{Field, get_bytes, in_order, put_bytes};
+use super::item::Item;
+use super::ledger::Ledger;
+use super::{MetadataError, NodeNumber, SnapshotError, State};
+use crate::field_reader::FieldReader;
+use crate::metadata::{BrokerDefaults, DirectoryId};
+
+/// Magic, version and the header's checksum have the same places in all versions, so that an older
+/// broker can tell a newer snapshot from a damaged one.
+pub(super) const HEADER_BYTES: usize = 44;
 const MAGIC: [u8; 4] = *b"CLMS";
-const VERSION: u16 = 1;
+pub(super) const VERSION: u16 = 2;
 
-/// Why bytes are not a metadata snapshot.
-#[derive(Debug, thiserror::Error)]
-pub enum SnapshotError {
-    #[error("it is {found} bytes long, its header says {expected}")]
-    Length { found: u64, expected: u64 },
-    #[error("its header is damaged")]
-    Header,
-    #[error("it has version {found}, this broker reads {VERSION}: a newer broker wrote it")]
-    Version { found: u16 },
-    #[error("record {position}: {error}")]
-    Record {
-        position: u32,
-        #[source]
-        error: RecordError,
-    },
-    #[error("{count} bytes are left over after its last record")]
-    LeftOver { count: usize },
-    #[error(transparent)]
-    Apply(#[from] ApplyError),
+/// What a snapshot file holds.
+pub(super) struct Snapshot {
+    pub(super) identity: Identity,
+    pub(super) ledger: Ledger,
+    pub(super) state: State,
+    pub(super) log: LogStart,
 }
 
-/// The whole image, and the number of the log that goes on from it.
-pub(super) fn encode(image: &MetadataImage, log_number: u64) -> Vec<u8> {
-    let records = image.to_records();
-    let mut bytes = vec![0; HEADER_BYTES];
-    for record in &records {
-        encode_record(record, &mut bytes);
+/// Whose copy of the metadata this is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Identity {
+    pub(super) cluster_id: String,
+    /// As `meta.properties` says them: metadata that was copied into another folder is found out.
+    pub(super) broker: BrokerId,
+    pub(super) folder: DirectoryId,
+    /// What the members call this copy: the folder's id, until it has to join a second time.
+    pub(super) copy: DirectoryId,
+}
+
+in_order!(Identity: cluster_id, broker, folder, copy);
+
+/// Where the log goes on from a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct LogStart {
+    pub(super) number: u64,
+    /// Not 0 where a file of format 1 is continued.
+    pub(super) position: u64,
+}
+
+in_order!(LogStart: number, position);
+
+impl LogStart {
+    pub(super) fn of_empty(number: u64) -> Self {
+        Self {
+            number,
+            position: 0,
+        }
     }
-    let length = (bytes.len() - HEADER_BYTES) as u64;
-    let count = u32::try_from(records.len()).expect("an image has fewer than 2^32 records");
-    bytes[0..4].copy_from_slice(&MAGIC);
-    bytes[4..6].copy_from_slice(&VERSION.to_le_bytes());
-    bytes[8..16].copy_from_slice(&log_number.to_le_bytes());
-    bytes[16..24].copy_from_slice(&image.offset.to_le_bytes());
-    bytes[24..28].copy_from_slice(&image.epoch.to_le_bytes());
-    bytes[28..32].copy_from_slice(&count.to_le_bytes());
-    bytes[32..40].copy_from_slice(&length.to_le_bytes());
-    let crc = crc32c::crc32c(&bytes[..40]);
-    bytes[40..44].copy_from_slice(&crc.to_le_bytes());
-    bytes
 }
 
-/// Reads what [`encode`] wrote.
-pub(super) fn decode(
-    bytes: &[u8],
-    defaults: BrokerDefaults,
-) -> Result<(MetadataImage, u64), SnapshotError> {
-    let header: &[u8; HEADER_BYTES] = bytes.first_chunk().ok_or(SnapshotError::Length {
+impl Snapshot {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut body = Vec::new();
+        self.identity.put(&mut body);
+        self.ledger.node().put(&mut body);
+        put_bytes(&self.state.encode(), &mut body);
+        self.ledger.to_items().put(&mut body);
+
+        let mut bytes = MAGIC.to_vec();
+        VERSION.put(&mut bytes);
+        0u16.put(&mut bytes);
+        self.log.put(&mut bytes);
+        0u32.put(&mut bytes);
+        crc32c::crc32c(&body).put(&mut bytes);
+        (body.len() as u64).put(&mut bytes);
+        crc32c::crc32c(&bytes).put(&mut bytes);
+        assert_eq!(bytes.len(), HEADER_BYTES);
+        bytes.append(&mut body);
+        bytes
+    }
+}
+
+/// The version of a snapshot whose header is whole and that is as long as it says.
+pub(super) fn version(bytes: &[u8]) -> Result<u16, SnapshotError> {
+    let length = |expected| SnapshotError::Length {
         found: bytes.len() as u64,
-        expected: HEADER_BYTES as u64,
-    })?;
+        expected,
+    };
+    let header = bytes.first_chunk().ok_or(length(HEADER_BYTES as u64))?;
     let crc = u32::from_le_bytes(field(header, 40));
     if header[0..4] != MAGIC || crc != crc32c::crc32c(&header[..40]) {
         return Err(SnapshotError::Header);
     }
     let version = u16::from_le_bytes(field(header, 4));
-    if version != VERSION {
+    if !(1..=VERSION).contains(&version) {
         return Err(SnapshotError::Version { found: version });
     }
-    let log_number = u64::from_le_bytes(field(header, 8));
-    let offset = i64::from_le_bytes(field(header, 16));
-    let epoch = i32::from_le_bytes(field(header, 24));
-    let count = u32::from_le_bytes(field(header, 28));
-    let length = u64::from_le_bytes(field(header, 32));
-    let mut rest = &bytes[HEADER_BYTES..];
-    if rest.len() as u64 != length {
-        return Err(SnapshotError::Length {
-            found: bytes.len() as u64,
-            expected: length.saturating_add(HEADER_BYTES as u64),
-        });
+    let expected = u64::from_le_bytes(field(header, 32)).saturating_add(HEADER_BYTES as u64);
+    if bytes.len() as u64 != expected {
+        return Err(length(expected));
     }
-    let mut records = Vec::new();
-    for position in 0..count {
-        let (record, after) =
-            decode_record(rest).map_err(|error| SnapshotError::Record { position, error })?;
-        records.push(record);
-        rest = after;
-    }
-    if !rest.is_empty() {
-        return Err(SnapshotError::LeftOver { count: rest.len() });
-    }
-    let image = MetadataImage::from_records(offset, epoch, &records, defaults)?;
-    Ok((image, log_number))
+    Ok(version)
 }
 
-fn field<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
+/// Reads what [`Snapshot::encode`] wrote, once [`version`] has said that it is that.
+pub(super) fn decode(bytes: &[u8], defaults: BrokerDefaults) -> Result<Snapshot, MetadataError> {
+    let (header, body) = bytes.split_first_chunk().ok_or(SnapshotError::Header)?;
+    let log = LogStart {
+        number: u64::from_le_bytes(field(header, 8)),
+        position: u64::from_le_bytes(field(header, 16)),
+    };
+    let is_whole = u32::from_le_bytes(field(header, 28)) == crc32c::crc32c(body);
+    let parts = is_whole.then(|| split(body)).flatten();
+    let (identity, node, state, items) = parts.ok_or(SnapshotError::Contents)?;
+    let state = State::decode(state, defaults)?;
+    let mut ledger = Ledger::new(node, &state);
+    for item in items {
+        ledger.take(item)?;
+    }
+    Ok(Snapshot {
+        identity,
+        ledger,
+        state,
+        log,
+    })
+}
+
+fn split(body: &[u8]) -> Option<(Identity, NodeNumber, &[u8], Vec<Item>)> {
+    let reader = &mut FieldReader::new(body);
+    let (identity, node) = (Field::get(reader)?, Field::get(reader)?);
+    let (state, items) = (get_bytes(reader)?, Field::get(reader)?);
+    let parts = (identity, node, state, items);
+    reader.rest().is_empty().then_some(parts)
+}
+
+pub(super) fn field<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
     header[at..at + N].try_into().expect("N bytes were taken")
 }

@@ -1,7 +1,7 @@
 //! Reading the log at a start: what is whole is applied, what a crash tore is left out, what is damaged
 //! is refused.
 
-use super::MetadataError;
+use super::super::MetadataError;
 use super::entry::{EntryError, EntryHeader, HEADER_BYTES, decode_records};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::runtime::{BLOCK, File};
@@ -33,14 +33,7 @@ pub(super) async fn replay(
                             good_position,
                         });
                     }
-                    None => {
-                        tracing::info!(
-                            position,
-                            %reason,
-                            "cut a torn entry off the metadata log: it was never acknowledged"
-                        );
-                        break;
-                    }
+                    None => break,
                 }
             }
         }

@@ -1,0 +1,203 @@
+//! A data folder that is no member of a cluster, and the two ways to become one. Each is one snapshot.
+
+use std::sync::Arc;
+
+use super::folder::{create_log, remove_other_logs, replace_snapshot};
+use super::item::Item;
+use super::ledger::Ledger;
+use super::log_file::LogFile;
+use super::snapshot::{Identity, LogStart, Snapshot};
+use super::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber, State, Vote};
+use crate::config::ByteSize;
+use crate::data_dir::cluster_id;
+use crate::metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
+use crate::runtime::Storage;
+
+/// What a new cluster's first snapshot stands for. No log holds it, so all who join are sent a snapshot.
+pub(super) const FOUNDING: EntryId = EntryId {
+    term: 1,
+    leader: NodeNumber::FIRST,
+    index: 1,
+};
+
+/// A new folder, or one that `corelog cluster recover --join` took out of its cluster.
+pub(crate) struct EmptyStore {
+    storage: Storage,
+    this: Member,
+    defaults: BrokerDefaults,
+    snapshot_interval: ByteSize,
+    /// What is left of an earlier membership.
+    former: Option<Snapshot>,
+}
+
+impl EmptyStore {
+    pub(super) fn new(
+        storage: Storage,
+        this: Member,
+        defaults: BrokerDefaults,
+        snapshot_interval: ByteSize,
+    ) -> Self {
+        Self {
+            storage,
+            this,
+            defaults,
+            snapshot_interval,
+            former: None,
+        }
+    }
+
+    pub(super) fn remember(&mut self, former: Snapshot) {
+        self.former = Some(former);
+    }
+
+    /// The cluster whose partitions this folder holds. It founds none, and joins no other.
+    pub(crate) fn former_cluster(&self) -> Option<&str> {
+        Some(&self.former.as_ref()?.identity.cluster_id)
+    }
+
+    /// The id under which to ask for admission. It is not the folder's if that was a member before, whose
+    /// number must not be given to an empty log.
+    pub(crate) fn directory(&self) -> DirectoryId {
+        let former = self.former.as_ref();
+        former.map_or(self.this.directory, |it| it.identity.copy)
+    }
+
+    /// Begins a new cluster, which this node leads alone.
+    pub(crate) async fn found(self, cluster_id: &str) -> Result<MetadataStore, MetadataError> {
+        if let Some(cluster_id) = self.former_cluster().map(str::to_owned) {
+            return Err(MetadataError::MustJoin { cluster_id });
+        }
+        let formed = MetadataRecord::ClusterFormed {
+            cluster_id: cluster_id.to_owned(),
+        };
+        let image = MetadataImage::empty(self.defaults.clone()).apply(&[formed])?;
+        let identity = Identity::of(self.this, cluster_id);
+        let snapshot = begin_alone(identity, FOUNDING, image, LogStart::of_empty(1));
+        self.begin(snapshot).await
+    }
+
+    /// Becomes the node that a cluster has admitted, with an empty log. A former member keeps its image
+    /// until it is sent a snapshot: its journals must not name topics that it does not know.
+    pub(crate) async fn join(
+        mut self,
+        cluster_id: &str,
+        node: NodeNumber,
+    ) -> Result<MetadataStore, MetadataError> {
+        let (identity, image, log_number) = match self.former.take() {
+            Some(former) => (former.identity, former.state.image, former.log.number + 1),
+            None => {
+                let image = MetadataImage::empty(self.defaults.clone());
+                (Identity::of(self.this, cluster_id), Arc::new(image), 1)
+            }
+        };
+        if identity.cluster_id != cluster_id {
+            let cluster_id = identity.cluster_id;
+            return Err(MetadataError::MustJoin { cluster_id });
+        }
+        let log = LogStart::of_empty(log_number);
+        self.begin(begin_without_members(identity, node, image, log)).await
+    }
+
+    async fn begin(self, snapshot: Snapshot) -> Result<MetadataStore, MetadataError> {
+        let mut log = write_with_empty_log(&self.storage, &snapshot).await?;
+        // After the snapshot: a start that finds this says that the folder was a member's.
+        let named = cluster_id::read(&self.storage).await?;
+        named.adopt(&self.storage, &snapshot.identity.cluster_id).await?;
+        log.hold_space_if_there_is(0).await?;
+        self.into_store(snapshot, log)
+    }
+
+    pub(super) fn into_store(
+        self,
+        snapshot: Snapshot,
+        log: LogFile,
+    ) -> Result<MetadataStore, MetadataError> {
+        let mut state = snapshot.state;
+        for entry in snapshot.ledger.committed_entries() {
+            state.apply(entry)?;
+        }
+        Ok(MetadataStore {
+            storage: self.storage,
+            defaults: self.defaults,
+            identity: snapshot.identity,
+            ledger: snapshot.ledger,
+            state,
+            log,
+            unwritten_cut: None,
+            snapshot_interval: self.snapshot_interval,
+            snapshot_at: self.snapshot_interval.get(),
+            stopped: None,
+        })
+    }
+}
+
+impl Identity {
+    pub(super) fn of(this: Member, cluster_id: &str) -> Self {
+        Self {
+            cluster_id: cluster_id.to_owned(),
+            broker: this.broker,
+            folder: this.directory,
+            copy: this.directory,
+        }
+    }
+}
+
+/// The snapshot of a cluster of one, whose node has won the term of `id` and leads at once.
+pub(super) fn begin_alone(
+    identity: Identity,
+    id: EntryId,
+    image: MetadataImage,
+    log: LogStart,
+) -> Snapshot {
+    let member = Member {
+        broker: identity.broker,
+        directory: identity.copy,
+        wants_vote: true,
+    };
+    let state = State {
+        id: Some(id),
+        members_id: Some(id),
+        members: Members::alone(id.leader, member),
+        image: Arc::new(image),
+    };
+    let vote = Vote {
+        term: id.term,
+        node: id.leader,
+        is_committed: true,
+    };
+    let mut ledger = Ledger::new(id.leader, &state);
+    ledger.take(Item::Vote(vote)).expect("any vote is taken");
+    Snapshot {
+        identity,
+        ledger,
+        state,
+        log,
+    }
+}
+
+/// The snapshot of a node that has neither voted nor been sent anything.
+pub(super) fn begin_without_members(
+    identity: Identity,
+    node: NodeNumber,
+    image: Arc<MetadataImage>,
+    log: LogStart,
+) -> Snapshot {
+    let state = State::without_members(image);
+    Snapshot {
+        identity,
+        ledger: Ledger::new(node, &state),
+        state,
+        log,
+    }
+}
+
+/// Puts `snapshot` and the log that it names in the place of all that the folder holds.
+pub(super) async fn write_with_empty_log(
+    storage: &Storage,
+    snapshot: &Snapshot,
+) -> Result<LogFile, MetadataError> {
+    let file = create_log(storage, snapshot.log.number).await?;
+    replace_snapshot(storage, &snapshot.encode()).await?;
+    remove_other_logs(storage, snapshot.log.number).await?;
+    Ok(LogFile::new(file, snapshot.log))
+}

@@ -1,0 +1,100 @@
+use std::io;
+
+use corelog_protocol::BrokerId;
+
+use super::ENTRY_BYTES_MAX;
+use super::snapshot::VERSION;
+use crate::metadata::{ApplyError, RecordError};
+use crate::runtime::is_full;
+
+/// Why metadata could not be read or written.
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("the metadata snapshot cannot be used: {error}")]
+    Snapshot {
+        #[from]
+        error: SnapshotError,
+    },
+    #[error(
+        "metadata/snapshot is missing although the data folder was used before (there is `{found}`): \
+         restore `metadata`. In a cluster, copy it from a stopped node and run `corelog cluster recover \
+         --join` here; or start with an empty data folder, and lose the partitions of this one"
+    )]
+    SnapshotMissing { found: String },
+    #[error("the metadata snapshot names the log `{name}`, which is missing")]
+    LogMissing { name: String },
+    #[error(
+        "{path} is damaged at byte {position}: {reason}; a good entry follows at byte \
+         {good_position}, so that this is no write that a crash cut short"
+    )]
+    Damaged {
+        path: String,
+        position: u64,
+        reason: String,
+        good_position: u64,
+    },
+    #[error(
+        "{path} cannot be read at byte {position}: {reason}. If a newer broker wrote it, start that one"
+    )]
+    Unreadable {
+        path: String,
+        position: u64,
+        reason: String,
+    },
+    #[error("entry {index} of the metadata log {reason}")]
+    Entry { index: u64, reason: String },
+    #[error("a record of the metadata log does not follow from those before it: {0}")]
+    Apply(#[from] ApplyError),
+    #[error("the data folder belongs to cluster `{expected}`, its metadata to cluster `{found}`")]
+    OtherCluster { expected: String, found: String },
+    #[error(
+        "`metadata` was copied from another data folder (of broker {broker}), and two nodes must not vote as \
+         one: put this folder's own back, or run `corelog cluster recover --join` on it"
+    )]
+    OtherFolder { broker: BrokerId },
+    #[error(
+        "this data folder waits to join cluster `{cluster_id}` again: list a running node of it in \
+         `cluster.nodes`"
+    )]
+    MustJoin { cluster_id: String },
+    #[error(
+        "{bytes} bytes of metadata are more than the {ENTRY_BYTES_MAX} of one change: ask for fewer topics or \
+         partitions at once"
+    )]
+    TooLarge { bytes: usize },
+    /// An earlier write or sync failed; what it left on the disk is not known.
+    #[error("metadata is no longer written since an error: {cause}")]
+    Stopped { cause: String },
+}
+
+impl MetadataError {
+    /// The disk has no room. Nothing was changed, and the store goes on.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Io(error) if is_full(error))
+    }
+}
+
+/// Why bytes are not a metadata snapshot.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotError {
+    #[error("it is {found} bytes long, its header says {expected}")]
+    Length { found: u64, expected: u64 },
+    #[error("its header is damaged")]
+    Header,
+    #[error("its contents are damaged")]
+    Contents,
+    #[error("it has version {found}, this broker reads up to {VERSION}: a newer broker wrote it")]
+    Version { found: u16 },
+    #[error("record {position}: {error}")]
+    Record {
+        position: u32,
+        #[source]
+        error: RecordError,
+    },
+    #[error("{count} bytes are left over after its last record")]
+    LeftOver { count: usize },
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+}

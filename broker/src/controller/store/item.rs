@@ -1,0 +1,91 @@
+//! What a write to the log consists of, and its bytes.
+
+use bytes::Bytes;
+
+use super::fields::{Field, get_bytes, put_bytes};
+use super::{Entry, EntryId, EntryKind, Members, Vote};
+use crate::field_reader::FieldReader;
+
+const RECORDS: u8 = 0;
+const BLANK: u8 = 1;
+const MEMBERS: u8 = 2;
+const VOTE: u8 = 3;
+const COMMITTED: u8 = 4;
+const CUT: u8 = 5;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Item {
+    /// It voids an entry with its index, and all behind that.
+    Entry(Entry),
+    Vote(Vote),
+    /// This entry is committed, and so are all before it.
+    Committed(EntryId),
+    /// The entries from this index on are void.
+    Cut(u64),
+}
+
+impl Field for Item {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Entry(Entry { id, kind }) => match kind {
+                EntryKind::Records {
+                    bytes,
+                    first_offset,
+                    count,
+                } => {
+                    RECORDS.put(out);
+                    id.put(out);
+                    first_offset.put(out);
+                    count.put(out);
+                    put_bytes(bytes, out);
+                }
+                EntryKind::Blank => {
+                    BLANK.put(out);
+                    id.put(out);
+                }
+                EntryKind::Members(members) => {
+                    MEMBERS.put(out);
+                    id.put(out);
+                    members.put(out);
+                }
+            },
+            Self::Vote(vote) => {
+                VOTE.put(out);
+                vote.put(out);
+            }
+            Self::Committed(id) => {
+                COMMITTED.put(out);
+                id.put(out);
+            }
+            Self::Cut(index) => {
+                CUT.put(out);
+                index.put(out);
+            }
+        }
+    }
+
+    fn get(reader: &mut FieldReader<'_>) -> Option<Self> {
+        Some(match reader.u8()? {
+            RECORDS => Self::Entry(Entry {
+                id: EntryId::get(reader)?,
+                kind: EntryKind::Records {
+                    first_offset: reader.i64()?,
+                    count: reader.u32()?,
+                    bytes: Bytes::copy_from_slice(get_bytes(reader)?),
+                },
+            }),
+            BLANK => Self::Entry(Entry {
+                id: EntryId::get(reader)?,
+                kind: EntryKind::Blank,
+            }),
+            MEMBERS => Self::Entry(Entry {
+                id: EntryId::get(reader)?,
+                kind: EntryKind::Members(Members::get(reader)?),
+            }),
+            VOTE => Self::Vote(Vote::get(reader)?),
+            COMMITTED => Self::Committed(EntryId::get(reader)?),
+            CUT => Self::Cut(reader.u64()?),
+            _ => return None,
+        })
+    }
+}

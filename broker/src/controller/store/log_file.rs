@@ -1,0 +1,231 @@
+//! The file `metadata/log-<number>`: writes of whole blocks, each a header and its items.
+
+use std::io;
+
+use super::MetadataError;
+use super::fields::{Field, in_order};
+use super::item::Item;
+use super::ledger::Ledger;
+use super::snapshot::LogStart;
+use crate::controller::canary::{Canary, is_planted};
+use crate::field_reader::FieldReader;
+use crate::runtime::{BLOCK, BufferPool, File, MAX_IO, is_full};
+
+pub(super) const HEADER_BYTES: usize = 32;
+const MAGIC: [u8; 4] = *b"CLM2";
+
+/// Space held behind the end of the log, for 64 commands on a full disk: each gives back more than
+/// its write takes.
+pub(super) const HELD_BYTES: u64 = 64 * BLOCK as u64;
+
+/// The log, open for appending.
+pub(super) struct LogFile {
+    file: File,
+    /// Apart from the shards' budgets, so that full buffers do not keep topics from being created.
+    pool: BufferPool,
+    number: u64,
+    /// Where the next write goes.
+    position: u64,
+    /// Where the space ends that the log is known to have on the disk.
+    held_to: u64,
+}
+
+/// What stands between the magic and the header's own checksum.
+struct Header {
+    /// Bytes of the items.
+    length: u32,
+    log_number: u64,
+    position: u64,
+    items_crc: u32,
+}
+
+in_order!(Header: length, log_number, position, items_crc);
+
+impl LogFile {
+    pub(super) fn new(file: File, at: LogStart) -> Self {
+        Self {
+            file,
+            pool: BufferPool::new(MAX_IO),
+            number: at.number,
+            position: at.position,
+            held_to: 0,
+        }
+    }
+
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Appends the items and syncs them.
+    pub(super) async fn write(&mut self, items: &[Item]) -> io::Result<()> {
+        let bytes = self.encode(items)?;
+        let padded = bytes.len().next_multiple_of(BLOCK) as u64;
+        self.hold_space_if_there_is(padded).await?;
+        for (position, part) in (self.position..).step_by(MAX_IO).zip(bytes.chunks(MAX_IO)) {
+            let blocks = part.len().next_multiple_of(BLOCK);
+            let mut buffer = self.pool.aligned_wait(blocks).await;
+            buffer[..part.len()].copy_from_slice(part);
+            buffer[part.len()..].fill(0);
+            self.file.write_at(buffer, position).await.0?;
+        }
+        if !items.iter().any(is_left_unflushed) {
+            self.file.sync_data().await?;
+        }
+        self.position += padded;
+        Ok(())
+    }
+
+    /// Gives `ledger` every whole write from the position on, and moves behind the last. Changes nothing on
+    /// the disk.
+    pub(super) async fn replay(&mut self, ledger: &mut Ledger) -> Result<(), MetadataError> {
+        let length = self.file.len().await?;
+        if length < self.position {
+            return Err(self.unreadable("it ends before this place, which the snapshot names"));
+        }
+        while self.position < length {
+            let bytes = match self.read_write(length).await? {
+                Ok(bytes) => bytes,
+                Err(reason) => return self.refuse_unless_last(length, reason).await,
+            };
+            let reader = &mut FieldReader::new(&bytes);
+            while !reader.rest().is_empty() {
+                let item = Item::get(reader);
+                ledger.take(item.ok_or_else(|| self.unreadable("it holds something unknown"))?)?;
+            }
+            self.position += (HEADER_BYTES + bytes.len()).next_multiple_of(BLOCK) as u64;
+        }
+        Ok(())
+    }
+
+    /// Makes what was replayed all that there is, for good.
+    pub(super) async fn settle(&mut self) -> io::Result<()> {
+        // What lies behind is a torn write. It goes, so that its parts cannot be taken for anything once
+        // shorter ones were written over its beginning.
+        if self.file.len().await? > self.position {
+            let position = self.position;
+            tracing::info!(position, "cut a torn entry off the metadata log: it was never acknowledged");
+            self.file.truncate(position).await?;
+        }
+        // The last write may never have been synced by a process that died: without this sync, the broker
+        // would act on what a power cut can still take back.
+        self.file.sync_data().await?;
+        self.hold_space_if_there_is(0).await
+    }
+
+    /// Holds space for `bytes` more of the log, and for what must find some on a full disk.
+    pub(super) async fn hold_space(&mut self, bytes: u64) -> io::Result<()> {
+        let least = self.position + bytes + HELD_BYTES / 2;
+        if self.held_to < least {
+            self.hold_to(least + HELD_BYTES / 2).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes sure of space for `bytes` more of the log, if need be out of what is held for a full disk.
+    pub(super) async fn hold_least_space(&mut self, bytes: u64) -> io::Result<()> {
+        self.hold_space_if_there_is(bytes).await?;
+        if self.held_to < self.position + bytes {
+            self.hold_to(self.position + bytes).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn hold_space_if_there_is(&mut self, bytes: u64) -> io::Result<()> {
+        match self.hold_space(bytes).await {
+            Err(error) if is_full(&error) => Ok(()),
+            held => held,
+        }
+    }
+
+    pub(super) async fn close(self) -> io::Result<()> {
+        self.file.close().await
+    }
+
+    async fn hold_to(&mut self, end: u64) -> io::Result<()> {
+        self.file.hold_space(end).await?;
+        self.held_to = end;
+        Ok(())
+    }
+
+    fn encode(&self, items: &[Item]) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; HEADER_BYTES];
+        items.iter().for_each(|item| item.put(&mut bytes));
+        let (place, items) = bytes.split_at_mut(HEADER_BYTES);
+        let header = Header {
+            length: u32::try_from(items.len()).map_err(|_| io::ErrorKind::FileTooLarge)?,
+            log_number: self.number,
+            position: self.position,
+            items_crc: crc32c::crc32c(items),
+        };
+        let mut head = MAGIC.to_vec();
+        header.put(&mut head);
+        crc32c::crc32c(&head).put(&mut head);
+        place.copy_from_slice(&head);
+        Ok(bytes)
+    }
+
+    /// The header at the beginning of `bytes`, if it is whole and was written to `position` of this log.
+    fn header(&self, bytes: &[u8], position: u64) -> Option<Header> {
+        let (head, crc) = bytes.get(..HEADER_BYTES)?.split_last_chunk()?;
+        let header = Header::get(&mut FieldReader::new(head.strip_prefix(&MAGIC)?))?;
+        let is_whole = u32::from_le_bytes(*crc) == crc32c::crc32c(head);
+        let is_here = (header.log_number, header.position) == (self.number, position);
+        (is_whole && is_here).then_some(header)
+    }
+
+    /// The items of the write at the position, or why there is none.
+    async fn read_write(&self, file_length: u64) -> io::Result<Result<Vec<u8>, &'static str>> {
+        let first = self.file.read_at(self.position, BLOCK).await?;
+        let Some(header) = self.header(&first, self.position) else {
+            return Ok(Err("no entry begins there"));
+        };
+        let (start, length) = (self.position + HEADER_BYTES as u64, header.length as usize);
+        if (HEADER_BYTES + length).next_multiple_of(BLOCK) as u64 > file_length - self.position {
+            return Ok(Err("the entry reaches beyond the end of the file"));
+        }
+        let bytes = match first.get(HEADER_BYTES..HEADER_BYTES + length) {
+            Some(bytes) => bytes.to_vec(),
+            None => self.file.read_at(start, length).await?.to_vec(),
+        };
+        Ok(match crc32c::crc32c(&bytes) == header.items_crc {
+            true => Ok(bytes),
+            false => Err("the entry's checksum does not match its bytes"),
+        })
+    }
+
+    /// Only the last write can be torn: no other begins before the one before it was synced.
+    async fn refuse_unless_last(&self, file_length: u64, reason: &str) -> Result<(), MetadataError> {
+        for position in (self.position + BLOCK as u64..file_length).step_by(BLOCK) {
+            let bytes = self.file.read_at(position, HEADER_BYTES).await?;
+            if self.header(&bytes, position).is_some() {
+                return Err(MetadataError::Damaged {
+                    path: self.file.path().display().to_string(),
+                    position: self.position,
+                    reason: reason.to_owned(),
+                    good_position: position,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn unreadable(&self, reason: &str) -> MetadataError {
+        MetadataError::Unreadable {
+            path: self.file.path().display().to_string(),
+            position: self.position,
+            reason: reason.to_owned(),
+        }
+    }
+}
+
+fn is_left_unflushed(item: &Item) -> bool {
+    match item {
+        Item::Entry(_) => is_planted(Canary::EntryNotFlushed),
+        Item::Vote(_) => is_planted(Canary::VoteNotFlushed),
+        Item::Committed(_) | Item::Cut(_) => false,
+    }
+}

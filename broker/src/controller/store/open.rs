@@ -1,0 +1,103 @@
+//! From the files of a data folder to a store.
+
+use std::path::Path;
+
+use super::empty::{FOUNDING, begin_alone};
+use super::folder::{self, FOLDER, SNAPSHOT};
+use super::log_file::LogFile;
+use super::snapshot::{self, Identity, Snapshot};
+use super::{EmptyStore, Member, MetadataError, MetadataStore, NodeNumber, format1};
+use crate::config::ByteSize;
+use crate::data_dir::cluster_id;
+use crate::metadata::BrokerDefaults;
+use crate::runtime::{OpenMode, Storage};
+
+/// What a start finds.
+pub(crate) enum Opened {
+    Store(Box<MetadataStore>),
+    /// This node is no member of a cluster.
+    Empty(Box<EmptyStore>),
+}
+
+/// All that the folder holds.
+pub(super) struct Found {
+    /// With the log's items in its ledger.
+    pub(super) snapshot: Snapshot,
+    pub(super) log: LogFile,
+    pub(super) is_format_1: bool,
+}
+
+impl MetadataStore {
+    /// Reads what is there. A folder of format 1 is rewritten, as a cluster of `this` alone.
+    pub(crate) async fn open(
+        storage: Storage,
+        this: Member,
+        defaults: BrokerDefaults,
+        snapshot_interval: ByteSize,
+    ) -> Result<Opened, MetadataError> {
+        storage.create_dir_all(Path::new(FOLDER)).await?;
+        storage.sync_dir(Path::new("")).await?;
+        let mut empty = EmptyStore::new(storage.clone(), this, defaults.clone(), snapshot_interval);
+        if !storage.exists(Path::new(SNAPSHOT)).await? {
+            folder::refuse_used_folder(&storage).await?;
+            return Ok(Opened::Empty(Box::new(empty)));
+        }
+        // A process that died may have renamed the snapshot without syncing its name. What is read
+        // here must be what the next start reads too, before the log it replaced is removed.
+        storage.sync_dir(Path::new(FOLDER)).await?;
+        let mut found = Found::read(&storage, this, defaults, OpenMode::ReadWrite).await?;
+        let identity = &found.snapshot.identity;
+        let named = cluster_id::read(&storage).await?;
+        if let Some(expected) = named.id.clone().filter(|id| *id != identity.cluster_id) {
+            let found = identity.cluster_id.clone();
+            return Err(MetadataError::OtherCluster { expected, found });
+        }
+        if (identity.broker, identity.folder) != (this.broker, this.directory) {
+            let broker = identity.broker;
+            return Err(MetadataError::OtherFolder { broker });
+        }
+        named.adopt(&storage, &identity.cluster_id).await?;
+        folder::remove_other_logs(&storage, found.log.number()).await?;
+        found.log.settle().await?;
+        if found.is_format_1 {
+            format1::rewrite(&storage, &found.snapshot).await?;
+        }
+        if found.snapshot.ledger.node() == NodeNumber::NONE {
+            found.log.close().await?;
+            empty.remember(found.snapshot);
+            return Ok(Opened::Empty(Box::new(empty)));
+        }
+        let store = empty.into_store(found.snapshot, found.log)?;
+        Ok(Opened::Store(Box::new(store)))
+    }
+}
+
+impl Found {
+    /// Changes nothing. A folder of format 1 is read as what it will be rewritten to.
+    pub(super) async fn read(
+        storage: &Storage,
+        this: Member,
+        defaults: BrokerDefaults,
+        mode: OpenMode,
+    ) -> Result<Self, MetadataError> {
+        let bytes = folder::read_snapshot(storage).await?;
+        let is_format_1 = snapshot::version(&bytes)? == 1;
+        let (snapshot, log) = if is_format_1 {
+            let (image, file, end) = format1::read(storage, &bytes, defaults, mode).await?;
+            let identity = Identity::of(this, &image.cluster_id);
+            let snapshot = begin_alone(identity, FOUNDING, image, end);
+            (snapshot, LogFile::new(file, end))
+        } else {
+            let mut snapshot = snapshot::decode(&bytes, defaults)?;
+            let file = folder::open_log(storage, snapshot.log.number, mode).await?;
+            let mut log = LogFile::new(file, snapshot.log);
+            log.replay(&mut snapshot.ledger).await?;
+            (snapshot, log)
+        };
+        Ok(Self {
+            snapshot,
+            log,
+            is_format_1,
+        })
+    }
+}

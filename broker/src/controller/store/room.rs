@@ -1,0 +1,59 @@
+//! What a full disk refuses. It is asked before an entry is proposed: one that is agreed on must be written.
+
+use std::io;
+
+use super::entry::encode_records;
+use super::log_file::LogFile;
+use crate::metadata::MetadataRecord;
+use crate::runtime::{BLOCK, FreeSpace, Storage};
+
+/// What a new partition needs at least: a folder, and a file in it that says whose it is.
+const PARTITION_BYTES: u64 = 2 * BLOCK as u64;
+const PARTITION_FILES: u64 = 2;
+
+/// More than what a write holds beside the records of its entry.
+const FRAME_BYTES: usize = 256;
+
+pub(super) async fn check(
+    storage: &Storage,
+    log: &mut LogFile,
+    records: &[MetadataRecord],
+) -> io::Result<()> {
+    let write_bytes = (encode_records(records).len() + FRAME_BYTES).next_multiple_of(BLOCK) as u64;
+    if !records.iter().any(needs_room) {
+        return log.hold_least_space(write_bytes).await;
+    }
+    log.hold_space(write_bytes).await?;
+    let partitions = records.iter().map(new_partitions).sum::<usize>() as u64;
+    let FreeSpace { bytes, files, .. } = storage.free_space()?;
+    let (needed, needed_files) = (partitions * PARTITION_BYTES, partitions * PARTITION_FILES);
+    if bytes < needed || files < needed_files {
+        return Err(io::Error::new(
+            io::ErrorKind::StorageFull,
+            format!(
+                "no space left on the broker's disk for {partitions} more partitions: they need \
+                 {needed} bytes and {needed_files} files, and {bytes} bytes and {files} files are \
+                 free"
+            ),
+        ));
+    }
+    Ok(())
+}
+
+/// The record brings about what takes room on the disk and gives none back.
+fn needs_room(record: &MetadataRecord) -> bool {
+    matches!(
+        record,
+        MetadataRecord::TopicCreated { .. }
+            | MetadataRecord::PartitionsAdded { .. }
+            | MetadataRecord::ProducerIdsAllocated { .. }
+    )
+}
+
+fn new_partitions(record: &MetadataRecord) -> usize {
+    match record {
+        MetadataRecord::TopicCreated { partitions, .. }
+        | MetadataRecord::PartitionsAdded { partitions, .. } => partitions.len(),
+        _ => 0,
+    }
+}
