@@ -14,6 +14,7 @@
 //! ```
 
 pub(crate) mod cluster_id;
+mod error;
 mod journal_room;
 mod properties;
 
@@ -26,14 +27,15 @@ use std::io::{self, Read, Seek, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use corelog_protocol::BrokerId;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use serde::Serialize;
 
+pub use self::error::DataDirError;
 pub(crate) use self::properties::FORMAT_VERSION;
 use self::properties::{Properties, Unusable};
-use crate::config::{BrokerConfig, ByteSize};
+use crate::config::BrokerConfig;
 use crate::log::inspect::CHECKSUMS_EXTENSION;
+use crate::metadata::DirectoryId;
 
 const LOCK: &str = ".lock";
 const META: &str = "meta.properties";
@@ -69,83 +71,6 @@ pub struct Ports {
     pub http: SocketAddr,
 }
 
-/// Why a data folder cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum DataDirError {
-    #[error("cannot {what} `{path}`: {source}")]
-    Io {
-        what: &'static str,
-        path: String,
-        source: io::Error,
-    },
-    #[error(
-        "data folder `{path}` is in use by process {}: stop that broker, or choose another folder \
-         with --data-dir",
-        pid.as_deref().unwrap_or("unknown")
-    )]
-    InUse { path: String, pid: Option<String> },
-    #[error(
-        "`{path}` is missing although the folder was used before (there is `{found}`): restore the \
-         file, or choose another folder with --data-dir"
-    )]
-    MetaMissing { path: String, found: String },
-    #[error(
-        "`{path}` holds partitions of Corelog's, and `journal`, `metadata` and `meta.properties` are missing \
-         beside it: they hold records and topics too, so restore them, or choose another folder with \
-         --data-dir"
-    )]
-    OnlyData { path: String },
-    #[error("`{path}` cannot be used: {reason}")]
-    Meta { path: String, reason: String },
-    #[error(
-        "`{path}` is a data folder of Apache Kafka's and stays as it is: choose another one with \
-         --data-dir, stop Kafka, copy the folders of its partitions (such as orders-0) into `import` \
-         there, and start again"
-    )]
-    Kafkas { path: String },
-    #[error("Kafka is at work in `{path}`: stop it, then start again")]
-    KafkaAtWork { path: String },
-    #[error(
-        "data folder `{path}` was written in format {found}, this broker knows formats up to \
-         {newest}: start a newer broker"
-    )]
-    NewerFormat {
-        path: String,
-        found: u32,
-        newest: u32,
-    },
-    #[error(
-        "no space left for the commit journals in `{path}`: they take {needed} at least \
-         (journal.files={files}, cores={shards}), and {free} are free: make room, or lower one of the \
-         two"
-    )]
-    NoRoomForJournals {
-        path: String,
-        shards: u16,
-        files: usize,
-        needed: ByteSize,
-        free: ByteSize,
-    },
-    #[error(
-        "data folder `{path}` belongs to broker {found}, but `broker.id` is {configured}: set it to \
-         {found}, or choose another folder with --data-dir"
-    )]
-    OtherBroker {
-        path: String,
-        found: BrokerId,
-        configured: BrokerId,
-    },
-    #[error(
-        "data folder `{path}` belongs to cluster `{found}`, but `cluster.id` is `{configured}`: \
-         unset it, or choose another folder with --data-dir"
-    )]
-    OtherCluster {
-        path: String,
-        found: String,
-        configured: String,
-    },
-}
-
 impl DataDir {
     /// Creates or opens the folder, takes its lock, and checks that it is this broker's.
     pub fn open(config: &BrokerConfig) -> Result<Self, DataDirError> {
@@ -158,22 +83,19 @@ impl DataDir {
             });
         }
         let lock = lock(&path)?;
-        let properties = match read_bounded(&path.join(META))? {
-            Some(text) => Properties::parse(&text).map_err(|unusable| match unusable {
-                Unusable::NewerFormat { found } => DataDirError::NewerFormat {
-                    path: path.display().to_string(),
-                    found,
-                    newest: FORMAT_VERSION,
-                },
-                Unusable::Damaged(reason) => DataDirError::Meta {
-                    path: path.join(META).display().to_string(),
-                    reason,
-                },
-            })?,
+        let mut properties = match read_properties(&path)? {
+            Some(properties) => properties,
             None => found(&path, config)?,
         };
         properties.check(&path, config)?;
         refuse_kafka_at_work(&path.join(IMPORT))?;
+        // A first start that came to nothing must not decide whether this one founds a cluster by itself.
+        let has_others = !config.cluster_nodes.is_empty();
+        if properties.cluster_id.is_empty() != has_others && is_unused(&path, &properties)? {
+            properties.cluster_id = Properties::draw(config).cluster_id;
+            replace(&path, META, properties.to_text().as_bytes())?;
+        }
+        raise_format(&path, &properties)?;
         // A broker that was killed left its ports behind.
         take_ports_away(&path)?;
         Ok(Self {
@@ -197,6 +119,11 @@ impl DataDir {
     /// The id that this folder drew when it was first used.
     pub fn directory_id(&self) -> &str {
         &self.properties.directory_id
+    }
+
+    /// The same, as the cluster knows it.
+    pub(crate) fn directory(&self) -> DirectoryId {
+        self.properties.directory()
     }
 
     /// Writes `ports.json`: from now on, clients are served.
@@ -266,8 +193,55 @@ fn write_over(file: &mut File, bytes: &[u8]) -> io::Result<()> {
     file.set_len(bytes.len() as u64)
 }
 
-/// The first start in this folder: draws its ids.
-fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> {
+/// What `meta.properties` says, if it is there.
+pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataDirError> {
+    let text = read_bounded(&folder.join(META))?;
+    let parsed = text.as_deref().map(Properties::parse).transpose();
+    parsed.map_err(|unusable| match unusable {
+        Unusable::NewerFormat { found } => DataDirError::NewerFormat {
+            path: folder.display().to_string(),
+            found,
+            newest: FORMAT_VERSION,
+        },
+        Unusable::Damaged(reason) => DataDirError::Meta {
+            path: folder.join(META).display().to_string(),
+            reason,
+        },
+    })
+}
+
+/// Keeps earlier builds out, before anything is written that they cannot read.
+pub(crate) fn raise_format(folder: &Path, properties: &Properties) -> Result<(), DataDirError> {
+    if properties.format == FORMAT_VERSION {
+        return Ok(());
+    }
+    tracing::warn!(
+        "data folder `{}` goes from format {} to {FORMAT_VERSION}: earlier versions of the broker will \
+         refuse it",
+        folder.display(),
+        properties.format
+    );
+    let path = folder.join(META);
+    let text = properties::with_newest_format(&read_bounded(&path)?.unwrap_or_default());
+    // In place, for a full disk has no room for a copy. One byte changes, which no crash can tear.
+    let raised = OpenOptions::new()
+        .write(true)
+        .open(&path)
+        .and_then(|mut file| {
+            write_over(&mut file, text.as_bytes())?;
+            file.sync_all()
+        });
+    raised.map_err(failed("write", &path))
+}
+
+/// No start has come as far as to found or join a cluster.
+fn is_unused(folder: &Path, properties: &Properties) -> Result<bool, DataDirError> {
+    let is_kept = kept(folder)?.iter().any(|(_, is_used)| *is_used);
+    Ok(!is_kept && !properties.was_adopted)
+}
+
+/// Those of [`KEPT`] that are there, and whether they hold anything.
+fn kept(folder: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
     let mut kept = Vec::new();
     for name in KEPT {
         let path = folder.join(name);
@@ -277,6 +251,12 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
             Err(error) => return Err(failed("list", &path)(error)),
         }
     }
+    Ok(kept)
+}
+
+/// The first start in this folder: draws its ids.
+fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> {
+    let kept = kept(folder)?;
     match (&kept[..], kept.iter().find(|(_, is_used)| *is_used)) {
         // No start leaves it alone there: somebody has put partitions of another broker's into it.
         ([(DATA, true)], _) => {

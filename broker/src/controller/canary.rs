@@ -7,4 +7,6 @@ canaries! {
     ImageBeforeFlush,
     /// A vote is answered before it is flushed.
     VoteNotFlushed,
+    /// An entry is acknowledged before it is flushed.
+    EntryNotFlushed,
 }

@@ -131,7 +131,9 @@ impl MetadataStore {
         self.end_change(written)?;
         self.unwritten_cut = None;
         for item in items {
-            self.ledger.take(item).expect("it was checked before it was written");
+            self.ledger
+                .take(item)
+                .expect("it was checked before it was written");
         }
         Ok(())
     }

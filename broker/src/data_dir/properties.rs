@@ -6,6 +6,7 @@ use corelog_protocol::{BrokerId, TopicId};
 
 use super::DataDirError;
 use crate::config::{BrokerConfig, is_cluster_id};
+use crate::metadata::DirectoryId;
 
 /// The version of Kafka's file.
 const KAFKA_VERSION: &str = "1";
@@ -59,11 +60,12 @@ pub(super) fn with_newest_format(text: &str) -> String {
 
 /// What a data folder says about itself. Its ids never change once it has metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Properties {
+pub(crate) struct Properties {
     pub(super) format: u32,
     /// Empty until a node with `cluster.nodes` has founded or joined a cluster.
-    pub(super) cluster_id: String,
-    pub(super) node_id: BrokerId,
+    pub(crate) cluster_id: String,
+    pub(super) was_adopted: bool,
+    pub(crate) node_id: BrokerId,
     pub(super) directory_id: String,
 }
 
@@ -78,9 +80,18 @@ impl Properties {
                 true => config.cluster_id.clone().unwrap_or_else(random_id),
                 false => String::new(),
             },
+            was_adopted: false,
             node_id: config.broker_id,
             directory_id: random_id(),
         }
+    }
+
+    /// An id that somebody wrote by hand, in another spelling than Kafka's, is none.
+    pub(crate) fn directory(&self) -> DirectoryId {
+        let id = self.directory_id.parse::<TopicId>();
+        id.map_or(DirectoryId::UNKNOWN, |id| {
+            DirectoryId::from_bytes(*id.as_bytes())
+        })
     }
 
     pub(super) fn to_text(&self) -> String {
@@ -102,6 +113,7 @@ impl Properties {
     /// Reads what [`Properties::to_text`] wrote; keys that a later version added are left aside.
     pub(super) fn parse(text: &str) -> Result<Self, Unusable> {
         let cluster_id = value(text, CLUSTER_ID);
+        let was_adopted = value(text, ADOPTED).is_some();
         let value = |name: &str| {
             value(text, name).ok_or_else(|| Unusable::Damaged(format!("`{name}` is missing")))
         };
@@ -128,6 +140,7 @@ impl Properties {
         Ok(Self {
             format,
             cluster_id: cluster_id.to_owned(),
+            was_adopted,
             node_id: BrokerId::try_from(node_id).map_err(|_| invalid("node.id", node))?,
             directory_id: value("directory.id")?.to_owned(),
         })

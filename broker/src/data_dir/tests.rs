@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_protocol::BrokerId;
+
 use super::*;
 
 fn config(path: &Path) -> BrokerConfig {
@@ -39,7 +41,7 @@ fn a_folder_keeps_its_identity() {
         text,
         format!(
             "# Written by Corelog at the first start in this folder. Do not edit.\nversion=1\n\
-             cluster.id={cluster}\nnode.id=1\ndirectory.id={directory}\ncorelog.format.version=1\n"
+             cluster.id={cluster}\nnode.id=1\ndirectory.id={directory}\ncorelog.format.version=2\n"
         )
     );
 }
@@ -95,13 +97,13 @@ fn a_newer_or_damaged_format_is_refused() {
         fs::write(&meta, text).unwrap();
         DataDir::open(&config(folder.path())).unwrap_err()
     };
-    let newer = refuse(&text.replace("format.version=1", "format.version=2"));
+    let newer = refuse(&text.replace("format.version=2", "format.version=3"));
     assert!(
         matches!(
             newer,
             DataDirError::NewerFormat {
-                found: 2,
-                newest: 1,
+                found: 3,
+                newest: 2,
                 ..
             }
         ),
@@ -115,12 +117,12 @@ fn a_newer_or_damaged_format_is_refused() {
     );
     for (from, to, reason) in [
         (
-            "format.version=1",
+            "format.version=2",
             "format.version=0",
             "`corelog.format.version` cannot be `0`",
         ),
         (
-            "corelog.format.version=1",
+            "corelog.format.version=2",
             "",
             "`corelog.format.version` is missing",
         ),

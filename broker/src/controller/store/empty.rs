@@ -95,14 +95,17 @@ impl EmptyStore {
             return Err(MetadataError::MustJoin { cluster_id });
         }
         let log = LogStart::of_empty(log_number);
-        self.begin(begin_without_members(identity, node, image, log)).await
+        self.begin(begin_without_members(identity, node, image, log))
+            .await
     }
 
     async fn begin(self, snapshot: Snapshot) -> Result<MetadataStore, MetadataError> {
         let mut log = write_with_empty_log(&self.storage, &snapshot).await?;
         // After the snapshot: a start that finds this says that the folder was a member's.
         let named = cluster_id::read(&self.storage).await?;
-        named.adopt(&self.storage, &snapshot.identity.cluster_id).await?;
+        named
+            .adopt(&self.storage, &snapshot.identity.cluster_id)
+            .await?;
         log.hold_space_if_there_is(0).await?;
         self.into_store(snapshot, log)
     }

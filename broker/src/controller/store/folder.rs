@@ -40,7 +40,9 @@ pub(super) async fn open_log(
 }
 
 pub(super) async fn read_snapshot(storage: &Storage) -> io::Result<Vec<u8>> {
-    storage.read_file(Path::new(SNAPSHOT), SNAPSHOT_MAX_BYTES).await
+    storage
+        .read_file(Path::new(SNAPSHOT), SNAPSHOT_MAX_BYTES)
+        .await
 }
 
 pub(super) async fn replace_snapshot(storage: &Storage, bytes: &[u8]) -> io::Result<()> {

@@ -121,7 +121,8 @@ impl Ledger {
         if !goes_on && end <= index_after(self.committed) {
             return Err(MetadataError::Entry {
                 index: index_after(self.committed) - 1,
-                reason: "is committed, and a snapshot that does not hold it would void it".to_owned(),
+                reason: "is committed, and a snapshot that does not hold it would void it"
+                    .to_owned(),
             });
         }
         let mut ledger = Self::new(self.node, state);
@@ -195,6 +196,9 @@ fn does_not_follow(index: u64, expected: u64) -> MetadataError {
 fn not_held(id: EntryId) -> MetadataError {
     MetadataError::Entry {
         index: id.index,
-        reason: format!("is said to be committed in term {}, and is not there", id.term),
+        reason: format!(
+            "is said to be committed in term {}, and is not there",
+            id.term
+        ),
     }
 }

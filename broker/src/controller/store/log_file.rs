@@ -107,7 +107,10 @@ impl LogFile {
         // shorter ones were written over its beginning.
         if self.file.len().await? > self.position {
             let position = self.position;
-            tracing::info!(position, "cut a torn entry off the metadata log: it was never acknowledged");
+            tracing::info!(
+                position,
+                "cut a torn entry off the metadata log: it was never acknowledged"
+            );
             self.file.truncate(position).await?;
         }
         // The last write may never have been synced by a process that died: without this sync, the broker
@@ -198,7 +201,11 @@ impl LogFile {
     }
 
     /// Only the last write can be torn: no other begins before the one before it was synced.
-    async fn refuse_unless_last(&self, file_length: u64, reason: &str) -> Result<(), MetadataError> {
+    async fn refuse_unless_last(
+        &self,
+        file_length: u64,
+        reason: &str,
+    ) -> Result<(), MetadataError> {
         for position in (self.position + BLOCK as u64..file_length).step_by(BLOCK) {
             let bytes = self.file.read_at(position, HEADER_BYTES).await?;
             if self.header(&bytes, position).is_some() {

@@ -1,0 +1,82 @@
+use std::io;
+
+use corelog_protocol::BrokerId;
+
+use crate::config::ByteSize;
+
+/// Why a data folder cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    #[error("cannot {what} `{path}`: {source}")]
+    Io {
+        what: &'static str,
+        path: String,
+        source: io::Error,
+    },
+    #[error(
+        "data folder `{path}` is in use by process {}: stop that broker, or choose another folder \
+         with --data-dir",
+        pid.as_deref().unwrap_or("unknown")
+    )]
+    InUse { path: String, pid: Option<String> },
+    #[error(
+        "`{path}` is missing although the folder was used before (there is `{found}`): restore the \
+         file, or choose another folder with --data-dir"
+    )]
+    MetaMissing { path: String, found: String },
+    #[error(
+        "`{path}` holds partitions of Corelog's, and `journal`, `metadata` and `meta.properties` are missing \
+         beside it: they hold records and topics too, so restore them, or choose another folder with \
+         --data-dir"
+    )]
+    OnlyData { path: String },
+    #[error("`{path}` cannot be used: {reason}")]
+    Meta { path: String, reason: String },
+    #[error(
+        "`{path}` is a data folder of Apache Kafka's and stays as it is: choose another one with \
+         --data-dir, stop Kafka, copy the folders of its partitions (such as orders-0) into `import` \
+         there, and start again"
+    )]
+    Kafkas { path: String },
+    #[error("Kafka is at work in `{path}`: stop it, then start again")]
+    KafkaAtWork { path: String },
+    #[error(
+        "data folder `{path}` was written in format {found}, this broker knows formats up to \
+         {newest}: start a newer broker"
+    )]
+    NewerFormat {
+        path: String,
+        found: u32,
+        newest: u32,
+    },
+    #[error(
+        "no space left for the commit journals in `{path}`: they take {needed} at least \
+         (journal.files={files}, cores={shards}), and {free} are free: make room, or lower one of the \
+         two"
+    )]
+    NoRoomForJournals {
+        path: String,
+        shards: u16,
+        files: usize,
+        needed: ByteSize,
+        free: ByteSize,
+    },
+    #[error(
+        "data folder `{path}` belongs to broker {found}, but `broker.id` is {configured}: set it to \
+         {found}, or choose another folder with --data-dir"
+    )]
+    OtherBroker {
+        path: String,
+        found: BrokerId,
+        configured: BrokerId,
+    },
+    #[error(
+        "data folder `{path}` belongs to cluster `{found}`, but `cluster.id` is `{configured}`: \
+         unset it, or choose another folder with --data-dir"
+    )]
+    OtherCluster {
+        path: String,
+        found: String,
+        configured: String,
+    },
+}
