@@ -30,6 +30,18 @@ what brokers say among themselves.
 
 Record batches are those of message format 2. Older ones (magic 0 and 1) are answered with INVALID_RECORD, which no
 client tries again.
+
+## Several brokers
+
+| case | what a client is told |
+|---|---|
+| the controller | the broker that it asked, or another live one. Every broker takes requests of administration and forwards them |
+| a fenced broker | it is not listed, except by DescribeCluster when asked (KIP-1073). Its partitions have LEADER_NOT_AVAILABLE and an offline replica, its groups and transactional ids COORDINATOR_NOT_AVAILABLE |
+| a broker without `kafka.listen` | the same, and it is never listed |
+| a produce or fetch at the wrong broker | NOT_LEADER_OR_FOLLOWER, with the leader and its address from Produce 10 and Fetch 16 on (KIP-951) |
+| no quorum | NOT_CONTROLLER for changes, or REQUEST_TIMED_OUT if one may still take effect; LEADER_NOT_AVAILABLE for a topic that Metadata would make |
+| `kafka.shard.listeners` | each broker as its own setting has it. Node 1024 * id stands for a broker as a whole; a broker whose node ids another has is not let into the cluster |
+| another broker that advertises all addresses, such as 0.0.0.0 | the host that it advertises to native clients, or else to brokers; if it is on this machine, the address that the client reached |
 ";
 
 /// What a user should know beside the versions.
@@ -67,13 +79,13 @@ fn remark(api: KafkaApi) -> &'static str {
             "Answered with ILLEGAL_SASL_STATE: there is no authentication"
         }
         KafkaApi::CreateTopics | KafkaApi::CreatePartitions => {
-            "Answered when every core serves the partitions. A cluster has one broker, so replicas have one place"
+            "Answered when the partitions are served. Each has one replica; an assignment chooses its broker, not its core"
         }
         KafkaApi::DescribeConfigs => {
-            "Topics, brokers, their loggers, groups and client metrics; at most 2,000 in one request"
+            "Topics, the asked broker, its loggers, groups and client metrics; at most 2,000 in one request"
         }
         KafkaApi::AlterConfigs | KafkaApi::IncrementalAlterConfigs => {
-            "As DescribeConfigs. Some of a broker's settings need its restart, and are refused"
+            "As DescribeConfigs, and of any registered broker. Some of a broker's settings need its restart, and are refused"
         }
         KafkaApi::DescribeLogDirs => {
             "With `kafka.shard.listeners` a node answers for its own cores"
@@ -88,6 +100,21 @@ fn remark(api: KafkaApi) -> &'static str {
             "The last timestamp is when the producer wrote by the broker's clock"
         }
         KafkaApi::DescribeTopicPartitions => "At most 2,000 partitions in one answer",
+        KafkaApi::ElectLeaders => "With one replica an election is not needed, or not possible",
+        KafkaApi::AlterPartitionReassignments => {
+            "Replicas do not move: only the broker that a partition is on is taken"
+        }
+        KafkaApi::DescribeQuorum => {
+            "Offsets count the entries of the metadata log. Brokers that do not vote are observers"
+        }
+        KafkaApi::DescribeCluster => "Of brokers, not of controllers",
+        KafkaApi::UnregisterBroker => {
+            "Refused while the broker runs, or holds a partition's only replica"
+        }
+        KafkaApi::AddRaftVoter => {
+            "Of a node that has joined the cluster; its addresses are known. Answered when the change is committed"
+        }
+        KafkaApi::RemoveRaftVoter => "The node stays in the cluster, as an observer",
         _ => "",
     }
 }

@@ -13,6 +13,11 @@ use crate::runtime::Connection;
 pub(super) struct ReachedBy(OnceCell<String>);
 
 impl ReachedBy {
+    #[cfg(test)]
+    pub(super) fn at(address: &str) -> Self {
+        Self(OnceCell::from(address.to_owned()))
+    }
+
     pub(super) fn note(&self, socket: &Connection) {
         if let Some(address) = socket.local_addr() {
             let _ = self.0.set(address.ip().to_canonical().to_string());
@@ -40,7 +45,7 @@ mod tests {
 
     #[test]
     fn only_a_host_that_means_all_of_them_is_replaced() {
-        let reached = ReachedBy(OnceCell::from("192.0.2.7".to_owned()));
+        let reached = ReachedBy::at("192.0.2.7");
         for all in ["0.0.0.0", "::", "[::]"] {
             assert_eq!(reached.host(all), "192.0.2.7");
             assert_eq!(ReachedBy::default().host(all), all, "nobody knows better");

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod cluster;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -161,10 +163,14 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
 #[test]
 fn records_have_the_bytes_of_the_fixture() {
     let fixture = include_str!("../../fixtures/metadata_records_v1.hex");
+    assert_as_in_fixture(fixture, one_of_each_kind());
+}
+
+fn assert_as_in_fixture(fixture: &str, records: Vec<(&str, MetadataRecord)>) {
     let mut expected = String::new();
-    for (name, record) in one_of_each_kind() {
+    for (name, record) in &records {
         let mut bytes = Vec::new();
-        encode_record(&record, &mut bytes);
+        encode_record(record, &mut bytes);
         write!(expected, "{name} ").unwrap();
         for byte in &bytes {
             write!(expected, "{byte:02x}").unwrap();
@@ -173,7 +179,7 @@ fn records_have_the_bytes_of_the_fixture() {
     }
     assert_eq!(expected, fixture);
 
-    for (line, (name, record)) in fixture.lines().zip(one_of_each_kind()) {
+    for (line, (name, record)) in fixture.lines().zip(records) {
         let hex = line.strip_prefix(name).unwrap().trim();
         let bytes: Vec<u8> = (0..hex.len())
             .step_by(2)
@@ -564,9 +570,9 @@ proptest! {
 
     /// A body that passes its checksum and lies about its counts costs no more memory than it has.
     #[test]
-    fn a_sealed_body_of_noise_is_read_or_refused(kind in 0u8..12, body in vec(any::<u8>(), 0..200)) {
+    fn a_sealed_body_of_noise_is_read_or_refused(kind in 0u8..19, version in 1u8..3, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = (body.len() as u32).to_le_bytes().to_vec();
-        let mut checked = vec![kind, 1];
+        let mut checked = vec![kind, version];
         checked.extend(&body);
         let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes), &checked);
         bytes.extend(crc.to_le_bytes());

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::elections::elect;
 use super::unregister::{remedy_for_lost_disk, sole_replicas};
 use crate::config::{ListenAddress, Settings};
-use crate::metadata::{BrokerRegistration, DirectoryId, MetadataImage, MetadataRecord};
+use crate::metadata::{
+    BrokerRegistration, DirectoryId, Incarnation, MetadataImage, MetadataRecord,
+};
 
 /// Why a broker is not registered.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
@@ -173,8 +175,19 @@ fn with_registration(
 /// At first it is what the first broker had, so that a newcomer's shorter retention deletes nothing. A setting
 /// changes when all brokers were started with the same other value.
 fn cluster_defaults(image: &MetadataImage, broker: &BrokerRegistration) -> Option<Settings> {
-    let others = image.brokers.values().filter(|other| other.id != broker.id);
-    let first = others.clone().next().map(|first| &first.topic_defaults);
+    // A registration of version 1 does not say what its broker was started with.
+    let known = image
+        .brokers
+        .values()
+        .filter(|it| it.incarnation != Incarnation::UNKNOWN);
+    let others = known.filter(|other| other.id != broker.id);
+    let first = others
+        .clone()
+        .next()
+        .map(|other| match image.brokers.contains_key(&broker.id) {
+            true => &broker.topic_defaults,
+            false => &other.topic_defaults,
+        });
     let before = image.cluster_defaults().or(first)?;
     let names: BTreeSet<_> = before.keys().chain(broker.topic_defaults.keys()).collect();
     let settings = names.into_iter().filter_map(|name| {

@@ -1,12 +1,17 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod brokers;
+mod placement;
+
 use std::sync::Arc;
 use std::time::Duration;
+
+use corelog_protocol::{BrokerId, LeaderEpoch};
 
 use super::super::command::{AlterSettings, ConfigChange, MorePartitions};
 use super::*;
 use crate::config::{ByteSize, ValueSource};
-use crate::metadata::{BrokerDefaults, BrokerRegistration, SettingsOwner};
+use crate::metadata::{BrokerDefaults, BrokerRegistration, PartitionImage, SettingsOwner};
 
 fn rules() -> Rules {
     Rules {
@@ -200,32 +205,21 @@ fn the_cluster_holds_a_bounded_number_of_partitions() {
 }
 
 #[test]
-fn the_replication_factor_is_at_most_the_number_of_brokers() {
+fn a_partition_has_one_replica() {
     let replicated = |factor| NewTopic {
         replication_factor: Some(factor),
         ..topic("orders")
     };
-    let (_, outcomes) = create(&image_of_brokers(&[7]), &[replicated(3)]);
+    let (_, outcomes) = create(&image_of_brokers(&[1, 2, 3]), &[replicated(3)]);
     assert_eq!(
         refusal(&outcomes[0]),
         (
             ErrorCode::InvalidReplicationFactor,
-            "replication factor 3 needs as many brokers; live is 1: 7"
+            "replication factor 3 is too high: partitions have one replica so far; ask for 1"
         )
     );
     let (_, outcomes) = create(&image_of_brokers(&[7]), &[replicated(0)]);
     assert_eq!(refusal(&outcomes[0]).0, ErrorCode::InvalidReplicationFactor);
-
-    let (image, outcomes) = create(&image_of_brokers(&[1, 2, 3]), &[replicated(2)]);
-    assert!(outcomes[0].is_ok());
-    let replicas: Vec<Vec<i32>> = image
-        .topic("orders")
-        .unwrap()
-        .partitions
-        .iter()
-        .map(|partition| partition.replicas.iter().map(|id| id.get()).collect())
-        .collect();
-    assert_eq!(replicas, [[1, 2], [2, 3], [3, 1]]);
 }
 
 #[test]
@@ -375,12 +369,11 @@ fn more_partitions(topics: &[(&str, i32)]) -> Vec<MorePartitions> {
 
 #[test]
 fn a_topic_gets_the_partitions_that_it_lacks() {
-    let replicated = NewTopic {
+    let orders = NewTopic {
         partitions: Some(4),
-        replication_factor: Some(2),
         ..topic("orders")
     };
-    let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[replicated]);
+    let (image, _) = create(&image_of_brokers(&[1, 2, 3]), &[orders]);
     let (next, outcomes) = more(&image, &[("orders", 6)]);
     assert_eq!(outcomes, [Ok("orders".to_owned())]);
     let (before, after) = (
@@ -397,9 +390,9 @@ fn a_topic_gets_the_partitions_that_it_lacks() {
             (replicas, partition.leader_epoch)
         })
         .collect();
-    // The circle goes on where the fourth partition left it.
+    // Broker 1 has two already.
     let zero = LeaderEpoch::ZERO;
-    assert_eq!(placed, [(vec![2, 3], zero), (vec![3, 1], zero)]);
+    assert_eq!(placed, [(vec![2], zero), (vec![3], zero)]);
     assert_eq!(after.id, before.id);
 }
 

@@ -64,8 +64,8 @@ fn is_meant_for_another(call: &Call, request: &ApiVersionsRequest<'_>) -> bool {
     let is_other_cluster = request
         .cluster_id
         .is_some_and(|id| id != &*image.cluster_id);
-    let is_other_node =
-        request.node_id >= 0 && server.shared.nodes.broker(request.node_id).is_none();
+    let meant = call.nodes(&image).broker(request.node_id);
+    let is_other_node = request.node_id >= 0 && meant != Some(server.router.broker_id());
     is_other_cluster || is_other_node
 }
 

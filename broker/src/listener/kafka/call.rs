@@ -10,11 +10,13 @@ use corelog_protocol::kafka::{
 };
 
 use super::connection::Connection;
+use super::nodes::NodeMap;
 use super::server::Server;
 use crate::listener::LONGEST_TIMEOUT;
 use crate::listener::close::Close;
 use crate::listener::flow::ReadUnderWay;
 use crate::listener::receive_budget::ReceiveCharge;
+use crate::metadata::MetadataImage;
 use crate::partition::FetchedData;
 use crate::runtime::{self, Instant};
 
@@ -121,6 +123,12 @@ impl Call {
 
     pub(super) fn server(&self) -> &Rc<Server> {
         &self.connection.server
+    }
+
+    /// The brokers of an image, as this client is told of them.
+    pub(super) fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
+        let own = &self.server().shared.nodes;
+        own.among(image, &self.connection.reached_by)
     }
 
     /// Held by what may wait for long and changes nothing: a broker that stops does not wait for it.

@@ -16,6 +16,7 @@ use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, Partition
 use super::call::{Answer, Call};
 use super::fetch_session::{Asked, Fetch, Told};
 use super::list_offsets::isolation_level;
+use super::new_leaders;
 use crate::listener::close::Close;
 use crate::listener::flow::InFlight;
 use crate::listener::partition_reads::{Appetite, PartitionReads};
@@ -222,5 +223,10 @@ fn reply(
         }
     }
     let records = records.into_iter().filter(|records| !records.is_empty());
+    if new_leaders::is_due_in_fetch(call, &response) {
+        let image = call.server().router.image();
+        let response = new_leaders::in_fetch(call, &image, response);
+        return call.reply_with(&response, records.collect());
+    }
     call.reply_with(&response, records.collect())
 }

@@ -10,9 +10,9 @@ use corelog_protocol::kafka::messages::{MetadataRequest, MetadataResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::call::{Answer, Call};
-use super::nodes::Nodes;
+use super::nodes::NodeMap;
 use super::operations;
-use crate::controller::{Command, NewTopic, Outcome, check_name};
+use crate::controller::{Command, ControllerError, NewTopic, Outcome, check_name};
 use crate::listener::close::Close;
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage, is_internal};
 
@@ -22,7 +22,6 @@ const FIRST_WITH_NULL: i16 = 1;
 pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: MetadataRequest<'_> = call.decode()?;
     let server = call.server();
-    let nodes = &server.shared.nodes;
     let asked = match request.topics {
         Some(topics) if topics.is_empty() && call.version < FIRST_WITH_NULL => None,
         asked => asked.map(each_once),
@@ -35,27 +34,25 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
         refused = create_missing(call, asked).await;
     }
     let image = server.router.image();
+    let nodes = call.nodes(&image);
     let topics = match &asked {
-        None => image
-            .topics()
-            .map(|topic| describe(nodes, &image, topic))
-            .collect(),
+        None => image.topics().map(|topic| describe(nodes, topic)).collect(),
         Some(asked) => asked
             .iter()
             .map(|asked| match find(&image, asked) {
-                Some(topic) => describe(nodes, &image, topic),
+                Some(topic) => describe(nodes, topic),
                 None => missing(call, asked, &refused),
             })
             .collect(),
     };
     let mut response = MetadataResponse {
         brokers: nodes
-            .all()
+            .live()
             .map(|node| MetadataResponseBroker {
                 node_id: node.id,
-                host: call.connection.reached_by.host(node.host),
-                port: node.port_number(),
-                rack: None,
+                host: node.host,
+                port: node.port.into(),
+                rack: node.rack,
             })
             .collect(),
         cluster_id: Some(&image.cluster_id),
@@ -112,7 +109,16 @@ async fn create_missing(
             .filter(|(_, code)| *code != ErrorCode::TopicAlreadyExists)
             .collect(),
         Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
-        Err(error) => named.into_iter().map(|name| (name, error.code())).collect(),
+        Err(error) => {
+            let code = match error {
+                // What producers and consumers take for a topic that is on its way, and ask again.
+                ControllerError::NoController | ControllerError::Unanswered => {
+                    ErrorCode::LeaderNotAvailable
+                }
+                error => error.code(),
+            };
+            named.into_iter().map(|name| (name, code)).collect()
+        }
     }
 }
 
@@ -152,30 +158,17 @@ fn missing<'a>(
     }
 }
 
-fn describe<'a>(
-    nodes: &Nodes,
-    image: &MetadataImage,
-    topic: &'a TopicImage,
-) -> MetadataResponseTopic<'a> {
+fn describe<'a>(nodes: NodeMap<'_>, topic: &'a TopicImage) -> MetadataResponseTopic<'a> {
     let partition = |(index, partition): (PartitionIndex, &PartitionImage)| {
-        let node = |broker| nodes.of_partition(image, topic.id, index, broker);
-        let error = match partition.leader {
-            Some(_) => ErrorCode::None,
-            None => ErrorCode::LeaderNotAvailable,
-        };
+        let nodes = nodes.of_partition(topic.id, index, partition);
         MetadataResponsePartition {
-            error_code: error.code(),
+            error_code: nodes.error().code(),
             partition_index: index.get(),
-            leader_id: partition.leader.map_or(-1, node),
+            leader_id: nodes.leader.unwrap_or(-1),
             leader_epoch: partition.leader_epoch.get(),
-            replica_nodes: partition.replicas.iter().copied().map(node).collect(),
-            isr_nodes: partition
-                .in_sync_replicas
-                .iter()
-                .copied()
-                .map(node)
-                .collect(),
-            offline_replicas: Vec::new(),
+            replica_nodes: nodes.replicas,
+            isr_nodes: nodes.in_sync,
+            offline_replicas: nodes.offline,
         }
     };
     MetadataResponseTopic {

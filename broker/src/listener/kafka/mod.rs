@@ -18,6 +18,7 @@ mod framing;
 mod groups;
 mod list_offsets;
 mod metadata;
+mod new_leaders;
 mod nodes;
 mod offset_for_leader_epoch;
 mod operations;

@@ -2,22 +2,30 @@
 //!
 //! They know brokers, not cores. With `kafka.shard.listeners`, each core (or group of cores) of a broker is shown as a node
 //! of its own, with a port of its own: a client that sends each request to the node that leads its partition then sends it
-//! to the core that owns it. Nothing outside of this dialect knows such nodes.
+//! to the core that owns it. How a broker is shown stands in its registration, so brokers may differ in that. Nothing
+//! outside of this dialect knows such nodes.
 
-use corelog_protocol::{BrokerId, PartitionIndex, ShardId, TopicId};
+use std::net::IpAddr;
 
-use crate::config::{BrokerConfig, KAFKA_NODES_PER_BROKER};
-use crate::metadata::{MetadataImage, shard_of};
+use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
+
+use crate::config::BrokerConfig;
+use crate::listener::reached_by::{ReachedBy, is_every_address};
+use crate::metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
 
 /// How this broker's cores are shown.
 #[derive(Clone, Debug)]
 pub(crate) struct Nodes {
     broker: BrokerId,
-    host: String,
-    /// What clients are told, one for each node.
-    ports: Vec<u16>,
-    /// False: the broker is one node, under its own id.
-    per_shard: bool,
+    ports: Option<KafkaPorts>,
+}
+
+/// The nodes of all brokers, as one image has them and one client is told.
+#[derive(Clone, Copy)]
+pub(super) struct NodeMap<'a> {
+    own: &'a Nodes,
+    image: &'a MetadataImage,
+    reached_by: &'a ReachedBy,
 }
 
 /// A broker, as Metadata names it.
@@ -25,29 +33,26 @@ pub(crate) struct Nodes {
 pub(super) struct Node<'a> {
     pub(super) id: i32,
     pub(super) host: &'a str,
-    /// None: nobody is there.
-    pub(super) port: Option<u16>,
+    pub(super) port: u16,
+    pub(super) rack: Option<&'a str>,
+    pub(super) is_fenced: bool,
 }
 
-impl Node<'_> {
-    /// The port as messages have it.
-    pub(super) fn port_number(&self) -> i32 {
-        self.port.map_or(-1, i32::from)
-    }
+/// The nodes of one partition.
+pub(super) struct PartitionNodes {
+    /// `None`: it has none that Kafka's clients can reach.
+    pub(super) leader: Option<i32>,
+    pub(super) replicas: Vec<i32>,
+    pub(super) in_sync: Vec<i32>,
+    pub(super) offline: Vec<i32>,
 }
 
 impl Nodes {
     /// `listening`: the port of each node, as [`Nodes::count`] says how many there are.
     pub(crate) fn new(config: &BrokerConfig, listening: &[u16]) -> Self {
-        let ports = match config.kafka_advertised_port {
-            0 => listening.to_vec(),
-            first => (first..=u16::MAX).take(listening.len()).collect(),
-        };
         Self {
             broker: config.broker_id,
-            host: config.kafka_advertised_host().to_owned(),
-            ports,
-            per_shard: config.kafka_shard_listeners,
+            ports: KafkaPorts::advertised(config, listening),
         }
     }
 
@@ -59,99 +64,181 @@ impl Nodes {
         }
     }
 
-    /// The node behind which a broker's shard is.
-    pub(super) fn of(&self, broker: BrokerId, shard: ShardId) -> i32 {
-        match self.per_shard {
-            true => {
-                let nodes = i32::try_from(self.ports.len()).expect("ports are 16 bits");
-                broker.get() * KAFKA_NODES_PER_BROKER + i32::from(shard.get()) % nodes
-            }
-            false => broker.get(),
-        }
+    /// The node behind which a shard of this broker is.
+    pub(super) fn of(&self, shard: ShardId) -> i32 {
+        node_id(self.broker, self.ports.as_ref(), shard)
     }
 
     /// The shards behind a node, by its number on this broker.
     pub(super) fn shards_of(&self, node: usize, shards: u16) -> impl Iterator<Item = ShardId> {
-        (0..shards)
-            .skip(node)
-            .step_by(self.ports.len())
-            .map(ShardId::new)
+        let nodes = self.ports.as_ref().map_or(1, |it| it.ports.len());
+        (0..shards).skip(node).step_by(nodes).map(ShardId::new)
     }
 
-    /// The node of a broker that has a partition: the one with the core that owns it there.
-    pub(super) fn of_partition(
-        &self,
-        image: &MetadataImage,
+    pub(super) fn among<'a>(
+        &'a self,
+        image: &'a MetadataImage,
+        reached_by: &'a ReachedBy,
+    ) -> NodeMap<'a> {
+        NodeMap {
+            own: self,
+            image,
+            reached_by,
+        }
+    }
+}
+
+impl<'a> NodeMap<'a> {
+    /// Of all registered brokers that speak Kafka's protocol, in the order of the brokers' ids.
+    pub(super) fn all(self) -> impl Iterator<Item = Node<'a>> {
+        let brokers = self.image.brokers.keys();
+        brokers.flat_map(move |broker| self.of_broker(*broker))
+    }
+
+    /// Those that clients are to use.
+    pub(super) fn live(self) -> impl Iterator<Item = Node<'a>> {
+        self.all().filter(|node| !node.is_fenced)
+    }
+
+    /// None if the broker is not registered, or does not speak Kafka's protocol.
+    pub(super) fn of_broker(self, broker: BrokerId) -> impl Iterator<Item = Node<'a>> {
+        let nodes = self.ports(broker).map_or(0, |it| it.ports.len());
+        let shards = (0..=u16::MAX).take(nodes).map(ShardId::new);
+        shards.filter_map(move |shard| self.of_shard(broker, shard))
+    }
+
+    /// The node at which a live broker serves a partition.
+    pub(super) fn serving(
+        self,
+        topic: TopicId,
+        partition: PartitionIndex,
+        broker: BrokerId,
+    ) -> Option<Node<'a>> {
+        let node = self.of_shard(broker, self.shard(topic, partition, broker));
+        node.filter(|node| !node.is_fenced)
+    }
+
+    /// The id of the node of a broker that has a partition: the one with the core that owns it there.
+    pub(super) fn of_replica(
+        self,
         topic: TopicId,
         partition: PartitionIndex,
         broker: BrokerId,
     ) -> i32 {
-        let shards = image.brokers.get(&broker).map_or(1, |it| it.shards);
-        self.of(broker, shard_of(topic, partition, shards))
-    }
-
-    pub(super) fn all(&self) -> impl Iterator<Item = Node<'_>> {
-        (0..).zip(&self.ports).map(|(number, &port)| Node {
-            id: self.of(self.broker, ShardId::new(number)),
-            host: &self.host,
-            port: Some(port),
-        })
-    }
-
-    /// The broker that a node belongs to.
-    pub(super) fn broker(&self, node: i32) -> Option<BrokerId> {
-        self.all().any(|it| it.id == node).then_some(self.broker)
-    }
-
-    /// The node that answers what concerns the cluster as a whole.
-    pub(super) fn controller(&self) -> i32 {
-        self.of(self.broker, ShardId::new(0))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn nodes(config: BrokerConfig, listening: &[u16]) -> Nodes {
-        Nodes::new(
-            &BrokerConfig {
-                broker_id: BrokerId::new(3),
-                ..config
-            },
-            listening,
+        node_id(
+            broker,
+            self.ports(broker),
+            self.shard(topic, partition, broker),
         )
     }
 
-    #[test]
-    fn a_broker_is_one_node_under_its_own_id() {
-        let nodes = nodes(BrokerConfig::default(), &[9092]);
-        assert_eq!(nodes.of(BrokerId::new(3), ShardId::new(7)), 3);
-        let all: Vec<_> = nodes
-            .all()
-            .map(|it| (it.id, it.host, it.port_number()))
-            .collect();
-        assert_eq!(all, [(3, "127.0.0.1", 9092)]);
+    pub(super) fn of_partition(
+        self,
+        topic: TopicId,
+        index: PartitionIndex,
+        partition: &PartitionImage,
+    ) -> PartitionNodes {
+        let node = |broker: &BrokerId| self.of_replica(topic, index, *broker);
+        let is_online =
+            |broker: &BrokerId| self.image.is_live(*broker) && self.ports(*broker).is_some();
+        let offline = partition.replicas.iter().filter(|it| !is_online(it));
+        PartitionNodes {
+            leader: partition.leader.filter(is_online).as_ref().map(node),
+            replicas: partition.replicas.iter().map(node).collect(),
+            in_sync: partition.in_sync_replicas.iter().map(node).collect(),
+            offline: offline.map(node).collect(),
+        }
     }
 
-    #[test]
-    fn with_shard_listeners_each_shard_is_a_node() {
-        let config = BrokerConfig {
-            kafka_shard_listeners: true,
-            kafka_shard_nodes_max: 2,
-            kafka_advertised_port: 7000,
-            ..BrokerConfig::default()
-        };
-        assert_eq!(Nodes::count(&config, 1), 1);
-        assert_eq!(Nodes::count(&config, 5), 2);
-        let nodes = nodes(config, &[9092, 9093]);
-        let id = |shard| nodes.of(BrokerId::new(3), ShardId::new(shard));
-        assert_eq!([id(0), id(1), id(2), id(4)], [3072, 3073, 3072, 3072]);
-        assert_eq!(nodes.broker(3073), Some(BrokerId::new(3)));
-        assert_eq!([nodes.broker(3), nodes.broker(3074)], [None, None]);
-        let all: Vec<_> = nodes.all().map(|it| (it.id, it.port_number())).collect();
-        assert_eq!(all, [(3072, 7000), (3073, 7001)]);
-        let behind: Vec<_> = nodes.shards_of(1, 5).map(ShardId::get).collect();
-        assert_eq!(behind, [1, 3]);
+    /// The id that stands for a member of the cluster as a whole: that of its first node, or its own if it has none.
+    pub(super) fn id_of(self, broker: BrokerId) -> i32 {
+        node_id(broker, self.ports(broker), ShardId::new(0))
+    }
+
+    /// The registered broker that a node belongs to.
+    pub(super) fn broker(self, node: i32) -> Option<BrokerId> {
+        self.image
+            .brokers
+            .keys()
+            .copied()
+            .find(|broker| match self.ports(*broker) {
+                Some(ports) => ports.node_ids(*broker).contains(&node.into()),
+                None => broker.get() == node,
+            })
+    }
+
+    /// Whom an operator means by this number: the broker of such a node, or else the member with that id.
+    pub(super) fn member(self, id: i32) -> Option<BrokerId> {
+        self.broker(id).or(BrokerId::from_sentinel(id))
+    }
+
+    /// Where clients are to send what concerns the cluster as a whole; -1 if there is nobody. Every broker takes
+    /// that to the real controller, and this one is known to run.
+    pub(super) fn controller(self) -> i32 {
+        let own = self.of_broker(self.own.broker).find(|it| !it.is_fenced);
+        own.or_else(|| self.live().next()).map_or(-1, |it| it.id)
+    }
+
+    fn ports(self, broker: BrokerId) -> Option<&'a KafkaPorts> {
+        match broker == self.own.broker {
+            true => self.own.ports.as_ref(),
+            false => self.image.brokers.get(&broker)?.kafka.as_ref(),
+        }
+    }
+
+    fn shard(self, topic: TopicId, partition: PartitionIndex, broker: BrokerId) -> ShardId {
+        let shards = self.image.brokers.get(&broker).map_or(1, |it| it.shards);
+        shard_of(topic, partition, shards)
+    }
+
+    fn of_shard(self, broker: BrokerId, shard: ShardId) -> Option<Node<'a>> {
+        let (registration, kafka) = (self.image.brokers.get(&broker)?, self.ports(broker)?);
+        let number = usize::from(shard.get()).checked_rem(kafka.ports.len())?;
+        Some(Node {
+            id: node_id(broker, Some(kafka), shard),
+            host: self.host(registration, &kafka.host),
+            port: kafka.ports[number],
+            rack: registration.rack.as_deref(),
+            is_fenced: registration.fenced,
+        })
+    }
+
+    /// A broker that listens on all its addresses and advertises none is where the client reached this one only if
+    /// both run on one machine. Else it is where its other clients find it, or other brokers.
+    fn host(self, broker: &'a BrokerRegistration, told: &'a str) -> &'a str {
+        if !is_every_address(told) || broker.id == self.own.broker || is_loopback(&broker.peer_host)
+        {
+            return self.reached_by.host(told);
+        }
+        match is_every_address(&broker.host) {
+            true => &broker.peer_host,
+            false => &broker.host,
+        }
     }
 }
+
+impl PartitionNodes {
+    pub(super) fn error(&self) -> ErrorCode {
+        match self.leader {
+            Some(_) => ErrorCode::None,
+            None => ErrorCode::LeaderNotAvailable,
+        }
+    }
+}
+
+fn node_id(broker: BrokerId, kafka: Option<&KafkaPorts>, shard: ShardId) -> i32 {
+    let id = kafka.and_then(|kafka| {
+        let ids = kafka.node_ids(broker);
+        let number = i64::from(shard.get()).checked_rem(ids.end - ids.start)?;
+        i32::try_from(ids.start + number).ok()
+    });
+    id.unwrap_or(broker.get())
+}
+
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|it| it.is_loopback())
+}
+
+#[cfg(test)]
+mod tests;

@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use super::call::{Answer, Call, deadline};
-use super::transactions;
+use super::{new_leaders, transactions};
 use crate::listener::close::Close;
 use crate::listener::transactions::check_acks;
 use crate::log::TopicPartition;
@@ -184,10 +184,15 @@ async fn answer(call: Call, topics: Vec<Topic>) -> Answer {
                 .collect(),
         }
     });
-    call.reply(&ProduceResponse {
+    let response = ProduceResponse {
         responses: responses.collect(),
         ..Default::default()
-    })
+    };
+    if new_leaders::is_due_in_produce(&call, &response) {
+        let image = call.server().router.image();
+        return call.reply(&new_leaders::in_produce(&call, &image, response));
+    }
+    call.reply(&response)
 }
 
 fn partition_response<'a>(

@@ -108,6 +108,8 @@ messages! {
     AddOffsetsToTxnResponse
     AddPartitionsToTxnRequest
     AddPartitionsToTxnResponse
+    AddRaftVoterRequest
+    AddRaftVoterResponse
     AlterConfigsRequest
     AlterConfigsResponse
     AlterPartitionReassignmentsRequest
@@ -196,6 +198,8 @@ messages! {
     OffsetForLeaderEpochResponse
     ProduceRequest
     ProduceResponse
+    RemoveRaftVoterRequest
+    RemoveRaftVoterResponse
     SaslAuthenticateRequest
     SaslAuthenticateResponse
     SaslHandshakeRequest

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
@@ -21,11 +21,15 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
         for asked in &folder.topics {
             let topic = image.topic(asked.name);
             let result = |partition: &i32| {
-                let exists = topic.is_some_and(|topic| topic.has_partition(*partition));
-                let error = match (is_ours, exists) {
-                    (false, _) => ErrorCode::LogDirNotFound,
-                    (true, false) => ErrorCode::UnknownTopicOrPartition,
-                    (true, true) => ErrorCode::None,
+                let index = PartitionIndex::from_sentinel(*partition);
+                let found = topic
+                    .zip(index)
+                    .and_then(|(topic, index)| topic.partition(index));
+                let error = match found {
+                    _ if !is_ours => ErrorCode::LogDirNotFound,
+                    None => ErrorCode::UnknownTopicOrPartition,
+                    Some(it) if it.replicas.contains(&server.router.broker_id()) => ErrorCode::None,
+                    Some(_) => ErrorCode::ReplicaNotAvailable,
                 };
                 AlterReplicaLogDirPartitionResult {
                     partition_index: *partition,

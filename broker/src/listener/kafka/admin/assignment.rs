@@ -1,23 +1,28 @@
-//! Where a client wants a partition's replicas to be. With one broker in the cluster there is one place.
+//! Where a client wants a partition's replicas to be. It chooses brokers; which of a broker's nodes has the partition
+//! follows from the partition.
 
-use corelog_protocol::ErrorCode;
+use corelog_protocol::{BrokerId, ErrorCode};
 
-use crate::listener::kafka::nodes::Nodes;
+use crate::listener::kafka::nodes::NodeMap;
 use crate::partition::Refusal;
 
-/// As many as there are brokers.
-pub(super) const REPLICAS: i16 = 1;
-
-pub(super) fn check_replicas(nodes: &Nodes, replicas: &[i32]) -> Result<(), Refusal> {
+/// The brokers of these nodes.
+pub(super) fn brokers_of(nodes: NodeMap<'_>, replicas: &[i32]) -> Result<Vec<BrokerId>, Refusal> {
     let refuse = |message| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
-    if let Some(unknown) = replicas.iter().find(|node| nodes.broker(**node).is_none()) {
-        return refuse(format!("there is no broker {unknown}"));
+    if replicas.is_empty() {
+        return refuse("a partition needs a replica".to_owned());
     }
-    match replicas.len() {
-        1 => Ok(()),
-        0 => refuse("a partition needs a replica".to_owned()),
-        many => refuse(format!(
-            "{many} replicas of a partition would be on the same broker"
-        )),
+    let mut brokers = Vec::new();
+    for node in replicas {
+        match nodes.broker(*node) {
+            None => return refuse(format!("there is no broker {node}")),
+            Some(broker) if brokers.contains(&broker) => {
+                return refuse(format!(
+                    "two replicas of a partition would be on broker {broker}"
+                ));
+            }
+            Some(broker) => brokers.push(broker),
+        }
     }
+    Ok(brokers)
 }

@@ -10,12 +10,9 @@ const ALWAYS: &[&str] = &["Always so here."];
 /// `settings` are the broker's under our names.
 pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<ConfigDescription> {
     let server = call.server();
-    let (config, nodes) = (&*server.config, &server.shared.nodes);
-    let node = nodes.all().next();
-    let told = node.map(|node| {
-        let host = call.connection.reached_by.host(node.host);
-        format!("PLAINTEXT://{host}:{}", node.port_number())
-    });
+    let (config, image) = (&*server.config, server.router.image());
+    let node = call.nodes(&image).of_broker(config.broker_id).next();
+    let told = node.map(|node| format!("PLAINTEXT://{}:{}", node.host, node.port));
     let listens = config.kafka_listen.as_ref();
     let listens = listens.map(|listens| format!("PLAINTEXT://{listens}"));
     let data_dir = config.data_dir.display().to_string();
@@ -54,7 +51,6 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
         number("log.roll.hours", "log.roll.ms", hours("log.roll.ms")),
         number("node.id", "broker.id", config.broker_id.to_string()),
         always("authorizer.class.name", ""),
-        always("broker.rack", ""),
         always("default.replication.factor", "1"),
         always("delete.topic.enable", "true"),
         always("group.consumer.migration.policy", "bidirectional"),
@@ -62,7 +58,6 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
         always("inter.broker.listener.name", ""),
         always("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"),
         always("offsets.topic.replication.factor", "1"),
-        always("process.roles", "broker,controller"),
         always("remote.log.storage.system.enable", "false"),
         always("sasl.enabled.mechanisms", ""),
         always("security.inter.broker.protocol", "PLAINTEXT"),

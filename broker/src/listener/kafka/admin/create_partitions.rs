@@ -6,7 +6,7 @@ use corelog_protocol::kafka::messages::create_partitions::{
 };
 use corelog_protocol::kafka::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::assignment::check_replicas;
+use super::assignment::brokers_of;
 use super::in_place;
 use crate::controller::{Command, MorePartitions, Outcome};
 use crate::listener::close::Close;
@@ -45,28 +45,16 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
 }
 
 fn more(call: &Call, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions, Refusal> {
-    let server = call.server();
-    if let Some(assignments) = &asked.assignments
-        && let Some(topic) = server.router.image().topic(asked.name)
-    {
-        let added = i64::from(asked.count) - topic.partitions.len() as i64;
-        // What asks for fewer is refused for that.
-        if added > 0 && added != assignments.len() as i64 {
-            return Err(Refusal::new(
-                ErrorCode::InvalidReplicaAssignment,
-                format!(
-                    "{added} partitions would be added, and the request says of {} where they go",
-                    assignments.len()
-                ),
-            ));
-        }
-        for assignment in assignments {
-            check_replicas(&server.shared.nodes, &assignment.broker_ids)?;
-        }
-    }
+    let image = call.server().router.image();
+    let assignment = asked.assignments.as_ref().map(|assignments| {
+        let brokers = assignments
+            .iter()
+            .map(|it| brokers_of(call.nodes(&image), &it.broker_ids));
+        brokers.collect::<Result<_, _>>()
+    });
     Ok(MorePartitions {
         name: asked.name.to_owned(),
         count: asked.count,
-        assignment: None,
+        assignment: assignment.transpose()?,
     })
 }

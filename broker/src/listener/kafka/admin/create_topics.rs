@@ -2,19 +2,19 @@
 
 use std::collections::HashSet;
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreatableTopicConfigs,
     CreatableTopicResult,
 };
 use corelog_protocol::kafka::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::assignment::{REPLICAS, check_replicas};
+use super::assignment::brokers_of;
 use super::{in_place, settings};
 use crate::controller::{CreatedTopic, NewTopic};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::Nodes;
+use crate::listener::kafka::nodes::NodeMap;
 use crate::listener::topics;
 use crate::partition::Refusal;
 
@@ -24,7 +24,8 @@ const UNSAID: i32 = -1;
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: CreateTopicsRequest<'_> = call.decode()?;
     let server = call.server();
-    let nodes = &server.shared.nodes;
+    let image = server.router.image();
+    let nodes = call.nodes(&image);
     let wishes = request.topics.iter().map(|topic| new_topic(nodes, topic));
     let results = in_place(wishes.collect(), async |topics| {
         topics::create(&server.router, topics, request.validate_only).await
@@ -68,12 +69,13 @@ fn described<'a>(name: &'a str, created: &'a CreatedTopic) -> CreatableTopicResu
     }
 }
 
-fn new_topic(nodes: &Nodes, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refusal> {
+fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refusal> {
     let replication_factor = i32::from(asked.replication_factor);
-    let (partitions, replication_factor) = match &*asked.assignments {
+    let (partitions, replication_factor, assignment) = match &*asked.assignments {
         [] => (
             (asked.num_partitions != UNSAID).then_some(asked.num_partitions),
             (replication_factor != UNSAID).then_some(asked.replication_factor),
+            None,
         ),
         _ if asked.num_partitions != UNSAID || replication_factor != UNSAID => {
             return Err(Refusal::new(
@@ -82,10 +84,7 @@ fn new_topic(nodes: &Nodes, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refu
                  num_partitions and replication_factor must be -1",
             ));
         }
-        assignments => {
-            let (partitions, replicas) = counts(nodes, assignments)?;
-            (Some(partitions), Some(replicas))
-        }
+        assignments => (None, None, Some(assignment(nodes, assignments)?)),
     };
     let config = |config: &CreatableTopicConfig<'_>| {
         let value = config.value.ok_or_else(|| {
@@ -102,19 +101,19 @@ fn new_topic(nodes: &Nodes, asked: &CreatableTopic<'_>) -> Result<NewTopic, Refu
         replication_factor,
         configs: asked.configs.iter().map(config).collect::<Result<_, _>>()?,
         id: None,
-        assignment: None,
+        assignment,
     })
 }
 
-/// How many partitions the assignments make, and of how many replicas.
-fn counts(
-    nodes: &Nodes,
+/// The brokers of each partition, in the order of the partitions.
+fn assignment(
+    nodes: NodeMap<'_>,
     assignments: &[CreatableReplicaAssignment],
-) -> Result<(i32, i16), Refusal> {
+) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     let count = assignments.len() as i32;
-    let mut partitions: Vec<i32> = assignments.iter().map(|it| it.partition_index).collect();
-    partitions.sort_unstable();
-    if !partitions.into_iter().eq(0..count) {
+    let mut in_order: Vec<_> = assignments.iter().collect();
+    in_order.sort_unstable_by_key(|it| it.partition_index);
+    if !in_order.iter().map(|it| it.partition_index).eq(0..count) {
         return Err(Refusal::new(
             ErrorCode::InvalidReplicaAssignment,
             format!(
@@ -123,8 +122,8 @@ fn counts(
             ),
         ));
     }
-    for assignment in assignments {
-        check_replicas(nodes, &assignment.broker_ids)?;
-    }
-    Ok((count, REPLICAS))
+    let in_order = in_order.into_iter();
+    in_order
+        .map(|it| brokers_of(nodes, &it.broker_ids))
+        .collect()
 }

@@ -1,4 +1,4 @@
-//! DescribeCluster (KIP-700).
+//! DescribeCluster (KIP-700), with fenced brokers if they are asked for (KIP-1073).
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::describe_cluster::DescribeClusterBroker;
@@ -33,15 +33,17 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
             ..Default::default()
         }));
     }
-    let server = call.server();
-    let nodes = &server.shared.nodes;
-    let image = server.router.image();
-    let brokers = nodes.all().map(|node| DescribeClusterBroker {
+    let image = call.server().router.image();
+    let nodes = call.nodes(&image);
+    let told = nodes
+        .all()
+        .filter(|node| !node.is_fenced || request.include_fenced_brokers);
+    let brokers = told.map(|node| DescribeClusterBroker {
         broker_id: node.id,
-        host: call.connection.reached_by.host(node.host),
-        port: node.port_number(),
-        rack: None,
-        is_fenced: false,
+        host: node.host,
+        port: node.port.into(),
+        rack: node.rack,
+        is_fenced: node.is_fenced,
     });
     Ok(call.reply(&DescribeClusterResponse {
         endpoint_type: BROKERS,

@@ -96,6 +96,12 @@ fn describe(
             settings::tell_changed(&image, id, &mut without);
             settings
         }
+        // As in Kafka, whose clients ask the broker itself.
+        Resource::Broker(id) if id != server.router.broker_id() => {
+            let name = resource.resource_name;
+            let message = format!("only broker `{name}` knows what it was started with: ask it");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
         Resource::Broker(_) => {
             let settings = settings::of_broker(call, &image, asked);
             let theirs = broker_names::describe(call, &settings);

@@ -68,11 +68,17 @@ async fn describe<'a>(
     partitions: impl Iterator<Item = PartitionIndex>,
 ) -> DescribeLogDirsTopic<'a> {
     let server = call.server();
-    let (router, nodes) = (&server.router, &server.shared.nodes);
-    let broker = router.broker_id();
-    let node = nodes.of(broker, router.shard_id());
-    let partitions =
-        partitions.filter(|index| nodes.of_partition(image, topic.id, *index, broker) == node);
+    let (router, nodes) = (&server.router, call.nodes(image));
+    let (broker, node) = (
+        router.broker_id(),
+        server.shared.nodes.of(router.shard_id()),
+    );
+    let partitions = partitions.filter(|index| {
+        let is_here = topic
+            .partition(*index)
+            .is_some_and(|it| it.replicas.contains(&broker));
+        is_here && nodes.of_replica(topic.id, *index, broker) == node
+    });
     let partitions = stream::iter(partitions)
         .map(|partition| async move {
             let topic_partition = TopicPartition {

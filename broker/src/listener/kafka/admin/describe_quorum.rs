@@ -1,4 +1,4 @@
-//! DescribeQuorum (KIP-595). The metadata has one voter so far: the broker that keeps them.
+//! DescribeQuorum (KIP-595, KIP-853). Its offsets count the entries of the metadata log.
 
 use corelog_protocol::kafka::messages::describe_quorum::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -6,38 +6,44 @@ use corelog_protocol::kafka::messages::describe_quorum::{
 use corelog_protocol::kafka::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use corelog_protocol::{ErrorCode, TopicId};
 
+use crate::controller::{ClusterView, ControllerError, MemberView};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::kafka::nodes::NodeMap;
 use crate::runtime::unix_millis;
 
 /// Kafka's name for the log of the metadata.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeQuorumRequest<'_> = call.decode()?;
-    let server = call.server();
-    let image = server.router.image();
-    let (leader, now) = (server.shared.nodes.controller(), unix_millis());
-    let partition = |topic: &str, index: i32| {
-        if topic != METADATA_TOPIC || index != 0 {
-            return PartitionData {
-                partition_index: index,
-                error_code: call.code(ErrorCode::UnknownTopicOrPartition),
-                error_message: Some("only partition 0 of __cluster_metadata has a quorum"),
+    let router = &call.server().router;
+    let view = match router.quorum().await {
+        Ok(view) => view,
+        Err(error) => {
+            return Ok(call.reply(&DescribeQuorumResponse {
+                error_code: call.code(error.code()),
+                error_message: Some(&error.to_string()),
                 ..Default::default()
-            };
+            }));
         }
+    };
+    let image = router.image();
+    let nodes = call.nodes(&image);
+    let no_controller = ControllerError::NoController.to_string();
+    let partition = |topic: &str, index: i32| {
+        let (error, message) = match view.controller {
+            _ if topic != METADATA_TOPIC || index != 0 => (
+                ErrorCode::UnknownTopicOrPartition,
+                "only partition 0 of __cluster_metadata has a quorum",
+            ),
+            None => (ErrorCode::NotLeaderOrFollower, &*no_controller),
+            Some(controller) => return describe(nodes, &view, nodes.id_of(controller)),
+        };
         PartitionData {
-            leader_id: leader,
-            leader_epoch: image.epoch,
-            high_watermark: image.offset + 1,
-            current_voters: vec![ReplicaState {
-                replica_id: leader,
-                replica_directory_id: TopicId::ZERO,
-                log_end_offset: image.offset + 1,
-                last_fetch_timestamp: now,
-                last_caught_up_timestamp: now,
-            }],
+            partition_index: index,
+            error_code: call.code(error),
+            error_message: Some(message),
             ..Default::default()
         }
     };
@@ -49,17 +55,62 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
             .map(|asked| partition(topic.topic_name, asked.partition_index))
             .collect(),
     });
-    let nodes = server.shared.nodes.all().take(1).map(|node| Node {
-        node_id: node.id,
-        listeners: vec![Listener {
-            name: "CONTROLLER",
-            host: call.connection.reached_by.host(node.host),
-            port: node.port.unwrap_or_default(),
-        }],
-    });
+    let voters = view.members.iter().filter(|member| member.is_voter);
     Ok(call.reply(&DescribeQuorumResponse {
         topics: topics.collect(),
-        nodes: nodes.collect(),
+        nodes: voters.map(|voter| node(nodes, voter)).collect(),
         ..Default::default()
     }))
+}
+
+fn describe(nodes: NodeMap<'_>, view: &ClusterView, leader_id: i32) -> PartitionData<'static> {
+    let now = unix_millis();
+    let state = |member: &MemberView| {
+        let silent_for = member
+            .silent_for
+            .and_then(|it| i64::try_from(it.as_millis()).ok());
+        let heard = silent_for.map_or(-1, |millis| now - millis);
+        let has_caught_up = member.holds >= Some(view.committed);
+        ReplicaState {
+            replica_id: nodes.id_of(member.broker),
+            replica_directory_id: TopicId::from_bytes(*member.directory.as_bytes()),
+            log_end_offset: member.holds.map_or(-1, offset),
+            last_fetch_timestamp: heard,
+            last_caught_up_timestamp: if has_caught_up { heard } else { -1 },
+        }
+    };
+    let members = |votes: bool| {
+        let members = view.members.iter().filter(|it| it.is_voter == votes);
+        members.map(state).collect()
+    };
+    PartitionData {
+        leader_id,
+        leader_epoch: i32::try_from(view.term).unwrap_or(i32::MAX),
+        high_watermark: offset(view.committed),
+        current_voters: members(true),
+        observers: members(false),
+        ..Default::default()
+    }
+}
+
+/// Where Kafka's tools can ask a voter; of a dedicated controller, where the other members do.
+fn node<'a>(nodes: NodeMap<'a>, voter: &'a MemberView) -> Node<'a> {
+    let for_clients = nodes
+        .of_broker(voter.broker)
+        .next()
+        .map(|it| (it.host, it.port));
+    let for_members = voter.address.as_ref().map(|it| (it.host(), it.port()));
+    let listener = for_clients.or(for_members).map(|(host, port)| Listener {
+        name: "CONTROLLER",
+        host,
+        port,
+    });
+    Node {
+        node_id: nodes.id_of(voter.broker),
+        listeners: listener.into_iter().collect(),
+    }
+}
+
+fn offset(entries: u64) -> i64 {
+    i64::try_from(entries).unwrap_or(i64::MAX)
 }

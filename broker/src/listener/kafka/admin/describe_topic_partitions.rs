@@ -104,23 +104,16 @@ fn describe(
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),
 ) -> DescribeTopicPartitionsResponsePartition {
-    let nodes = &call.server().shared.nodes;
-    let node = |broker| nodes.of_partition(image, topic.id, index, broker);
-    let error = match partition.leader {
-        Some(_) => ErrorCode::None,
-        None => ErrorCode::LeaderNotAvailable,
-    };
-    let replicas = partition.replicas.iter().copied();
-    let in_sync = partition.in_sync_replicas.iter().copied();
+    let nodes = call.nodes(image).of_partition(topic.id, index, partition);
     DescribeTopicPartitionsResponsePartition {
-        error_code: error.code(),
+        error_code: nodes.error().code(),
         partition_index: index.get(),
-        leader_id: partition.leader.map_or(-1, node),
+        leader_id: nodes.leader.unwrap_or(-1),
         leader_epoch: partition.leader_epoch.get(),
-        replica_nodes: replicas.map(node).collect(),
-        isr_nodes: in_sync.map(node).collect(),
+        replica_nodes: nodes.replicas,
+        isr_nodes: nodes.in_sync,
         eligible_leader_replicas: Some(Vec::new()),
         last_known_elr: Some(Vec::new()),
-        offline_replicas: Vec::new(),
+        offline_replicas: nodes.offline,
     }
 }

@@ -14,7 +14,11 @@ const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ListConfigResourcesRequest = call.decode()?;
     let image = call.server().router.image();
-    let broker = call.server().shared.nodes.controller().to_string();
+    let nodes = call.nodes(&image);
+    let brokers = image
+        .live_brokers()
+        .filter_map(|it| nodes.of_broker(it.id).next());
+    let brokers: Vec<_> = brokers.map(|node| node.id.to_string()).collect();
     let kinds = match (&request.resource_types[..], call.version) {
         // Before version 1 it was about client metrics only.
         (_, 0) => &[CLIENT_METRICS][..],
@@ -28,7 +32,9 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
         }));
     }
     let topics = image.topics().map(|topic| (TOPIC, &*topic.name));
-    let brokers = [(LOGGERS, &*broker), (BROKER, &*broker)];
+    let brokers = brokers
+        .iter()
+        .flat_map(|id| [(LOGGERS, &**id), (BROKER, &**id)]);
     // Groups and client metrics of which somebody set something.
     let owners = image
         .settings_owners()

@@ -1,7 +1,7 @@
 //! The APIs of administration: topics, their settings and records, and what the cluster consists of.
 //!
-//! What they change goes to the controller, which answers when every core goes by it; the time-outs of these requests have
-//! nothing to bound.
+//! Every broker takes them. What they change goes to the controller, wherever that is, and is answered when every core
+//! of this broker goes by it. That wait has its own bound, so the time-outs of these requests are not looked at.
 
 pub(super) mod accounts;
 pub(super) mod acls;
@@ -24,6 +24,7 @@ mod list_config_resources;
 mod reassignments;
 mod settings;
 mod unregister_broker;
+pub(super) mod voters;
 
 pub(super) use alter_configs::{
     incrementally as alter_configs_incrementally, replace as alter_configs,

@@ -1,9 +1,8 @@
-//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). A cluster of one broker has one place for a
-//! replica: whoever asks for that one gets it, and nothing ever moves.
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). Replicas do not move so far: whoever asks
+//! for the broker that a partition is on gets it, and any other is refused.
 
 use std::iter;
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
@@ -11,10 +10,12 @@ use corelog_protocol::kafka::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
+use corelog_protocol::{ErrorCode, PartitionIndex};
 
-use super::assignment::check_replicas;
+use super::assignment::brokers_of;
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::kafka::nodes::NodeMap;
 use crate::metadata::TopicImage;
 use crate::partition::Refusal;
 
@@ -30,7 +31,7 @@ pub(in crate::listener::kafka) fn alter(call: &Call) -> Result<Answer, Close> {
     let checked = request.topics.iter().map(|topic| {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = topic.partitions.iter();
-        let checked = partitions.map(|partition| check(call, found, partition).err());
+        let checked = partitions.map(|partition| check(call.nodes(&image), found, partition).err());
         checked.collect::<Vec<Option<Refusal>>>()
     });
     let checked: Vec<_> = checked.collect();
@@ -54,21 +55,31 @@ pub(in crate::listener::kafka) fn alter(call: &Call) -> Result<Answer, Close> {
 
 /// Whether the partition is where it is wanted.
 fn check(
-    call: &Call,
+    nodes: NodeMap<'_>,
     topic: Option<&TopicImage>,
     asked: &ReassignablePartition,
 ) -> Result<(), Refusal> {
-    if !topic.is_some_and(|topic| topic.has_partition(asked.partition_index)) {
+    let index = PartitionIndex::from_sentinel(asked.partition_index);
+    let Some(partition) = topic
+        .zip(index)
+        .and_then(|(topic, index)| topic.partition(index))
+    else {
         return Err(Refusal::new(
             ErrorCode::UnknownTopicOrPartition,
             "there is no such partition",
         ));
-    }
-    match &asked.replicas {
-        Some(replicas) => check_replicas(&call.server().shared.nodes, replicas),
-        None => Err(Refusal::new(
+    };
+    let Some(replicas) = &asked.replicas else {
+        return Err(Refusal::new(
             ErrorCode::NoReassignmentInProgress,
             "no replica of the partition is on its way to another broker",
-        )),
+        ));
+    };
+    if brokers_of(nodes, replicas)? != *partition.replicas {
+        return Err(Refusal::new(
+            ErrorCode::InvalidReplicaAssignment,
+            "a partition has one replica so far, which stays on the broker where it was made",
+        ));
     }
+    Ok(())
 }

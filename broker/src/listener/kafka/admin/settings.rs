@@ -2,7 +2,9 @@
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use crate::config::{ConfigDescription, Settings, ValueSource, ValueType};
+use crate::config::{
+    BrokerConfig, ConfigDescription, Settings, TopicConfig, ValueSource, ValueType,
+};
 use crate::listener::kafka::call::Call;
 use crate::metadata::{MetadataImage, SettingsOwner, TopicImage};
 use crate::partition::Refusal;
@@ -11,7 +13,7 @@ use crate::partition::Refusal;
 #[derive(Clone, Copy)]
 pub(super) enum Resource<'a> {
     Topic(&'a str),
-    /// This broker.
+    /// Any that is registered.
     Broker(BrokerId),
     /// What brokers go by that do not set something else themselves.
     AllBrokers,
@@ -37,10 +39,16 @@ impl<'a> Resource<'a> {
             (TOPIC, name) => Ok(Self::Topic(name)),
             (BROKER, "") => Ok(Self::AllBrokers),
             (BROKER | LOGGERS, name) => {
-                let nodes = &call.server().shared.nodes;
-                match name.parse().ok().and_then(|id| nodes.broker(id)) {
-                    Some(_) if kind == LOGGERS => Ok(Self::Loggers),
-                    Some(id) => Ok(Self::Broker(id)),
+                let router = &call.server().router;
+                let image = router.image();
+                match name
+                    .parse()
+                    .ok()
+                    .and_then(|id| call.nodes(&image).broker(id))
+                {
+                    Some(id) if kind == BROKER => Ok(Self::Broker(id)),
+                    Some(id) if id == router.broker_id() => Ok(Self::Loggers),
+                    Some(_) => refuse(format!("only broker `{name}` knows its loggers: ask it")),
                     None => refuse(format!("there is no broker `{name}`")),
                 }
             }
@@ -88,9 +96,15 @@ pub(super) fn of_broker(
         Resource::Broker(id) => image.settings(&SettingsOwner::Broker(id)),
         _ => &none,
     };
-    server
-        .config
-        .describe_changed(server.router.shards(), all, own)
+    let shards = server.router.shards();
+    let Some(defaults) = image.cluster_defaults() else {
+        return server.config.describe_changed(shards, all, own);
+    };
+    let in_force = BrokerConfig {
+        topic_defaults: TopicConfig::default().with_changed(defaults),
+        ..BrokerConfig::clone(&server.config)
+    };
+    in_force.describe_changed(shards, all, own)
 }
 
 /// A topic's settings say where they come from when somebody set them for brokers that were running.

@@ -1,28 +1,37 @@
-//! UnregisterBroker. The only broker is the one that answers, and it stays.
+//! UnregisterBroker. It never gives up a partition: nothing in the request could say that this is meant.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
+use super::refusal;
+use crate::controller::{Command, Outcome};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::topics::wrong_outcome;
+use crate::partition::Refusal;
 
-pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
+pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: UnregisterBrokerRequest = call.decode()?;
-    let id = request.broker_id;
-    let is_known = call.server().shared.nodes.broker(id).is_some();
-    let (error, message) = match is_known {
-        true => (
-            ErrorCode::InvalidRequest,
-            format!("broker {id} is running, and no other has its partitions"),
-        ),
-        false => (
-            ErrorCode::BrokerIdNotRegistered,
-            format!("there is no broker {id}"),
-        ),
-    };
+    let refusal = unregister(call, request.broker_id).await.err();
     Ok(call.reply(&UnregisterBrokerResponse {
-        error_code: call.code(error),
-        error_message: Some(&message),
+        error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_message: refusal.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
+}
+
+async fn unregister(call: &Call, node: i32) -> Result<(), Refusal> {
+    let router = &call.server().router;
+    let Some(id) = call.nodes(&router.image()).member(node) else {
+        let message = format!("there is no broker {node}");
+        return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message));
+    };
+    let command = Command::UnregisterBroker {
+        id,
+        abandon_partitions: false,
+    };
+    match router.control(command).await {
+        Ok(Outcome::UnregisterBroker(outcome)) => outcome.map(drop).map_err(refusal),
+        other => Err(wrong_outcome(other)),
+    }
 }

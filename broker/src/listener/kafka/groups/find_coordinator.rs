@@ -1,13 +1,14 @@
 //! FindCoordinator, of groups and of transactional ids.
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::find_coordinator::Coordinator;
 use corelog_protocol::kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use corelog_protocol::{BrokerId, ErrorCode};
 
 use crate::listener::close::Close;
 use crate::listener::groups::group_id_or_none;
 use crate::listener::kafka::call::{Answer, Call};
-use crate::listener::kafka::nodes::Node;
+use crate::listener::kafka::nodes::{Node, NodeMap};
+use crate::log::TopicPartition;
 use crate::partition::{Refusal, TransactionalId};
 
 /// Kinds of keys (`FindCoordinatorRequest.CoordinatorType`).
@@ -27,19 +28,26 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     for key in keys {
         found.push(find(call, request.key_type, key).await);
     }
-    let mut coordinators = keys.iter().zip(&found).map(|(key, found)| {
-        let (node, error, message) = match found {
-            Ok(node) => (*node, ErrorCode::None, None),
-            Err(refusal) => (NOBODY, refusal.code, Some(&*refusal.message)),
-        };
-        Coordinator {
+    let image = call.server().router.image();
+    let nodes = call.nodes(&image);
+    let found: Vec<_> = found.into_iter().map(|place| node(nodes, place?)).collect();
+    let mut coordinators = keys.iter().zip(&found).map(|(key, found)| match found {
+        Ok(node) => Coordinator {
             key,
             node_id: node.id,
-            host: call.connection.reached_by.host(node.host),
-            port: node.port_number(),
-            error_code: call.code(error),
-            error_message: message,
-        }
+            host: node.host,
+            port: node.port.into(),
+            error_code: call.code(ErrorCode::None),
+            error_message: None,
+        },
+        Err(refusal) => Coordinator {
+            key,
+            node_id: -1,
+            host: "",
+            port: -1,
+            error_code: call.code(refusal.code),
+            error_message: Some(&refusal.message),
+        },
     });
     Ok(call.reply(&match call.version {
         FIRST_WITH_MANY.. => FindCoordinatorResponse {
@@ -60,15 +68,9 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-const NOBODY: Node<'static> = Node {
-    id: -1,
-    host: "",
-    port: None,
-};
-
-async fn find<'a>(call: &'a Call, key_type: i8, key: &str) -> Result<Node<'a>, Refusal> {
-    let server = call.server();
-    let router = &server.router;
+/// The broker that leads the key's ledger, and that partition.
+async fn find(call: &Call, key_type: i8, key: &str) -> Result<(BrokerId, TopicPartition), Refusal> {
+    let router = &call.server().router;
     let place = match key_type {
         GROUP => router.coordinator(&group_id_or_none(key)?).await?,
         TRANSACTION => {
@@ -82,15 +84,18 @@ async fn find<'a>(call: &'a Call, key_type: i8, key: &str) -> Result<Node<'a>, R
             ));
         }
     };
-    let nodes = &server.shared.nodes;
-    let id = nodes.of(place.broker, place.shard);
-    nodes.all().find(|node| node.id == id).ok_or_else(|| {
+    Ok((place.broker, place.partition))
+}
+
+fn node(
+    nodes: NodeMap<'_>,
+    (broker, ledger): (BrokerId, TopicPartition),
+) -> Result<Node<'_>, Refusal> {
+    let node = nodes.serving(ledger.topic_id, ledger.partition, broker);
+    node.ok_or_else(|| {
         Refusal::new(
             ErrorCode::CoordinatorNotAvailable,
-            format!(
-                "broker {} has no listener for Kafka's protocol",
-                place.broker
-            ),
+            format!("broker {broker} is not live, or has no listener for Kafka's protocol"),
         )
     })
 }

@@ -52,11 +52,11 @@ async fn of_node(
         pattern: request.transactional_id_pattern,
     };
     let (router, nodes) = (&call.server().router, &call.server().shared.nodes);
-    let asked = nodes.of(router.broker_id(), router.shard_id());
+    let asked = nodes.of(router.shard_id());
     let mut found = Vec::new();
     for it in list(router, &filter).await? {
         let place = router.transaction_coordinator(&it.transactional_id).await?;
-        if nodes.of(place.broker, place.shard) == asked {
+        if place.broker == router.broker_id() && nodes.of(place.shard) == asked {
             found.push(it);
         }
     }

@@ -1,0 +1,122 @@
+//! KIP-951: who produces or fetches at the wrong broker is told the right one, and need not ask for metadata.
+
+use corelog_protocol::kafka::messages::{FetchResponse, ProduceResponse, fetch, produce};
+use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
+
+use super::call::Call;
+use super::nodes::Node;
+use crate::metadata::MetadataImage;
+
+/// The first versions whose answers have a place for addresses.
+const FIRST_PRODUCE: i16 = 10;
+const FIRST_FETCH: i16 = 16;
+
+/// The client does not know the leader, or not its epoch.
+fn is_behind(error: i16) -> bool {
+    error == ErrorCode::NotLeaderOrFollower.code() || error == ErrorCode::FencedLeaderEpoch.code()
+}
+
+pub(super) fn is_due_in_produce(call: &Call, response: &ProduceResponse<'_>) -> bool {
+    let mut partitions = response
+        .responses
+        .iter()
+        .flat_map(|it| &it.partition_responses);
+    call.version >= FIRST_PRODUCE && partitions.any(|it| is_behind(it.error_code))
+}
+
+pub(super) fn is_due_in_fetch(call: &Call, response: &FetchResponse<'_>) -> bool {
+    let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    call.version >= FIRST_FETCH && partitions.any(|it| is_behind(it.error_code))
+}
+
+pub(super) fn in_produce<'a>(
+    call: &'a Call,
+    image: &'a MetadataImage,
+    mut response: ProduceResponse<'a>,
+) -> ProduceResponse<'a> {
+    let mut leaders = Leaders::new(call, image);
+    for topic in &mut response.responses {
+        let id = image.topic(topic.name).map_or(topic.topic_id, |it| it.id);
+        for it in &mut topic.partition_responses {
+            if let Some((leader_id, leader_epoch)) = leaders.of(id, it.index, it.error_code) {
+                it.current_leader = produce::LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
+            }
+        }
+    }
+    let endpoints = leaders.named.iter().map(|node| produce::NodeEndpoint {
+        node_id: node.id,
+        host: node.host,
+        port: node.port.into(),
+        rack: node.rack,
+    });
+    response.node_endpoints = endpoints.collect();
+    response
+}
+
+pub(super) fn in_fetch<'a>(
+    call: &'a Call,
+    image: &'a MetadataImage,
+    mut response: FetchResponse<'a>,
+) -> FetchResponse<'a> {
+    let mut leaders = Leaders::new(call, image);
+    for topic in &mut response.responses {
+        for it in &mut topic.partitions {
+            let leader = leaders.of(topic.topic_id, it.partition_index, it.error_code);
+            if let Some((leader_id, leader_epoch)) = leader {
+                it.current_leader = fetch::LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
+            }
+        }
+    }
+    let endpoints = leaders.named.iter().map(|node| fetch::NodeEndpoint {
+        node_id: node.id,
+        host: node.host,
+        port: node.port.into(),
+        rack: node.rack,
+    });
+    response.node_endpoints = endpoints.collect();
+    response
+}
+
+/// The leaders that one answer names.
+struct Leaders<'a> {
+    call: &'a Call,
+    image: &'a MetadataImage,
+    /// Each once.
+    named: Vec<Node<'a>>,
+}
+
+impl<'a> Leaders<'a> {
+    fn new(call: &'a Call, image: &'a MetadataImage) -> Self {
+        Self {
+            call,
+            image,
+            named: Vec::new(),
+        }
+    }
+
+    /// The node and the epoch to name beside this error, if they help.
+    fn of(&mut self, topic: TopicId, partition: i32, error: i16) -> Option<(i32, i32)> {
+        if !is_behind(error) || self.image.brokers.len() == 1 {
+            return None;
+        }
+        let index = PartitionIndex::from_sentinel(partition)?;
+        let partition = self.image.topic_by_id(topic)?.partition(index)?;
+        let leader = partition.leader?;
+        // This broker is about to lead it. Sent here again, a client would come without a pause.
+        let is_here = leader == self.call.server().router.broker_id();
+        if is_here && error == ErrorCode::NotLeaderOrFollower.code() {
+            return None;
+        }
+        let node = self.call.nodes(self.image).serving(topic, index, leader)?;
+        if !self.named.contains(&node) {
+            self.named.push(node);
+        }
+        Some((node.id, partition.leader_epoch.get()))
+    }
+}
