@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use super::super::command::NewTopic;
-use super::super::store::BrokerStart;
+use super::super::BrokerStart;
 use super::*;
 use crate::config::{BrokerConfig, ByteSize};
 use crate::metadata::BrokerDefaults;
