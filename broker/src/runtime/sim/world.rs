@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::super::backend::{self, Backend};
 use super::super::sync::oneshot;
 use super::super::time::Instant;
 use super::disk::SimulatedDisk;
@@ -83,6 +84,15 @@ impl World {
     /// True time since the world began.
     pub fn age(&self) -> Duration {
         Duration::from_nanos(self.now().as_nanos())
+    }
+
+    /// The age of the world that runs on this thread, and the address of the machine whose task this is.
+    pub fn here() -> Option<(Duration, IpAddr)> {
+        let Backend::Simulated(core) = backend::current()? else {
+            return None;
+        };
+        let address = core.host().address?;
+        Some((Self { core }.age(), address))
     }
 
     /// A digest of every step taken, and of every byte that went over the network or to a disk.
