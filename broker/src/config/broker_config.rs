@@ -136,13 +136,13 @@ config_table! {
             process_roles: ProcessRoles = ProcessRoles::Both,
             Allowed::AnyOf(&["broker", "controller"]);
 
-        /// A port for other nodes alone, for a network of their own. Not set: they connect to `listen`.
+        /// A port for other nodes alone, for a network of their own. They are served at `listen` too.
         "peer.listen" =>
             peer_listen: Option<ListenAddress> = None,
             Allowed::OptionalText("HOST:PORT");
 
-        /// Where other nodes are told to connect. Not set: this node's address in `cluster.nodes`, or else that of
-        /// `peer.listen`, or else the one that clients are told.
+        /// Where other nodes are told to connect. Not set: the address of `peer.listen`, or else this node's in
+        /// `cluster.nodes`, or else the one that clients are told.
         "peer.advertised" =>
             peer_advertised: Option<ListenAddress> = None,
             Allowed::OptionalText("HOST:PORT");

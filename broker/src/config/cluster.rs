@@ -17,13 +17,16 @@ impl BrokerConfig {
     /// that setting the one that `listen` got.
     pub fn peer_address(&self, listening: u16) -> ListenAddress {
         let listed = self.cluster_nodes.address(self.broker_id);
-        if let Some(told) = self.peer_advertised.as_ref().or(listed) {
-            return told.clone();
-        }
-        match &self.peer_listen {
-            Some(own) if !own.is_every_address() => ListenAddress::new(own.host(), listening),
-            Some(_) => ListenAddress::new(self.advertised_host(), listening),
-            None => ListenAddress::new(self.advertised_host(), self.advertised_port(listening)),
+        match (&self.peer_advertised, &self.peer_listen, listed) {
+            (Some(told), ..) | (None, None, Some(told)) => told.clone(),
+            (None, Some(own), _) if !own.is_every_address() => {
+                ListenAddress::new(own.host(), listening)
+            }
+            (None, Some(_), Some(listed)) => ListenAddress::new(listed.host(), listening),
+            (None, Some(_), None) => ListenAddress::new(self.advertised_host(), listening),
+            (None, None, None) => {
+                ListenAddress::new(self.advertised_host(), self.advertised_port(listening))
+            }
         }
     }
 
@@ -87,9 +90,12 @@ impl BrokerConfig {
             )),
             false => Ok(()),
         };
-        let remedy = match self.peer_advertised {
-            Some(_) => "set `peer.advertised` to an address that they reach",
-            None => "list it in `cluster.nodes` under an address that they reach",
+        let remedy = match (&self.peer_advertised, &self.peer_listen) {
+            (Some(_), _) => "set `peer.advertised` to an address that they reach",
+            (None, Some(own)) if own.is_loopback() => {
+                "set `peer.listen` to an address that they reach"
+            }
+            (None, _) => "list it in `cluster.nodes` under an address that they reach",
         };
         told(self.peer_address(0).host(), remedy)?;
         if self.advertised_host.is_some() || !self.is_broker() {
@@ -155,7 +161,9 @@ mod tests {
         assert_eq!(told(&["advertised.host=a", "advertised.port=8"]), "a:8");
         assert_eq!(told(&["advertised.host=a", "peer.listen=b:0"]), "b:7");
         assert_eq!(told(&["advertised.host=a", "peer.listen=[::]:0"]), "a:7");
-        assert_eq!(told(&["cluster.nodes=1@c:9", "peer.listen=b:0"]), "c:9");
+        assert_eq!(told(&["cluster.nodes=1@c:9", "peer.listen=b:0"]), "b:7");
+        assert_eq!(told(&["cluster.nodes=1@c:9", "peer.listen=[::]:0"]), "c:7");
+        assert_eq!(told(&["cluster.nodes=1@c:9"]), "c:9");
         assert_eq!(told(&["cluster.nodes=1@c:9", "peer.advertised=d:5"]), "d:5");
     }
 

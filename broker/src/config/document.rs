@@ -20,7 +20,7 @@ file.bytes = \"256 MiB\"
 
 - **Environment**: `log.segment.bytes` is `CORELOG_LOG_SEGMENT_BYTES`: capitals, and `_` for each dot.
 - **Flags**: `--set log.segment.bytes=1GiB` for any setting. `--data-dir`, `--listen`, `--kafka-listen`,
-  `--http-listen`, `--cores` and `--broker-id` are short for the most used ones.
+  `--http-listen`, `--cores`, `--broker-id` and `--cluster-nodes` are short for the most used ones.
 - **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; milliseconds `ms`, `s`, `min`, `h` or `d`;
   microseconds `us`, `ms` or `s`.
 
@@ -33,7 +33,7 @@ The broker does not start with an unknown name, or with a value that is not allo
 
 /// The broker's settings, by what somebody looks for. Each belongs to the first area that names it, or the
 /// beginning of its name.
-const AREAS: [(&str, &[&str]); 11] = [
+const AREAS: [(&str, &[&str]); 12] = [
     (
         "Addresses",
         &["listen", "advertised.", "kafka.", "http.listen"],
@@ -42,6 +42,7 @@ const AREAS: [(&str, &[&str]); 11] = [
         "The broker",
         &["data.dir", "broker.id", "cluster.id", "cores", "shutdown."],
     ),
+    ("The cluster", &["cluster.", "broker.", "peer.", "process."]),
     (
         "Topics and partitions",
         &[

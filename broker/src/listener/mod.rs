@@ -10,7 +10,6 @@ mod flow;
 mod frame_buffer;
 mod groups;
 pub(crate) mod kafka;
-mod log_limit;
 pub(crate) mod native;
 mod options;
 mod partition_reads;
@@ -27,6 +26,7 @@ mod wrong_port;
 
 use std::time::Duration;
 
+pub(crate) use native::Entrance;
 pub(crate) use options::ListenerOptions;
 pub(crate) use options::refused_politely;
 pub(crate) use receive_budget::ReceiveBudget;

@@ -18,12 +18,12 @@ use futures_util::future::{Either, select};
 
 use super::close::Close;
 use super::flow::Flow;
-use super::log_limit::LogLimit;
 use super::options::{ListenerOptions, refused_politely};
 use super::receive_budget::ReceiveBudget;
 use super::watch::{Tick, Timeouts};
 use super::wrong_port::right_port;
 use crate::config::BrokerConfig;
+use crate::log_limit::LogLimit;
 use crate::runtime::{
     self, AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
 };
@@ -31,7 +31,7 @@ use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Rout
 
 /// The pause after an accept failed: most likely the process has no file descriptor left, and
 /// the next accept would fail as well.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long the peer of an ending connection may take for what is ready for it, and then for
 /// closing its side.
 pub(super) const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -174,6 +174,10 @@ impl<C: Served> Server<C> {
         while !self.connections.borrow().is_empty() {
             self.closed.notified().await;
         }
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.triggered()
     }
 
     /// The bounds of a new connection.

@@ -162,7 +162,7 @@ impl Alarm {
     }
 }
 
-/// Random bits; drawn from the seed in the simulator. Not for secrets.
+/// Random bits; drawn from the seed in the simulator. Elsewhere nobody can foresee them.
 pub fn random_u64() -> u64 {
     match backend::current() {
         Some(Backend::Simulated(core)) => core.random_u64(),

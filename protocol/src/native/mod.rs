@@ -20,6 +20,7 @@ mod frame;
 mod generated;
 mod message;
 pub mod messages;
+pub mod peers;
 mod table;
 
 pub use api::{ApiKey, FrameKind};

@@ -33,7 +33,8 @@ use crate::listener::frame_buffer::FrameBuffer;
 use crate::listener::reached_by::ReachedBy;
 use crate::listener::receiver::{Receiver, discard_input};
 use crate::listener::server::{LAST_WORDS_TIMEOUT, Origin, Served};
-use crate::runtime::{self, Connection as Socket, Instant, WriteHalf};
+use crate::peer::Door;
+use crate::runtime::{self, AcceptedSocket, Connection as Socket, Instant, WriteHalf};
 use crate::shard::{ConnectionPermit, HandedOff, Listening};
 
 pub(super) struct Connection {
@@ -85,6 +86,14 @@ impl Served for Connection {
         let mut receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
         if let Some(frame) = first_frame(&self, &mut receiver).await {
             let header = frame.header;
+            if Door::is_for(&header)
+                && let Some(door) = self.server.shared.door.get()
+            {
+                if let Some((socket, bytes_read)) = self.take_off(frame, receiver, write_half) {
+                    door.pass(socket, bytes_read);
+                }
+                return;
+            }
             match hello::greet(&self, &frame, origin) {
                 Ok(Greeting::Here) => self.flow.greeted(),
                 Ok(Greeting::HandOff(shard)) => {
@@ -128,23 +137,36 @@ impl Connection {
         write_half: WriteHalf,
         permit: ConnectionPermit,
     ) {
+        if let Some((socket, bytes_read)) = self.take_off(hello, receiver, write_half) {
+            let router = &self.server.router;
+            router.metrics().connections_handed_off.increment();
+            let handed_off = HandedOff {
+                listening: Listening::Native,
+                socket,
+                bytes_read,
+                permit,
+            };
+            router.hand_off(shard, handed_off).await;
+        }
+    }
+
+    /// The socket, for another thread, and all that was read of it.
+    fn take_off(
+        &self,
+        first: Frame,
+        receiver: Receiver<NativeFraming>,
+        write_half: WriteHalf,
+    ) -> Option<(AcceptedSocket, BytesMut)> {
         let (frames, read_half) = receiver.into_parts();
         let socket = read_half
             .unsplit(write_half)
             .expect("both halves are of this connection");
         match socket.into_accepted() {
-            Ok(socket) => {
-                let router = &self.server.router;
-                router.metrics().connections_handed_off.increment();
-                let handed_off = HandedOff {
-                    listening: Listening::Native,
-                    socket,
-                    bytes_read: hello.put_back(&frames.into_unread()),
-                    permit,
-                };
-                router.hand_off(shard, handed_off).await;
+            Ok(socket) => Some((socket, first.put_back(&frames.into_unread()))),
+            Err(error) => {
+                self.close(Close::SocketFailed(error));
+                None
             }
-            Err(error) => self.close(Close::SocketFailed(error)),
         }
     }
 

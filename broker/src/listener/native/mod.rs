@@ -15,6 +15,7 @@ mod delete_records;
 mod delete_topics;
 mod describe_configs;
 mod describe_topics;
+mod entrance;
 mod fetch;
 mod framing;
 mod groups;
@@ -35,4 +36,5 @@ mod subscribe;
 mod tests;
 mod transactions;
 
+pub(crate) use entrance::Entrance;
 pub(crate) use server::NativeListener;

@@ -1,6 +1,6 @@
 //! The native listener of one core.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -8,10 +8,12 @@ use bytes::BytesMut;
 use corelog_protocol::native::Encoder;
 
 use super::connection::Connection;
+use super::entrance::Entrance;
 use crate::config::BrokerConfig;
 use crate::listener::ReceiveBudget;
 use crate::listener::options::ListenerOptions;
 use crate::listener::server::{self, Origin, adopt, sweep};
+use crate::peer::Door;
 use crate::runtime::{self, Listener, Task};
 use crate::shard::{ConnectionLimit, Listening, Router};
 
@@ -21,6 +23,8 @@ pub(super) type Server = server::Server<Connection>;
 pub(super) struct Shared {
     /// One table builder for all connections: an idle one holds none.
     pub(super) encoder: RefCell<Encoder>,
+    /// For the connections of other nodes, on the core that accepts.
+    pub(super) door: OnceCell<Door>,
 }
 
 /// The native dialect on one core. Cheap to clone.
@@ -41,6 +45,7 @@ impl NativeListener {
     ) -> Self {
         let shared = Shared {
             encoder: RefCell::new(Encoder::new(options.frame_limits.for_replies())),
+            door: OnceCell::new(),
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
@@ -51,6 +56,12 @@ impl NativeListener {
             server,
             _tasks: Rc::new(tasks),
         }
+    }
+
+    /// Serves the clients that wait at the entrance, and those that come until [`NativeListener::stop`]. On one
+    /// core of the broker. `limit` counts the connections of all listeners.
+    pub(crate) fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
+        entrance.admit(Rc::clone(&self.server), limit);
     }
 
     /// Accepts connections until [`NativeListener::stop`]. On one core of the broker. `limit` counts those of all

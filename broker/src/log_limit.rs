@@ -8,7 +8,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 const LINES_PER_WINDOW: u32 = 10;
 
 #[derive(Debug, Default)]
-pub(super) struct LogLimit {
+pub(crate) struct LogLimit {
     window: Option<Instant>,
     lines: u32,
     suppressed: u64,
@@ -16,7 +16,7 @@ pub(super) struct LogLimit {
 
 impl LogLimit {
     /// Whether a line may be written now; if so, how many were not since the last one.
-    pub(super) fn allow(&mut self, now: Instant) -> Option<u64> {
+    pub(crate) fn allow(&mut self, now: Instant) -> Option<u64> {
         let is_over = |window: Instant| now.duration_since(window) >= WINDOW;
         if self.window.is_none_or(is_over) {
             self.window = Some(now);

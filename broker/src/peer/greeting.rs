@@ -1,0 +1,239 @@
+//! The first four frames of a connection: who calls whom, and that both know the secret.
+//!
+//! The caller proves it first, so that a stranger who connects gets nothing to guess the secret from. Both proofs
+//! cover all that was said before them, and name their side: neither can be replayed or sent back.
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_protocol::native::peers::{PeerChallenge, PeerHello, PeerMessage, PeerProof};
+use corelog_protocol::native::{ErrorResponse, Frame, FrameKind};
+use corelog_protocol::{BrokerId, ErrorCode};
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+
+use super::call::{SAME_VERSION, Seat};
+use super::node::Node;
+use super::wire::{self, Broken, GREETING, Reader};
+use crate::config::Secret;
+use crate::runtime::{self, WriteHalf};
+
+/// For all four frames.
+pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
+/// The only version of the messages there is.
+const VERSION: u16 = 1;
+
+const CALLER: &[u8] = b"corelog caller";
+const CALLED: &[u8] = b"corelog called";
+const SAME_SECRET: &str = "give every node the same `cluster.secret`";
+
+/// Why a greeting did not come to its end.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unwelcome {
+    #[error("{}", .0.message)]
+    TurnedAway(ErrorResponse),
+    #[error(transparent)]
+    Broken(#[from] Broken),
+}
+
+/// One end of a greeting.
+pub(super) struct Greeting<'a> {
+    pub(super) node: &'a Node,
+    pub(super) reader: &'a mut Reader,
+    pub(super) writer: &'a mut WriteHalf,
+}
+
+impl Greeting<'_> {
+    /// As the caller.
+    pub(super) async fn offer(mut self, to: Option<BrokerId>, seat: Seat) -> Result<(), Unwelcome> {
+        let hello = PeerHello {
+            min_version: VERSION,
+            max_version: VERSION,
+            from: self.node.id,
+            to,
+            shard: seat.shard(),
+            cluster_id: self.node.cluster_id.borrow().clone(),
+            nonce: nonce(),
+        };
+        self.send(FrameKind::Request, &hello).await?;
+        let challenge = self.receive().await?;
+        wire::response::<PeerChallenge>(&challenge)?.map_err(Unwelcome::TurnedAway)?;
+        let said = Said(hello.encode().into(), challenge.metadata);
+        self.send(FrameKind::Request, &said.proof(self.node, CALLER))
+            .await?;
+        let theirs = wire::response(&self.receive().await?)?.map_err(Unwelcome::TurnedAway)?;
+        match &self.node.secret {
+            Some(secret) if !said.is_proved(secret, CALLED, &theirs) => Err(unproved(format!(
+                "whoever is there does not know the secret of node {}: {SAME_SECRET}",
+                self.node.id
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// As the node that is called, at `seat`. Returns the caller; one that is turned away has been told why.
+    pub(super) async fn answer(mut self, seat: Seat) -> Result<BrokerId, Unwelcome> {
+        let mut last = (PeerHello::API, 0);
+        let judged = self.judge(seat, &mut last).await;
+        if let Err(Unwelcome::TurnedAway(why)) = &judged {
+            // It is turned away whether it hears of it or not.
+            let frame = wire::error_frame(last.0, last.1, why.clone());
+            let _ = self.writer.write_all(&frame).await;
+        }
+        judged
+    }
+
+    /// `last` is the API and the correlation id of the frame that a refusal answers.
+    async fn judge(&mut self, seat: Seat, last: &mut (u16, u32)) -> Result<BrokerId, Unwelcome> {
+        let first = self.receive().await?;
+        *last = (first.header.api, first.header.correlation_id);
+        if first.header.api != PeerHello::API {
+            let words =
+                "this port is for the nodes of a cluster: clients connect to `listen` of a broker";
+            return Err(turned_away(
+                ErrorCode::MismatchedEndpointType,
+                words.to_owned(),
+            ));
+        }
+        let hello: PeerHello = wire::message(&first, FrameKind::Request)?;
+        check_version(self.node, &hello)?;
+        let challenge = PeerChallenge {
+            version: VERSION,
+            nonce: nonce(),
+        };
+        self.send(FrameKind::Response, &challenge).await?;
+        let said = Said(first.metadata, challenge.encode().into());
+        let theirs = wire::message(&self.receive().await?, FrameKind::Request)?;
+        last.0 = PeerProof::API;
+        let source = self.writer.peer_addr().ip().to_canonical();
+        check_proof(self.node, hello.from, &said, &theirs)?;
+        if self.node.secret.is_none() {
+            check_source(self.node, hello.from, source, seat).await?;
+        }
+        check_destination(self.node, &hello, seat)?;
+        self.send(FrameKind::Response, &said.proof(self.node, CALLED))
+            .await?;
+        Ok(hello.from)
+    }
+
+    async fn send(&mut self, kind: FrameKind, message: &impl PeerMessage) -> Result<(), Broken> {
+        let frame = wire::frame(kind, 0, message, &[]);
+        Ok(self.writer.write_all(&frame).await?)
+    }
+
+    async fn receive(&mut self) -> Result<Frame, Broken> {
+        self.reader.next(&GREETING, &Cell::new(0)).await
+    }
+}
+
+fn check_version(node: &Node, hello: &PeerHello) -> Result<(), Unwelcome> {
+    if (hello.min_version..=hello.max_version).contains(&VERSION) {
+        return Ok(());
+    }
+    let words = format!(
+        "node {} speaks version {VERSION} with other nodes, and node {} versions {} to {}: {SAME_VERSION}",
+        node.id, hello.from, hello.min_version, hello.max_version
+    );
+    Err(turned_away(ErrorCode::UnsupportedVersion, words))
+}
+
+fn check_proof(
+    node: &Node,
+    from: BrokerId,
+    said: &Said,
+    theirs: &PeerProof,
+) -> Result<(), Unwelcome> {
+    let id = node.id;
+    let what = match (&node.secret, theirs.proof.is_empty()) {
+        (None, true) => return Ok(()),
+        (Some(secret), false) if said.is_proved(secret, CALLER, theirs) => return Ok(()),
+        (Some(_), false) => format!("nodes {id} and {from} have different secrets"),
+        (Some(_), true) => format!("node {id} has a secret, and node {from} has none"),
+        (None, false) => format!("node {from} has a secret, and node {id} has none"),
+    };
+    Err(unproved(format!("{what}: {SAME_SECRET}")))
+}
+
+/// Without a secret, a node is known by its address.
+async fn check_source(
+    node: &Node,
+    from: BrokerId,
+    source: IpAddr,
+    seat: Seat,
+) -> Result<(), Unwelcome> {
+    let id = node.id;
+    if !node.addresses.has(source).await {
+        return Err(unproved(format!(
+            "node {from} connects from {source}, which node {id} does not know as the address of a \
+             node: add it to `cluster.nodes` on the nodes that run and restart them, or {SAME_SECRET}, \
+             with which a node joins from any address"
+        )));
+    }
+    if !source.is_loopback() && seat == Seat::Metadata && !node.has_warned.replace(true) {
+        tracing::warn!(
+            "`cluster.secret` is not set, so every program on this machine and on those of the other \
+             nodes can speak as a node: {SAME_SECRET}"
+        );
+    }
+    Ok(())
+}
+
+fn check_destination(node: &Node, hello: &PeerHello, seat: Seat) -> Result<(), Unwelcome> {
+    let (id, from) = (node.id, hello.from);
+    node.check_cluster(from, hello.cluster_id.as_deref())
+        .map_err(|words| turned_away(ErrorCode::InconsistentClusterId, words))?;
+    let words = match (hello.to, hello.shard) {
+        (Some(to), _) if to != id => format!(
+            "node {from} looks for node {to} where node {id} is: correct `cluster.nodes`, or the \
+             `broker.id` of the node at that address"
+        ),
+        (_, Some(shard)) if seat != Seat::Shard(shard) => {
+            format!("node {id} has no shard {shard}, which node {from} asks for")
+        }
+        _ => return Ok(()),
+    };
+    Err(turned_away(ErrorCode::RebootstrapRequired, words))
+}
+
+fn turned_away(code: ErrorCode, message: String) -> Unwelcome {
+    Unwelcome::TurnedAway(ErrorResponse { code, message })
+}
+
+fn unproved(words: String) -> Unwelcome {
+    turned_away(ErrorCode::ClusterAuthorizationFailed, words)
+}
+
+/// The tables of `PeerHello` and `PeerChallenge`, as they were sent.
+struct Said(Bytes, Bytes);
+
+impl Said {
+    fn proof(&self, node: &Node, side: &[u8]) -> PeerProof {
+        let hash = |secret| self.hash(secret, side).finalize().into_bytes().to_vec();
+        PeerProof {
+            proof: node.secret.as_ref().map(hash).unwrap_or_default(),
+        }
+    }
+
+    /// Takes as long wherever the proof is wrong.
+    fn is_proved(&self, secret: &Secret, side: &[u8], theirs: &PeerProof) -> bool {
+        self.hash(secret, side).verify_slice(&theirs.proof).is_ok()
+    }
+
+    fn hash(&self, secret: &Secret, side: &[u8]) -> Hmac<Sha256> {
+        let hash = Hmac::new_from_slice(secret.as_bytes());
+        let mut hash: Hmac<Sha256> = hash.expect("a key may have any length");
+        for part in [side, &self.0, &self.1] {
+            hash.update(&(part.len() as u32).to_le_bytes());
+            hash.update(part);
+        }
+        hash
+    }
+}
+
+fn nonce() -> Vec<u8> {
+    [(); 2]
+        .map(|()| runtime::random_u64().to_le_bytes())
+        .concat()
+}

@@ -1,0 +1,355 @@
+//! The caller's end of the connection to one seat of one node.
+//!
+//! A link has a task while it has a connection or makes one. A call that finds none starts it; all calls that wait
+//! share one dial, and its failure. The link watches the calls' deadlines itself, so that a dead connection is found
+//! also where its callers have left before their time.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use corelog_protocol::BrokerId;
+use corelog_protocol::native::FrameKind;
+use corelog_protocol::native::peers::{PeerAnswer, PeerCall};
+use futures_util::future::{Either, select};
+
+use super::addresses::resolve;
+use super::call::{ANSWER_LOST, LinkError, Seat};
+use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
+use super::node::Node;
+use super::wire::{
+    self, Broken, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES, Reader,
+};
+use crate::config::ListenAddress;
+use crate::runtime::{self, Connection, Instant, Notify, Permit, Semaphore, WriteHalf, oneshot};
+
+/// Long enough for the kernel to repeat a lost first packet once.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Answer = oneshot::Sender<Result<Bytes, LinkError>>;
+
+pub(super) struct Link {
+    node: Rc<Node>,
+    /// `None`: whoever is there.
+    to: Option<BrokerId>,
+    seat: Seat,
+    /// Tried in turn.
+    addresses: Vec<ListenAddress>,
+    places: Semaphore,
+    /// For the bodies that are not written yet.
+    bytes: Semaphore,
+    waiting: RefCell<VecDeque<Waiting>>,
+    /// By correlation id.
+    sent: RefCell<BTreeMap<u32, Sent>>,
+    next_id: Cell<u32>,
+    /// How often bytes have arrived.
+    reads: Cell<u64>,
+    state: Cell<State>,
+    is_retired: Cell<bool>,
+    changed: Notify,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Unconnected,
+    Dialling,
+    Connected,
+}
+
+struct Waiting {
+    id: u32,
+    frame: Bytes,
+    deadline: Instant,
+    is_sent: Rc<Cell<bool>>,
+    answer: Answer,
+    place: Permit,
+    bytes: Permit,
+}
+
+struct Sent {
+    deadline: Instant,
+    /// Of the link, when this was sent.
+    reads: u64,
+    answer: Answer,
+    _place: Permit,
+}
+
+impl Link {
+    pub(super) fn new(
+        node: Rc<Node>,
+        to: Option<BrokerId>,
+        seat: Seat,
+        addresses: Vec<ListenAddress>,
+    ) -> Rc<Self> {
+        assert!(!addresses.is_empty(), "a link leads somewhere");
+        Rc::new(Self {
+            node,
+            to,
+            seat,
+            addresses,
+            places: Semaphore::new(CALLS_PER_CONNECTION),
+            bytes: Semaphore::new(MAX_BODY_BYTES),
+            waiting: RefCell::default(),
+            sent: RefCell::default(),
+            next_id: Cell::new(0),
+            reads: Cell::new(0),
+            state: Cell::new(State::Unconnected),
+            is_retired: Cell::new(false),
+            changed: Notify::new(),
+        })
+    }
+
+    /// From now on its connection is closed as soon as it has no call.
+    pub(super) fn retire(&self) {
+        self.is_retired.set(true);
+        self.changed.notify_waiters();
+    }
+
+    /// Dropped before it was sent, a call never is.
+    pub(super) async fn call(
+        self: Rc<Self>,
+        kind: u16,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Bytes, LinkError> {
+        let deadline = runtime::now() + timeout;
+        let is_sent = Rc::<Cell<bool>>::default();
+        let answered = async {
+            let place = self.places.acquire(1).await;
+            let bytes = self.bytes.acquire(body.len()).await;
+            let id = self.next_id.replace(self.next_id.get().wrapping_add(1));
+            let (answer, answered) = oneshot::channel();
+            self.waiting.borrow_mut().push_back(Waiting {
+                id,
+                frame: self.frame(id, kind, body),
+                deadline,
+                is_sent: Rc::clone(&is_sent),
+                answer,
+                place,
+                bytes,
+            });
+            self.changed.notify_waiters();
+            if self.state.get() == State::Unconnected {
+                self.state.set(State::Dialling);
+                runtime::spawn(Rc::clone(&self).run()).detach();
+            }
+            answered.await
+        };
+        match runtime::timeout(timeout, answered).await {
+            Ok(Ok(answer)) => answer,
+            _ if is_sent.get() => Err(LinkError::TimedOut),
+            _ => Err(LinkError::NotSent(match self.state.get() {
+                State::Connected => format!("earlier calls held it up for {timeout:?}"),
+                State::Dialling | State::Unconnected => format!("no connection within {timeout:?}"),
+            })),
+        }
+    }
+
+    fn frame(&self, id: u32, kind: u16, body: Vec<u8>) -> Bytes {
+        let call = PeerCall {
+            kind,
+            cluster_id: self.node.cluster_id.borrow().clone(),
+            body_crc: crc32c::crc32c(&body),
+        };
+        wire::frame(FrameKind::Request, id, &call, &body)
+    }
+
+    async fn run(self: Rc<Self>) {
+        while self.waiting.borrow().iter().any(Waiting::is_wanted) {
+            self.state.set(State::Dialling);
+            match self.dial().await {
+                Ok((reader, writer)) => {
+                    self.state.set(State::Connected);
+                    let error = LinkError::Closed(self.carry(reader, writer).await);
+                    for sent in self.sent.take().into_values() {
+                        let _ = sent.answer.send(Err(error.clone()));
+                    }
+                }
+                Err(error) => {
+                    for waiting in self.waiting.take() {
+                        let _ = waiting.answer.send(Err(error.clone()));
+                    }
+                }
+            }
+        }
+        self.waiting.take();
+        self.state.set(State::Unconnected);
+    }
+
+    /// Of several failures it returns the first that does not say that nobody is there.
+    async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
+        let mut failures = Vec::new();
+        for address in &self.addresses {
+            let found = resolve(address).await.unwrap_or_else(|error| {
+                failures.push(LinkError::NotSent(format!(
+                    "cannot look up `{}`: {error}",
+                    address.host()
+                )));
+                Vec::new()
+            });
+            for found in found {
+                match self.dial_at(address, found).await {
+                    Ok(halves) => return Ok(halves),
+                    Err(error) => failures.push(error),
+                }
+            }
+        }
+        let telling = failures
+            .into_iter()
+            .find(|it| !matches!(it, LinkError::Refused(_)));
+        Err(telling.unwrap_or_else(|| LinkError::Refused(self.addresses[0].clone())))
+    }
+
+    async fn dial_at(
+        &self,
+        address: &ListenAddress,
+        found: SocketAddr,
+    ) -> Result<(Reader, WriteHalf), LinkError> {
+        let socket = match runtime::timeout(CONNECT_TIMEOUT, Connection::connect(found)).await {
+            Ok(Ok(socket)) => socket,
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                return Err(LinkError::Refused(address.clone()));
+            }
+            Ok(Err(error)) => return Err(LinkError::NotSent(format!("cannot connect: {error}"))),
+            Err(_) => {
+                return Err(LinkError::NotSent(format!(
+                    "no connection within {CONNECT_TIMEOUT:?}"
+                )));
+            }
+        };
+        let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
+        let greeting = Greeting {
+            node: &self.node,
+            reader: &mut reader,
+            writer: &mut writer,
+        };
+        match runtime::timeout(GREETING_TIMEOUT, greeting.offer(self.to, self.seat)).await {
+            Ok(Ok(())) => Ok((reader, writer)),
+            Ok(Err(Unwelcome::TurnedAway(why))) => {
+                self.node
+                    .warn(format!("no link to {address}: {}", why.message));
+                Err(LinkError::TurnedAway(why.message))
+            }
+            Ok(Err(Unwelcome::Broken(broken))) => Err(LinkError::NotSent(format!(
+                "not greeted, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
+            ))),
+            Err(_) => Err(LinkError::NotSent(format!(
+                "not greeted within {GREETING_TIMEOUT:?}"
+            ))),
+        }
+    }
+
+    /// Returns why the connection has ended. In this order: an answer that is there counts, however late this thread
+    /// comes to it, and nothing is written to a connection that is about to be dropped.
+    async fn carry(&self, reader: Reader, writer: WriteHalf) -> String {
+        let (watch, write) = (pin!(self.watch()), pin!(self.write(writer)));
+        match select(pin!(self.read(reader)), select(watch, write)).await {
+            Either::Left((broken, _)) | Either::Right((Either::Right((broken, _)), _)) => {
+                broken.to_string()
+            }
+            Either::Right((Either::Left((why, _)), _)) => why.to_owned(),
+        }
+    }
+
+    async fn read(&self, mut reader: Reader) -> Broken {
+        loop {
+            if let Err(broken) = self.read_answer(&mut reader).await {
+                return broken;
+            }
+        }
+    }
+
+    async fn read_answer(&self, reader: &mut Reader) -> Result<(), Broken> {
+        let frame = reader.next(&CALLS, &self.reads).await?;
+        let id = frame.header.correlation_id;
+        let answer = match wire::response::<PeerAnswer>(&frame)? {
+            Ok(answer) => Ok(wire::body(frame, answer.body_crc)?),
+            Err(error) if error.code == ANSWER_LOST => Err(LinkError::Closed(error.message)),
+            Err(error) => {
+                self.node.warn(format!(
+                    "{} refuses a call: {}",
+                    self.addresses[0], error.message
+                ));
+                Err(LinkError::TurnedAway(error.message))
+            }
+        };
+        // Its time may be over, or its caller gone.
+        if let Some(sent) = self.sent.borrow_mut().remove(&id) {
+            let _ = sent.answer.send(answer);
+        }
+        self.changed.notify_waiters();
+        Ok(())
+    }
+
+    async fn write(&self, mut writer: WriteHalf) -> Broken {
+        loop {
+            let frames = self.take_waiting();
+            if frames.is_empty() {
+                self.changed.notified().await;
+            } else if let Err(broken) =
+                wire::write(&mut writer, frames.iter().map(|it| &it.0)).await
+            {
+                return broken;
+            }
+        }
+    }
+
+    /// The frames of the next write, whose calls count as sent from here on.
+    fn take_waiting(&self) -> Vec<(Bytes, Permit)> {
+        let mut frames = Vec::new();
+        while frames.len() < FRAMES_PER_WRITE
+            && let Some(call) = self.waiting.borrow_mut().pop_front()
+        {
+            self.changed.notify_waiters();
+            if !call.is_wanted() {
+                continue;
+            }
+            call.is_sent.set(true);
+            let sent = Sent {
+                deadline: call.deadline,
+                reads: self.reads.get(),
+                answer: call.answer,
+                _place: call.place,
+            };
+            self.sent.borrow_mut().insert(call.id, sent);
+            frames.push((call.frame, call.bytes));
+        }
+        frames
+    }
+
+    /// Forgets calls whose time is over, and returns when the connection is to go. One over which other answers
+    /// have come meanwhile is kept: that call was slow, and the connection is sound.
+    async fn watch(&self) -> &'static str {
+        loop {
+            let now = runtime::now();
+            let mut is_silent = false;
+            self.sent.borrow_mut().retain(|_, sent| {
+                is_silent |= sent.deadline <= now && sent.reads == self.reads.get();
+                sent.deadline > now
+            });
+            if is_silent {
+                return "the connection was dropped, since nothing came over it in the time of a call";
+            }
+            let changed = self.changed.notified();
+            let next = self.sent.borrow().values().map(|sent| sent.deadline).min();
+            match next {
+                Some(deadline) => drop(runtime::timeout(deadline - now, changed).await),
+                None if self.is_retired.get() && self.waiting.borrow().is_empty() => {
+                    return "the connection is not needed any more";
+                }
+                None => changed.await,
+            }
+        }
+    }
+}
+
+impl Waiting {
+    fn is_wanted(&self) -> bool {
+        !self.answer.is_closed() && runtime::now() < self.deadline
+    }
+}

@@ -1,0 +1,66 @@
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+
+use super::addresses::Addresses;
+use crate::config::{BrokerConfig, Secret};
+use crate::log_limit::LogLimit;
+use crate::runtime::{self, Instant};
+
+/// A node that is turned away tries again several times a second; the log hears of it once in this time.
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
+
+/// This node, as all connections of one thread know it.
+pub(super) struct Node {
+    pub(super) id: BrokerId,
+    pub(super) secret: Option<Secret>,
+    pub(super) cluster_id: RefCell<Option<String>>,
+    pub(super) addresses: Addresses,
+    /// It was said that nodes on other machines are believed without a secret.
+    pub(super) has_warned: Cell<bool>,
+    /// No more than the limit lets through in [`REPEAT_AFTER`].
+    told: RefCell<BTreeMap<String, Instant>>,
+    log_limit: RefCell<LogLimit>,
+}
+
+impl Node {
+    pub(super) fn new(config: &BrokerConfig) -> Self {
+        Self {
+            id: config.broker_id,
+            secret: config.cluster_secret.clone(),
+            cluster_id: RefCell::new(config.cluster_id.clone()),
+            addresses: Addresses::new(config.cluster_nodes.clone()),
+            has_warned: Cell::new(false),
+            told: RefCell::default(),
+            log_limit: RefCell::default(),
+        }
+    }
+
+    /// Says why a caller that names this cluster is not served, if it is not.
+    pub(super) fn check_cluster(&self, from: BrokerId, theirs: Option<&str>) -> Result<(), String> {
+        match (self.cluster_id.borrow().as_deref(), theirs) {
+            (Some(ours), Some(theirs)) if ours != theirs => Err(format!(
+                "node {} belongs to cluster {ours}, and node {from} to cluster {}: correct \
+                 `cluster.nodes`, or start the one that is to change its cluster with an empty data folder",
+                self.id,
+                theirs.escape_debug()
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Logs a warning, unless it was just given.
+    pub(super) fn warn(&self, words: String) {
+        let now = runtime::now();
+        let mut told = self.told.borrow_mut();
+        told.retain(|_, at| now - *at < REPEAT_AFTER);
+        if !told.contains_key(&words)
+            && let Some(suppressed) = self.log_limit.borrow_mut().allow(now)
+        {
+            tracing::warn!(suppressed, "{words}");
+            told.insert(words, now);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+
+use super::call::{self, Call, LinkError, Seat};
+use super::link::Link;
+use super::node::Node;
+use super::serve::Guests;
+use crate::config::{BrokerConfig, ListenAddress};
+
+/// The other nodes, as one thread reaches them and is reached by them.
+pub(crate) struct Peers {
+    pub(super) node: Rc<Node>,
+    pub(super) guests: Guests,
+    links: RefCell<BTreeMap<(BrokerId, Seat), Rc<Link>>>,
+}
+
+impl Peers {
+    /// Knows the addresses of `cluster.nodes`, and connects to none before it is needed.
+    pub(crate) fn new(config: &BrokerConfig) -> Rc<Self> {
+        Rc::new(Self {
+            node: Rc::new(Node::new(config)),
+            guests: Guests::default(),
+            links: RefCell::default(),
+        })
+    }
+
+    /// This node's.
+    pub(crate) fn broker_id(&self) -> BrokerId {
+        self.node.id
+    }
+
+    /// From now on nodes of other clusters are turned away, also over connections that stand.
+    pub(crate) fn set_cluster_id(&self, cluster_id: &str) {
+        self.node.cluster_id.replace(Some(cluster_id.to_owned()));
+    }
+
+    /// Notes the address that a node has told. It is tried before the one in `cluster.nodes`.
+    pub(crate) fn learn(&self, broker: BrokerId, address: ListenAddress) {
+        self.set_address(broker, Some(address));
+    }
+
+    /// Forgets what was learnt. What `cluster.nodes` says stays.
+    pub(crate) fn forget(&self, broker: BrokerId) {
+        self.set_address(broker, None);
+    }
+
+    pub(crate) fn address(&self, broker: BrokerId) -> Option<ListenAddress> {
+        self.node.addresses.of(broker).into_iter().next()
+    }
+
+    /// Asks a seat of a node. The time includes making a connection, where there is none.
+    pub(crate) async fn call<C: Call>(
+        &self,
+        broker: BrokerId,
+        seat: Seat,
+        call: &C,
+        timeout: Duration,
+    ) -> Result<C::Answer, LinkError> {
+        ask(self.link(broker, seat)?, call, timeout).await
+    }
+
+    /// Asks the metadata thread of whoever is at `address`, over a connection for this call alone.
+    pub(crate) async fn call_at<C: Call>(
+        &self,
+        address: &ListenAddress,
+        call: &C,
+        timeout: Duration,
+    ) -> Result<C::Answer, LinkError> {
+        let node = Rc::clone(&self.node);
+        let link = Link::new(node, None, Seat::Metadata, vec![address.clone()]);
+        link.retire();
+        ask(link, call, timeout).await
+    }
+
+    fn link(&self, broker: BrokerId, seat: Seat) -> Result<Rc<Link>, LinkError> {
+        let mut links = self.links.borrow_mut();
+        if let Some(link) = links.get(&(broker, seat)) {
+            return Ok(Rc::clone(link));
+        }
+        let addresses = self.node.addresses.of(broker);
+        if addresses.is_empty() {
+            return Err(LinkError::NotSent(format!(
+                "node {broker} is neither in `cluster.nodes` nor registered"
+            )));
+        }
+        let link = Link::new(Rc::clone(&self.node), Some(broker), seat, addresses);
+        links.insert((broker, seat), Rc::clone(&link));
+        Ok(link)
+    }
+
+    fn set_address(&self, broker: BrokerId, address: Option<ListenAddress>) {
+        if self.node.addresses.set(broker, address) {
+            self.links.borrow_mut().retain(|(to, _), link| {
+                if *to == broker {
+                    link.retire();
+                }
+                *to != broker
+            });
+        }
+    }
+}
+
+impl Drop for Peers {
+    fn drop(&mut self) {
+        self.links.get_mut().values().for_each(|link| link.retire());
+    }
+}
+
+async fn ask<C: Call>(link: Rc<Link>, call: &C, timeout: Duration) -> Result<C::Answer, LinkError> {
+    let body = call::encode(call).map_err(LinkError::NotSent)?;
+    let answer = link.call(C::KIND, body, timeout).await?;
+    call::decode(&answer).map_err(|error| LinkError::Closed(format!("it cannot be read: {error}")))
+}

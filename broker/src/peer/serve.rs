@@ -1,0 +1,191 @@
+//! The called end of a connection.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelog_protocol::native::FrameKind;
+use corelog_protocol::native::peers::{PeerAnswer, PeerCall, PeerMessage};
+use corelog_protocol::{BrokerId, ErrorCode};
+use futures_util::future::select;
+
+use super::call::{Reply, Request};
+use super::door::Incoming;
+use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
+use super::peers::Peers;
+use super::waiting_room::WaitingRoom;
+use super::wire::{
+    self, Broken, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES, Reader,
+};
+use crate::runtime::{self, Permit, Semaphore, WriteHalf, queue};
+
+/// Connections of one thread that are being greeted.
+pub(super) const UNGREETED: usize = 128;
+/// Connections of one thread that were greeted: one for each thread of each other node. One more is closed.
+const GREETED: usize = 4096;
+/// Calls that one thread carries out at a time, those of connections that have ended included. One more is refused.
+const CALLS_PER_THREAD: usize = 16 * CALLS_PER_CONNECTION;
+
+/// What all who call one thread may hold of it.
+pub(super) struct Guests {
+    ungreeted: WaitingRoom,
+    greeted: Semaphore,
+    calls: Semaphore,
+}
+
+impl Default for Guests {
+    fn default() -> Self {
+        Self {
+            ungreeted: WaitingRoom::default(),
+            greeted: Semaphore::new(GREETED),
+            calls: Semaphore::new(CALLS_PER_THREAD),
+        }
+    }
+}
+
+/// A frame that goes back, and its call's place on the connection.
+type Answered = (Bytes, Permit);
+
+/// Greets a connection and has its calls answered, each in a task of its own that runs to its end. Returns when the
+/// connection has ended, with the node whose it was; `None` if it was nobody's.
+pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
+    peers: Rc<Peers>,
+    incoming: Incoming,
+    handler: impl Fn(Request) -> F,
+) -> Option<BrokerId> {
+    let source = incoming.socket.peer_addr().ip().to_canonical();
+    let socket = incoming.socket.into_connection().ok()?;
+    let (mut reader, mut writer) = wire::split(socket, incoming.bytes_read);
+    let _counted = peers.guests.greeted.try_acquire(1)?;
+    let greeting = Greeting {
+        node: &peers.node,
+        reader: &mut reader,
+        writer: &mut writer,
+    };
+    let greeted = runtime::timeout(GREETING_TIMEOUT, greeting.answer(incoming.seat));
+    let place = peers.guests.ungreeted.enter(UNGREETED);
+    let from = match place.during(greeted).await?.ok()? {
+        Ok(from) => from,
+        Err(Unwelcome::Broken(Broken::Closed | Broken::Socket(_))) => return None,
+        Err(why) => {
+            peers
+                .node
+                .warn(format!("a connection from {source} is turned away: {why}"));
+            return None;
+        }
+    };
+    let (answers, answered) = queue::bounded(CALLS_PER_CONNECTION);
+    let calls = Calls {
+        peers: &peers,
+        from,
+        places: Semaphore::new(CALLS_PER_CONNECTION),
+        bytes: Semaphore::new(MAX_BODY_BYTES),
+        answers,
+    };
+    let (read, write) = (
+        pin!(calls.read(reader, handler)),
+        pin!(write(writer, answered)),
+    );
+    match select(read, write).await.factor_first().0 {
+        Broken::Closed | Broken::Socket(_) => tracing::debug!(%from, "a node's connection ends"),
+        broken => peers
+            .node
+            .warn(format!("the connection of node {from} is closed: {broken}")),
+    }
+    Some(from)
+}
+
+/// The calls of one connection. At their bounds it is read no further.
+struct Calls<'a> {
+    peers: &'a Peers,
+    from: BrokerId,
+    places: Semaphore,
+    bytes: Semaphore,
+    answers: queue::Sender<Answered>,
+}
+
+impl Calls<'_> {
+    async fn read<F: Future<Output = Reply> + 'static>(
+        &self,
+        mut reader: Reader,
+        handler: impl Fn(Request) -> F,
+    ) -> Broken {
+        loop {
+            if let Err(broken) = self.begin_next(&mut reader, &handler).await {
+                return broken;
+            }
+        }
+    }
+
+    async fn begin_next<F: Future<Output = Reply> + 'static>(
+        &self,
+        reader: &mut Reader,
+        handler: impl Fn(Request) -> F,
+    ) -> Result<(), Broken> {
+        let frame = reader.next(&CALLS, &Cell::new(0)).await?;
+        let id = frame.header.correlation_id;
+        let call: PeerCall = wire::message(&frame, FrameKind::Request)?;
+        let body = wire::body(frame, call.body_crc)?;
+        let place = self.places.acquire(1).await;
+        let bytes = self.bytes.acquire(body.len()).await;
+        let work = self.admit(&call).map(|counted| {
+            let (from, kind) = (self.from, call.kind);
+            (handler(Request { from, kind, body }), counted)
+        });
+        let answers = self.answers.clone();
+        let answer = async move {
+            let reply = match work {
+                Ok((work, _counted)) => work.await,
+                Err(refusal) => refusal,
+            };
+            drop(bytes);
+            // There is room for every place, unless the connection has ended.
+            let _ = answers.try_send((frame_of(id, reply), place));
+        };
+        runtime::spawn(answer).detach();
+        Ok(())
+    }
+
+    fn admit(&self, call: &PeerCall) -> Result<Permit, Reply> {
+        let Peers { node, guests, .. } = self.peers;
+        let refuse = |code, words: String| {
+            node.warn(format!("a call of node {} is refused: {words}", self.from));
+            Reply::error(code, words)
+        };
+        node.check_cluster(self.from, call.cluster_id.as_deref())
+            .map_err(|words| refuse(ErrorCode::InconsistentClusterId, words))?;
+        guests.calls.try_acquire(1).ok_or_else(|| {
+            let words = format!(
+                "node {} has {CALLS_PER_THREAD} calls under way: see whether its disk answers",
+                node.id
+            );
+            refuse(ErrorCode::ThrottlingQuotaExceeded, words)
+        })
+    }
+}
+
+fn frame_of(id: u32, reply: Reply) -> Bytes {
+    match reply.0 {
+        Ok(body) => {
+            let body_crc = crc32c::crc32c(&body);
+            wire::frame(FrameKind::Response, id, &PeerAnswer { body_crc }, &body)
+        }
+        Err(error) => wire::error_frame(PeerCall::API, id, error),
+    }
+}
+
+async fn write(mut writer: WriteHalf, mut answered: queue::Receiver<Answered>) -> Broken {
+    while let Some(first) = answered.recv().await {
+        let others = std::iter::from_fn(|| answered.try_recv());
+        let frames: Vec<_> = [first]
+            .into_iter()
+            .chain(others)
+            .take(FRAMES_PER_WRITE)
+            .collect();
+        if let Err(broken) = wire::write(&mut writer, frames.iter().map(|it| &it.0)).await {
+            return broken;
+        }
+    }
+    Broken::Closed
+}

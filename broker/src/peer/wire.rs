@@ -1,0 +1,159 @@
+//! Frames of a connection between nodes, read and written.
+
+use std::cell::Cell;
+use std::io::{self, IoSlice};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use corelog_protocol::native::peers::PeerMessage;
+use corelog_protocol::native::{
+    DecodeError, Encoder, ErrorResponse, Frame, FrameError, FrameHeader, FrameKind, FrameLimits,
+    Message, decode_frame,
+};
+
+use crate::runtime::{self, Connection, ReadHalf, WriteHalf};
+
+/// The largest call or answer.
+pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
+/// All that is accepted of somebody who has not been greeted.
+pub(super) const GREETING: FrameLimits = FrameLimits {
+    max_metadata: 4096,
+    max_payload: 0,
+};
+pub(super) const CALLS: FrameLimits = FrameLimits {
+    max_payload: MAX_BODY_BYTES as u32,
+    ..GREETING
+};
+
+/// Calls of one connection that wait for their answers. Further ones wait for a place.
+pub(super) const CALLS_PER_CONNECTION: usize = 1024;
+/// Frames in one write.
+pub(super) const FRAMES_PER_WRITE: usize = 64;
+
+/// The least room for a read.
+const READ_BYTES: usize = 4096;
+/// After a larger frame, the memory that it took is given back.
+const KEPT_BYTES: usize = 64 << 10;
+/// The words of an error are cut here.
+const WORDS_BYTES: usize = 2048;
+/// A connection ends when the other side has not taken one write for so long.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The kernel finds out that a silent node is gone, and no thread wakes up for it.
+const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// Why a connection is of no more use.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Broken {
+    #[error("the other side closed the connection")]
+    Closed,
+    #[error("the connection failed: {0}")]
+    Socket(#[from] io::Error),
+    #[error("the other side took no bytes for {WRITE_TIMEOUT:?}")]
+    Stalled,
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Table(#[from] DecodeError),
+    #[error("a frame of the kind {0:?} and the API {1} is out of place")]
+    OutOfPlace(FrameKind, u16),
+    #[error("a frame's payload fails its checksum")]
+    Checksum,
+}
+
+/// The half of a connection that reads. Its memory grows with the bytes that arrive.
+pub(super) struct Reader {
+    socket: ReadHalf,
+    unread: BytesMut,
+}
+
+/// `unread` was read from the socket before.
+pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf) {
+    if let Err(error) = socket.set_keepalive(KEEPALIVE) {
+        tracing::debug!(%error, "no keepalive");
+    }
+    let (socket, writer) = socket.split();
+    (Reader { socket, unread }, writer)
+}
+
+impl Reader {
+    /// The next frame. `reads` counts each time that bytes arrive.
+    pub(super) async fn next(
+        &mut self,
+        limits: &FrameLimits,
+        reads: &Cell<u64>,
+    ) -> Result<Frame, Broken> {
+        loop {
+            if let Some(frame) = decode_frame(&mut self.unread, limits)? {
+                if frame.payload.len() > KEPT_BYTES {
+                    self.unread = BytesMut::from(&self.unread[..]);
+                    runtime::yield_now().await;
+                }
+                return Ok(frame);
+            }
+            self.unread.reserve(READ_BYTES);
+            if self.socket.read_buf(&mut self.unread).await? == 0 {
+                return Err(Broken::Closed);
+            }
+            reads.set(reads.get() + 1);
+        }
+    }
+}
+
+pub(super) async fn write(
+    socket: &mut WriteHalf,
+    frames: impl Iterator<Item = &Bytes>,
+) -> Result<(), Broken> {
+    let mut parts: Vec<_> = frames.map(|frame| IoSlice::new(frame)).collect();
+    let written = runtime::timeout(WRITE_TIMEOUT, socket.write_all_vectored(&mut parts)).await;
+    Ok(written.map_err(|_| Broken::Stalled)??)
+}
+
+/// A whole frame. The payload is within [`MAX_BODY_BYTES`].
+pub(super) fn frame<M: PeerMessage>(
+    kind: FrameKind,
+    id: u32,
+    message: &M,
+    payload: &[u8],
+) -> Bytes {
+    let metadata = message.encode();
+    let header = FrameHeader::for_frame(kind, M::API, id, &metadata, payload.len(), &CALLS);
+    let header = header.expect("tables are small, and bodies were measured");
+    [&header.encode()[..], &metadata, payload].concat().into()
+}
+
+pub(super) fn error_frame(api: u16, id: u32, mut error: ErrorResponse) -> Bytes {
+    let words = &mut error.message;
+    let end = (0..=WORDS_BYTES).rfind(|end| words.is_char_boundary(*end));
+    words.truncate(end.unwrap_or_default());
+    let mut frame = BytesMut::new();
+    let written = Encoder::new(GREETING).error_frame(api, id, &error, &mut frame);
+    written.expect("the words were cut to fit");
+    frame.freeze()
+}
+
+/// The message in a frame that has to be of this kind.
+pub(super) fn message<M: PeerMessage>(frame: &Frame, kind: FrameKind) -> Result<M, Broken> {
+    if (frame.header.kind, frame.header.api) != (kind, M::API) {
+        return Err(Broken::OutOfPlace(frame.header.kind, frame.header.api));
+    }
+    Ok(M::decode(&frame.metadata)?)
+}
+
+/// The message in a response, or the error that came in its place.
+pub(super) fn response<M: PeerMessage>(frame: &Frame) -> Result<Result<M, ErrorResponse>, Broken> {
+    if frame.header.kind != FrameKind::Error {
+        return message(frame, FrameKind::Response).map(Ok);
+    }
+    let mut error = ErrorResponse::decode(&frame.metadata)?;
+    // They go into the log, and may be anybody's.
+    error.message.retain(|it| !it.is_control());
+    Ok(Err(error))
+}
+
+/// The payload of a frame whose table names this checksum.
+pub(super) fn body(frame: Frame, crc: u32) -> Result<Bytes, Broken> {
+    match crc32c::crc32c(&frame.payload) == crc {
+        true => Ok(frame.payload),
+        false => Err(Broken::Checksum),
+    }
+}
