@@ -1,9 +1,11 @@
 //! Manages topics, their configuration, groups and transactions, and looks at the cluster.
 
 mod calls;
+mod cluster;
 mod configs;
 mod group_offsets;
 mod groups;
+mod partitions;
 mod transactions;
 
 use std::collections::HashMap;
@@ -11,16 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::native::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeTopicsRequest,
-    MetadataRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
 };
-use corelog_protocol::{BrokerId, ErrorCode, IsolationLevel, Offset};
+use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
 
+pub use cluster::{ClusterDescription, ClusterStatus};
 pub use corelog_protocol::native::{
     BrokerInfo, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind,
     ConfigSource, ConfigType, CreatedTopic, DeleteUntil, GroupKind, GroupState, ListedGroup,
     ListedTransaction, MorePartitions, NewTopic, OffsetQuery, PartitionDescription,
-    ProducerDescription, TopicDescription, TopicSelector,
+    ProducerDescription, QuorumMember, RegisteredBroker, TopicDescription, TopicSelector,
 };
 pub use groups::{GroupDescription, GroupMember};
 pub use transactions::{TransactionDescription, TransactionFilter};
@@ -58,17 +60,6 @@ pub struct TopicListing {
     pub partitions: usize,
 }
 
-/// The cluster and its brokers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterDescription {
-    /// The cluster's id.
-    pub cluster_id: String,
-    /// The broker that decides about metadata, if there is one.
-    pub controller: Option<BrokerId>,
-    /// The brokers, by id.
-    pub brokers: Vec<BrokerInfo>,
-}
-
 impl Admin {
     /// Reads the settings and connects to the cluster, trying for up to `default.api.timeout.ms`.
     ///
@@ -98,7 +89,8 @@ impl Admin {
         }
     }
 
-    /// Creates topics. A success means that every shard of the broker serves the topic.
+    /// Creates topics. A success means that every shard of the broker that was asked serves the topic; the other brokers
+    /// do within a moment.
     ///
     /// # Errors
     /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole;
@@ -180,32 +172,7 @@ impl Admin {
         Ok(topics)
     }
 
-    /// Partitions, offsets and configuration of topics.
-    ///
-    /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole.
-    pub async fn describe_topics(
-        &self,
-        topics: &[&str],
-    ) -> Result<Vec<Result<TopicDescription, AdminError>>, AdminError> {
-        let request = DescribeTopicsRequest {
-            topics: Some(selectors(topics)),
-        };
-        let mut described = self
-            .call("describing topics", &request, Repeat::Harmless)
-            .await?
-            .topics;
-        topics
-            .iter()
-            .map(|topic| {
-                let answer = take_first(&mut described, |described| described.name == *topic)
-                    .ok_or_else(|| missing("describing topics", topic))?;
-                Ok(accept(answer.error, &answer.error_message, topic).map(|()| answer))
-            })
-            .collect()
-    }
-
-    /// Brings topics to more partitions, without loss. A success means that every shard of the broker serves them.
+    /// Brings topics to more partitions, without loss. A success means what it does of [`create_topics`](Self::create_topics).
     ///
     /// Producers and consumers that run notice them when they refresh their metadata, at the latest after
     /// `metadata.max.age.ms`. A record with a key may go to another partition than the earlier ones of its key: readers
@@ -253,26 +220,6 @@ impl Admin {
                 Ok(accept(answer.error, &answer.error_message, &topic.name))
             })
             .collect()
-    }
-
-    /// The cluster and its brokers.
-    ///
-    /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused.
-    pub async fn describe_cluster(&self) -> Result<ClusterDescription, AdminError> {
-        let request = MetadataRequest {
-            topics: Some(Vec::new()),
-        };
-        let response = self
-            .call("describing the cluster", &request, Repeat::Harmless)
-            .await?;
-        let mut brokers = response.brokers;
-        brokers.sort_by_key(|broker| broker.id);
-        Ok(ClusterDescription {
-            cluster_id: response.cluster_id,
-            controller: response.controller,
-            brokers,
-        })
     }
 
     /// Offsets by place or time. `None` means that no record is at or after the time asked for.

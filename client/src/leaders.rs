@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, ClusterImage, Node};
 use crate::connection::Request;
 use crate::error::{ConsumeError, words};
 use crate::record::TopicPartition;
+use crate::troubles::NO_LEADER;
 
 /// A request that names partitions, goes to their leader, and is answered partition by partition.
 pub(crate) trait Inquiry {
@@ -107,9 +108,12 @@ pub(crate) async fn ask_each<I: Inquiry>(
                     Err(ConsumeError::Timeout {
                         action: I::ACTION,
                         waited: start.elapsed(),
-                        reason: reasons
-                            .remove(partition)
-                            .unwrap_or_else(|| format!("{partition} has no known leader")),
+                        reason: reasons.remove(partition).unwrap_or_else(|| {
+                            match image.is_leaderless(partition) {
+                                true => format!("{partition}: {NO_LEADER}"),
+                                false => format!("{partition} has no known leader"),
+                            }
+                        }),
                     })
                 });
             }
@@ -218,11 +222,8 @@ async fn ask_leader<I: Inquiry>(
         .map(|asked| (asked.topic_id, asked.partition))
         .collect();
     let request = inquiry.request(asked);
-    let response = match cluster.node(node).await {
-        Ok(connection) => connection.call(&request).await,
-        Err(error) => Err(error.into()),
-    };
-    let response = match response {
+    let asking = async { cluster.node(node).await?.call(&request).await };
+    let response = match cluster.while_live(node.broker, asking).await {
         Ok(response) => response,
         Err(error) => {
             return names

@@ -106,6 +106,13 @@
 //! The client knows which core of which broker owns a partition and keeps one connection to each core that it needs, so that a
 //! record reaches its owner without a hop.
 //!
+//! # Several brokers
+//!
+//! One address in `bootstrap.servers` that answers is enough; name several, so that there is one while a broker is away. A broker
+//! that is dead or silent holds up its own partitions, and the groups and transactional ids that it coordinates. Readers go on with
+//! the other partitions, and records without a key go to those. Records that must go to it wait for `delivery.timeout.ms`, and take
+//! their part of `buffer.memory` meanwhile.
+//!
 //! # Where to look
 //!
 //! | for | see |
@@ -114,7 +121,7 @@
 //! | sending, and what became of it | the example `produce` |
 //! | hearing which partitions come and go | [`RebalanceListener`], the example `consume_in_a_group` |
 //! | state per key, committed by hand | the example `keyed_processing` |
-//! | topics, partitions, settings, groups, offsets | [`Admin`] |
+//! | topics, partitions, settings, groups, offsets, brokers, voters | [`Admin`] |
 //!
 //! # Inside
 //!
@@ -145,11 +152,12 @@ mod transform;
 mod troubles;
 
 pub use admin::{
-    Admin, BrokerInfo, ClusterDescription, ConfigChange, ConfigDescription, ConfigEntry,
-    ConfigResource, ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic, DeleteUntil,
-    GroupDescription, GroupKind, GroupMember, GroupState, ListedGroup, ListedTransaction,
-    MorePartitions, NewTopic, OffsetQuery, PartitionDescription, ProducerDescription,
-    TopicDescription, TopicListing, TopicSelector, TransactionDescription, TransactionFilter,
+    Admin, BrokerInfo, ClusterDescription, ClusterStatus, ConfigChange, ConfigDescription,
+    ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic,
+    DeleteUntil, GroupDescription, GroupKind, GroupMember, GroupState, ListedGroup,
+    ListedTransaction, MorePartitions, NewTopic, OffsetQuery, PartitionDescription,
+    ProducerDescription, QuorumMember, RegisteredBroker, TopicDescription, TopicListing,
+    TopicSelector, TransactionDescription, TransactionFilter,
 };
 pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_iso_duration};
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};

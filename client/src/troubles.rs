@@ -29,6 +29,10 @@ pub(crate) fn no_such_topic(name: &str) -> String {
     format!("{code}: there is no such topic; `corelog topic create {name}` makes it")
 }
 
+/// Why nothing goes on with a partition that has no leader, and what helps.
+pub(crate) const NO_LEADER: &str =
+    "LEADER_NOT_AVAILABLE: its broker is away; `corelog cluster describe` shows which one";
+
 #[derive(Default)]
 pub(crate) struct Troubles {
     /// Addresses at which nobody can be talked to.

@@ -361,6 +361,41 @@ fn frames_of_transactions_keep_their_bytes() {
 }
 
 #[test]
+fn frames_about_the_cluster_keep_their_bytes() {
+    use FrameKind::{Request, Response};
+    golden(
+        "describe_cluster_request.bin",
+        Request,
+        DescribeClusterRequest {},
+    );
+    golden(
+        "describe_cluster_response.bin",
+        Response,
+        samples::describe_cluster_response(),
+    );
+    golden(
+        "change_voter_request.bin",
+        Request,
+        samples::change_voter_request(),
+    );
+    golden(
+        "change_voter_response.bin",
+        Response,
+        samples::change_voter_response(),
+    );
+    golden(
+        "remove_broker_request.bin",
+        Request,
+        samples::remove_broker_request(),
+    );
+    golden(
+        "remove_broker_response.bin",
+        Response,
+        samples::remove_broker_response(),
+    );
+}
+
+#[test]
 fn a_produce_request_keeps_its_bytes() {
     let partitions = samples::produce_partitions();
     let encoded = frame_of(FrameKind::Request, &samples::produce_request(&partitions));

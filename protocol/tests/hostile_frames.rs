@@ -123,6 +123,12 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt::<DescribeProducersResponse>,
     attempt::<AbortTransactionRequest>,
     attempt::<AbortTransactionResponse>,
+    attempt::<DescribeClusterRequest>,
+    attempt::<DescribeClusterResponse>,
+    attempt::<ChangeVoterRequest>,
+    attempt::<ChangeVoterResponse>,
+    attempt::<RemoveBrokerRequest>,
+    attempt::<RemoveBrokerResponse>,
 ];
 
 fn all_metadata() -> Vec<Vec<u8>> {
@@ -192,6 +198,12 @@ fn all_metadata() -> Vec<Vec<u8>> {
         metadata_of(&samples::describe_producers_response()),
         metadata_of(&samples::abort_transaction_request()),
         metadata_of(&samples::abort_transaction_response()),
+        metadata_of(&DescribeClusterRequest {}),
+        metadata_of(&samples::describe_cluster_response()),
+        metadata_of(&samples::change_voter_request()),
+        metadata_of(&samples::change_voter_response()),
+        metadata_of(&samples::remove_broker_request()),
+        metadata_of(&samples::remove_broker_response()),
     ]
 }
 

@@ -96,6 +96,16 @@ fn every_message_round_trips() {
 }
 
 #[test]
+fn messages_about_the_cluster_round_trip() {
+    round_trips(DescribeClusterRequest {});
+    round_trips(samples::describe_cluster_response());
+    round_trips(samples::change_voter_request());
+    round_trips(samples::change_voter_response());
+    round_trips(samples::remove_broker_request());
+    round_trips(samples::remove_broker_response());
+}
+
+#[test]
 fn a_produce_request_is_read_in_place_and_splits_its_payload() {
     let partitions = samples::produce_partitions();
     let request = samples::produce_request(&partitions);

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use crate::runtime::Connection;
 
 /// The address at which a client has reached the broker, once its connection is served.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ReachedBy(OnceCell<String>);
 
 impl ReachedBy {

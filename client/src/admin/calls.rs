@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use corelog_protocol::native::{ApiKey, StableOffsetFetchRequest, StableOffsetFetchResponse};
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
 use super::Admin;
 use crate::backoff::Backoff;
-use crate::cluster::{Cluster, Node};
+use crate::cluster::{Cluster, Node, SILENCE};
 use crate::connection::{Request, name_of};
 use crate::coordinator::{Coordinator, FromCoordinator};
 use crate::error::{AdminError, ConnectionError, RequestError, words};
@@ -36,10 +37,8 @@ pub(super) trait Destination<R: Request> {
     ) -> impl Future<Output = Result<R::Response, RequestError>> + Send;
 }
 
-pub(super) struct AnyBroker {
-    /// How long the answer may take.
-    pub(super) within: Duration,
-}
+/// Any broker, and a second one if that is silent: for requests that only ask.
+struct AnyBroker;
 
 impl<R: Request> Destination<R> for AnyBroker {
     async fn ask(
@@ -48,14 +47,41 @@ impl<R: Request> Destination<R> for AnyBroker {
         request: &R,
         sent: &mut bool,
     ) -> Result<R::Response, RequestError> {
-        let connection = cluster.any().await?;
+        cluster.any().await?;
+        *sent = true;
+        cluster.call_any(request).await
+    }
+}
+
+/// The controller, through any broker.
+struct Controller {
+    /// How long the answer may take.
+    within: Duration,
+}
+
+impl<R: Request> Destination<R> for Controller {
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        request: &R,
+        sent: &mut bool,
+    ) -> Result<R::Response, RequestError> {
+        let mut connection = cluster.any().await?;
+        let image = cluster.image();
+        if image.has_others(connection.broker()) {
+            // A change cannot be taken back from a silent broker and given to another one; a question can.
+            cluster.refresh(image.version).await?;
+            connection = cluster.any().await?;
+        }
         *sent = true;
         connection.call_within(request, self.within).await
     }
 }
 
 /// Any shard of one broker.
-impl<R: Request<Response: FromCoordinator>> Destination<R> for BrokerId {
+pub(super) struct OneBroker(pub(super) BrokerId);
+
+impl<R: Request> Destination<R> for OneBroker {
     async fn ask(
         &self,
         cluster: &Cluster,
@@ -63,12 +89,27 @@ impl<R: Request<Response: FromCoordinator>> Destination<R> for BrokerId {
         sent: &mut bool,
     ) -> Result<R::Response, RequestError> {
         let node = Node {
-            broker: *self,
+            broker: self.0,
             shard: ShardId::default(),
         };
-        let connection = cluster.reach(node).await?;
-        *sent = true;
-        unless_it_passes::<R>(connection.call(request).await?)
+        let asking = async {
+            let connection = cluster.reach(node).await?;
+            *sent = true;
+            connection.call(request).await
+        };
+        cluster.while_live(self.0, asking).await
+    }
+}
+
+/// As [`OneBroker`], asked again while it refuses for the moment.
+impl<R: Request<Response: FromCoordinator>> Destination<R> for BrokerId {
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        request: &R,
+        sent: &mut bool,
+    ) -> Result<R::Response, RequestError> {
+        unless_it_passes::<R>(OneBroker(*self).ask(cluster, request, sent).await?)
     }
 }
 
@@ -135,12 +176,57 @@ impl Admin {
         request: &R,
         repeat: Repeat,
     ) -> Result<R::Response, AdminError> {
-        let within = match repeat {
-            Repeat::Harmless => self.settings.connection.request_timeout,
-            Repeat::Idempotent | Repeat::Harmful => self.settings.change_timeout(),
-        };
-        self.call_at(&AnyBroker { within }, action, request, repeat)
+        if repeat == Repeat::Harmless {
+            return self.call_at(&AnyBroker, action, request, repeat).await;
+        }
+        let within = self.settings.change_timeout();
+        self.call_at(&Controller { within }, action, request, repeat)
             .await
+    }
+
+    /// Asks all live brokers at once. Those that the others give up meanwhile are left out.
+    pub(super) async fn call_each<R: Request<Response: FromCoordinator>>(
+        &self,
+        action: &'static str,
+        request: &R,
+    ) -> Result<Vec<R::Response>, AdminError> {
+        let brokers = self.describe_cluster().await?.brokers;
+        let asking = brokers
+            .iter()
+            .map(|broker| self.call_live(broker.id, action, request));
+        let answers = try_join_all(asking).await?;
+        Ok(answers.into_iter().flatten().collect())
+    }
+
+    async fn call_live<R: Request<Response: FromCoordinator>>(
+        &self,
+        broker: BrokerId,
+        action: &'static str,
+        request: &R,
+    ) -> Result<Option<R::Response>, AdminError> {
+        let seen = self.cluster.image().version;
+        let given_up = async {
+            loop {
+                // The attempts to reach it refresh the metadata.
+                tokio::time::sleep(SILENCE).await;
+                let image = self.cluster.image();
+                if image.version > seen && !image.brokers.contains_key(&broker) {
+                    return;
+                }
+            }
+        };
+        let response = tokio::select! {
+            answer = self.call_at(&broker, action, request, Repeat::Harmless) => answer?,
+            () = given_up => return Ok(None),
+        };
+        match response.error() {
+            ErrorCode::None => Ok(Some(response)),
+            code => Err(AdminError::Broker {
+                broker: broker.to_string(),
+                code,
+                message: words(code, response.error_message()),
+            }),
+        }
     }
 
     /// As [`call`](Self::call), to somebody in particular.

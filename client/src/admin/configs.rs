@@ -1,10 +1,11 @@
 //! Settings of topics and brokers.
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
     AlterTopic, AlterTopicConfigsRequest, ConfigResourceDescription, DescribeConfigsRequest,
 };
+use corelog_protocol::{BrokerId, ErrorCode};
 
+use super::calls::OneBroker;
 use super::{
     Admin, ConfigChange, ConfigDescription, ConfigResource, ConfigResourceKind, Repeat, accept,
     missing,
@@ -53,11 +54,32 @@ impl Admin {
     ) -> Result<Vec<Result<Vec<ConfigDescription>, AdminError>>, AdminError> {
         const ACTION: &str = "describing settings";
         let mut described = Vec::with_capacity(resources.len());
-        for some in resources.chunks(DescribeConfigsRequest::MAX_RESOURCES) {
+        let is_broker = |resource: &ConfigResource| resource.kind == ConfigResourceKind::Broker;
+        let live = match resources.iter().any(is_broker) {
+            true => self.describe_cluster().await?.brokers,
+            false => Vec::new(),
+        };
+        // Each broker alone knows its settings. Of one that is not there, any says so.
+        let owner = |resource: &ConfigResource| -> Option<BrokerId> {
+            let mut ids = live.iter().map(|broker| broker.id);
+            let named = ids.find(|id| is_broker(resource) && id.to_string() == resource.name);
+            named.filter(|_| live.len() > 1)
+        };
+        let runs = resources.chunk_by(|one, next| owner(one) == owner(next));
+        let runs: Vec<&[ConfigResource]> = runs
+            .flat_map(|run| run.chunks(DescribeConfigsRequest::MAX_RESOURCES))
+            .collect();
+        for some in runs {
             let request = DescribeConfigsRequest {
                 resources: some.to_vec(),
             };
-            let response = self.call(ACTION, &request, Repeat::Harmless).await?;
+            let response = match owner(&some[0]).map(OneBroker) {
+                Some(owner) => {
+                    self.call_at(&owner, ACTION, &request, Repeat::Harmless)
+                        .await?
+                }
+                None => self.call(ACTION, &request, Repeat::Harmless).await?,
+            };
             // One that is asked about twice, for different settings, is told apart by the order alone.
             let mut answers = response.resources.into_iter();
             for resource in some {

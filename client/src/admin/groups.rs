@@ -67,32 +67,16 @@ pub struct GroupMember {
 }
 
 impl Admin {
-    /// All groups of the cluster, by name.
+    /// All groups of the cluster's live brokers, by name. Those of a broker that is away are missing until it is back.
     ///
     /// # Errors
     /// No answer within `default.api.timeout.ms` of a broker, or a request that is refused.
     pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, AdminError> {
-        const ACTION: &str = "listing groups";
-        let cluster = self.describe_cluster().await?;
+        let request = ListGroupsRequest {};
         let mut groups = BTreeMap::new();
-        for broker in cluster.brokers {
-            let request = ListGroupsRequest {};
-            let response = self
-                .call_at(&broker.id, ACTION, &request, Repeat::Harmless)
-                .await?;
-            if response.error != ErrorCode::None {
-                return Err(AdminError::Broker {
-                    broker: broker.id.to_string(),
-                    code: response.error,
-                    message: words(response.error, response.error_message),
-                });
-            }
-            groups.extend(
-                response
-                    .groups
-                    .into_iter()
-                    .map(|group| (group.group.clone(), group)),
-            );
+        for response in self.call_each("listing groups", &request).await? {
+            let listed = response.groups.into_iter();
+            groups.extend(listed.map(|group| (group.group.clone(), group)));
         }
         Ok(groups.into_values().collect())
     }

@@ -21,6 +21,9 @@ use crate::coordinator::{Coordinator, FromCoordinator};
 use crate::error::{AdminError, words};
 use crate::record::TopicPartition;
 
+/// The topic whose leaders are the coordinators.
+const TRANSACTION_STATE: &str = "__transaction_state";
+
 /// Transactional ids that are asked about at the same time: their coordinators are cores of brokers.
 const IDS_AT_ONCE: usize = 32;
 /// Partitions of one request: each may remember thousands of producers.
@@ -68,8 +71,8 @@ impl Admin {
     /// The transactional ids of the cluster, in order.
     ///
     /// # Errors
-    /// A pattern that is no regular expression, or no answer within `default.api.timeout.ms` of some coordinator: the
-    /// list is never short.
+    /// A pattern that is no regular expression, a coordinator whose broker is away, or no answer within
+    /// `default.api.timeout.ms` of some coordinator: the list is never short.
     pub async fn list_transactions(
         &self,
         filter: &TransactionFilter,
@@ -82,24 +85,19 @@ impl Admin {
             id_pattern: filter.id_pattern.clone(),
         };
         let mut listed = BTreeMap::new();
-        for broker in self.describe_cluster().await?.brokers {
-            let response = self
-                .call_at(
-                    &broker.id,
-                    "listing transactions",
-                    &request,
-                    Repeat::Harmless,
-                )
-                .await?;
-            if response.error != ErrorCode::None {
-                return Err(AdminError::Broker {
-                    broker: broker.id.to_string(),
-                    code: response.error,
-                    message: words(response.error, response.error_message),
-                });
-            }
+        for response in self.call_each("listing transactions", &request).await? {
             let transactions = response.transactions.into_iter();
             listed.extend(transactions.map(|it| (it.transactional_id.clone(), it)));
+        }
+        // Afterwards: a broker may have been left out while it was asked.
+        let coordinators = self.list_partitions(&[TRANSACTION_STATE]).await?;
+        let mut coordinators = coordinators.into_iter().flatten().flatten();
+        if let Some(away) = coordinators.find(|it| it.leader.is_none()) {
+            let partition = TopicPartition::new(TRANSACTION_STATE, away.partition);
+            let message = "the broker that coordinates its transactions is away; \
+                           `corelog cluster describe` shows which one";
+            let code = ErrorCode::CoordinatorNotAvailable;
+            return Err(refused(&partition, code, Some(message.to_owned())));
         }
         Ok(listed.into_values().collect())
     }

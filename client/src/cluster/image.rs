@@ -32,7 +32,7 @@ pub(crate) struct ClusterImage {
     /// Topics that were asked for and are not to be had, and why.
     pub(crate) missing: HashMap<Arc<str>, ErrorCode>,
     /// Where in the cluster's metadata log this picture was taken.
-    taken_at: (i32, i64),
+    pub(super) taken_at: (i32, i64),
 }
 
 #[derive(Clone, Debug)]
@@ -62,6 +62,24 @@ impl ClusterImage {
         self.topics
             .get(&partition.topic)
             .is_some_and(|topic| topic.partition(partition.partition).is_some())
+    }
+
+    /// True if the partition is known, and known to have no leader: its broker is away.
+    pub(crate) fn is_leaderless(&self, partition: &TopicPartition) -> bool {
+        let topic = self.topics.get(&partition.topic);
+        let known = topic.and_then(|topic| topic.partition(partition.partition));
+        known.is_some_and(|known| known.leader.is_none())
+    }
+
+    /// True if some partition of the topics that were asked for has no leader.
+    pub(crate) fn has_leaderless(&self) -> bool {
+        let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        partitions.any(|partition| partition.leader.is_none())
+    }
+
+    /// True if the cluster has another live broker than this one.
+    pub(crate) fn has_others(&self, broker: BrokerId) -> bool {
+        self.brokers.keys().any(|other| *other != broker)
     }
 
     /// The picture after a broker's answer. An answer older than this picture only counts as a look: a broker that lags
@@ -106,7 +124,7 @@ impl Topic {
         self.partitions.get(usize::try_from(index.get()).ok()?)
     }
 
-    fn read(name: Arc<str>, topic: TopicMetadata, known: Option<&Arc<Self>>) -> Self {
+    pub(crate) fn read(name: Arc<str>, topic: TopicMetadata, known: Option<&Arc<Self>>) -> Self {
         let known = known.filter(|known| known.id == topic.id);
         let mut partitions = topic.partitions;
         partitions.sort_by_key(|partition| partition.index);

@@ -3,16 +3,17 @@
 //! A connection is opened when first asked for and again after it ended; only one attempt per address is under way, and
 //! attempts back off. Metadata is an immutable image that is replaced as a whole: readers never wait.
 
+mod any_broker;
 mod image;
 mod slot;
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use corelog_protocol::ErrorCode;
-use corelog_protocol::native::{MetadataRequest, TopicSelector};
-use rand::seq::SliceRandom;
+use corelog_protocol::native::{ApiVersionsRequest, MetadataRequest, TopicSelector};
+use corelog_protocol::{BrokerId, ErrorCode, ShardId};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -20,7 +21,7 @@ pub(crate) use image::{ClusterImage, Node, Topic};
 
 use crate::backoff::Backoff;
 use crate::config::ConnectionSettings;
-use crate::connection::{Connection, Dial, Request};
+use crate::connection::{Connection, Dial};
 use crate::error::{ConnectError, ConnectionError, RequestError};
 use crate::troubles::{Troubles, no_such_topic};
 use slot::ConnectionSlot;
@@ -29,11 +30,21 @@ use slot::ConnectionSlot;
 const LOOKS_FOR_TOPICS: usize = 3;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(300);
 
+/// A live broker answers sooner, as a rule. After that it is worth asking the others about it.
+pub(crate) const SILENCE: Duration = Duration::from_secs(1);
+
+/// A broker that answers nothing for so long counts as away. Without a controller, nobody else would say so.
+const AWAY_AFTER: Duration = Duration::from_secs(5);
+
+/// After so many refreshes that brought no news, the next ones ask another broker: this one may be cut off from the
+/// controller.
+const LOOKS_WITHOUT_NEWS: u32 = 10;
+
 pub(crate) struct Cluster {
     settings: ConnectionSettings,
     image: RwLock<Arc<ClusterImage>>,
-    /// Held during a refresh, so that many who want news share one request.
-    refreshing: tokio::sync::Mutex<()>,
+    /// Held during a refresh, so that many who want news share one request. Counts the last refreshes that brought none.
+    refreshing: tokio::sync::Mutex<u32>,
     /// The topics that a refresh asks for.
     topics: Mutex<BTreeSet<Arc<str>>>,
     /// For metadata and admin requests: any shard of any broker, apart from the connections that carry records.
@@ -53,7 +64,7 @@ impl Cluster {
             control: ConnectionSlot::new(settings.reconnect_backoff),
             settings,
             image: RwLock::new(Arc::new(ClusterImage::default())),
-            refreshing: tokio::sync::Mutex::new(()),
+            refreshing: tokio::sync::Mutex::new(0),
             topics: Mutex::new(BTreeSet::new()),
             nodes: Mutex::new(HashMap::new()),
             troubles: Troubles::default(),
@@ -125,7 +136,7 @@ impl Cluster {
 
     /// Fetches metadata, unless someone else has brought an image newer than version `seen` meanwhile.
     pub(crate) async fn refresh(&self, seen: u64) -> Result<Arc<ClusterImage>, RequestError> {
-        let _one_at_a_time = self.refreshing.lock().await;
+        let mut without_news = self.refreshing.lock().await;
         let current = self.image();
         if current.version > seen {
             return Ok(current);
@@ -137,11 +148,16 @@ impl Cluster {
                 .map(|name| TopicSelector::Name(name.to_string()))
                 .collect()
         };
-        let response = self
-            .call_any(&MetadataRequest {
-                topics: Some(topics),
-            })
-            .await?;
+        let request = MetadataRequest {
+            topics: Some(topics),
+        };
+        let (response, broker) = self.ask_any(&request).await?;
+        let taken_at = (response.metadata_epoch, response.metadata_offset);
+        *without_news = match taken_at.cmp(&current.taken_at) {
+            Ordering::Greater => 0,
+            Ordering::Equal => *without_news + 1,
+            Ordering::Less => LOOKS_WITHOUT_NEWS,
+        };
         let image = Arc::new(current.updated(response));
         debug!(
             version = image.version,
@@ -151,47 +167,11 @@ impl Cluster {
         );
         self.forget_brokers_not_in(&image);
         *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&image);
+        if *without_news >= LOOKS_WITHOUT_NEWS {
+            *without_news = 0;
+            self.turn_from(broker).await;
+        }
         Ok(image)
-    }
-
-    /// Sends a request to any broker.
-    pub(crate) async fn call_any<R: Request>(
-        &self,
-        request: &R,
-    ) -> Result<R::Response, RequestError> {
-        self.any().await?.call(request).await
-    }
-
-    /// A connection to any broker.
-    pub(crate) async fn any(&self) -> Result<Connection, ConnectionError> {
-        let image = self.image();
-        let mut dials: Vec<Dial> = image
-            .brokers
-            .values()
-            .map(|broker| Dial {
-                address: address_of(&broker.host, broker.port),
-                cluster_id: Some(image.cluster_id.clone()),
-                broker: Some(broker.id),
-                shard: None,
-            })
-            .collect();
-        let known: BTreeSet<String> = dials.iter().map(|dial| dial.address.clone()).collect();
-        dials.extend(
-            self.settings
-                .bootstrap_servers
-                .iter()
-                .filter(|server| !known.contains(*server))
-                .map(|server| Dial {
-                    address: server.clone(),
-                    cluster_id: image.known_cluster_id(),
-                    broker: None,
-                    shard: None,
-                }),
-        );
-        dials.shuffle(&mut rand::rng());
-        self.control
-            .get(&dials, &self.settings, &self.troubles)
-            .await
     }
 
     /// Resolves once the connection for metadata has ended, at once if the last attempt to open it failed.
@@ -226,14 +206,55 @@ impl Cluster {
         slot.get(&[dial], &self.settings, &self.troubles).await
     }
 
-    /// As [`node`](Self::node), of a broker that may be younger than this client's metadata.
+    /// As [`node`](Self::node), of a broker that may be younger than this client's metadata, or have moved.
     pub(crate) async fn reach(&self, node: Node) -> Result<Connection, RequestError> {
-        match self.node(node).await {
-            Err(ConnectionError::UnknownBroker { .. }) => {
-                self.refresh(self.image().version).await?;
-                Ok(self.node(node).await?)
+        let seen = self.image();
+        let error = match self.node(node).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => error,
+        };
+        if seen.brokers.contains_key(&node.broker) && !seen.has_others(node.broker) {
+            return Err(error.into()); // there is nobody else to ask
+        }
+        let image = self.refresh(seen.version).await?;
+        if image.brokers.get(&node.broker) == seen.brokers.get(&node.broker) {
+            return Err(error.into());
+        }
+        Ok(self.node(node).await?)
+    }
+
+    /// Whether a broker answers now.
+    pub(crate) async fn answers(&self, broker: BrokerId) -> bool {
+        let shard = ShardId::default();
+        let asking = async {
+            let connection = self.reach(Node { broker, shard }).await?;
+            connection.call(&ApiVersionsRequest {}).await
+        };
+        let answer = tokio::time::timeout(AWAY_AFTER, self.while_live(broker, asking)).await;
+        matches!(answer, Ok(Ok(_)))
+    }
+
+    /// Waits for what a broker is to do, unless it is silent until the others have given it up.
+    pub(crate) async fn while_live<T>(
+        &self,
+        broker: BrokerId,
+        work: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let given_up = async {
+            loop {
+                tokio::time::sleep(SILENCE).await;
+                let seen = self.image();
+                if seen.has_others(broker)
+                    && let Ok(image) = self.refresh(seen.version).await
+                    && !image.brokers.contains_key(&broker)
+                {
+                    return ConnectionError::UnknownBroker { broker };
+                }
             }
-            connected => Ok(connected?),
+        };
+        tokio::select! {
+            done = work => done,
+            error = given_up => Err(error.into()),
         }
     }
 

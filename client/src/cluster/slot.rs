@@ -1,5 +1,10 @@
 //! The place of one connection: opened when first asked for, and again after it ended.
 
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::debug;
@@ -9,6 +14,9 @@ use crate::config::{BackoffSettings, ConnectionSettings};
 use crate::connection::{Connection, Dial, dial};
 use crate::error::ConnectionError;
 use crate::troubles::Troubles;
+
+/// How long an address has for itself before the next one is dialled too: a silent broker holds nobody up for longer.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 pub(super) struct ConnectionSlot {
     state: Mutex<State>,
@@ -54,39 +62,74 @@ impl ConnectionSlot {
             tokio::time::sleep_until(not_before).await;
         }
         let addresses = || dials.iter().map(|dial| dial.address.as_str());
-        let mut last: Option<ConnectionError> = None;
-        for candidate in dials {
-            match dial(candidate, settings).await {
-                Ok((connection, hello)) => {
-                    debug!(
-                        address = candidate.address,
-                        broker = %hello.broker_id,
-                        shard = %hello.shard,
-                        "connected"
-                    );
-                    troubles.reached(addresses(), &candidate.address);
-                    state.connection = Some(connection.clone());
-                    state.backoff.reset();
-                    state.not_before = None;
-                    return Ok(connection);
-                }
-                Err(error) => {
-                    debug!(address = candidate.address, %error, "not connected");
-                    // One that is gone for a moment is worth another attempt, whoever else is the wrong one.
-                    if error.is_retriable() || !last.as_ref().is_some_and(|it| it.is_retriable()) {
-                        last = Some(error);
-                    }
-                }
+        let last = match dial_any(dials, settings).await {
+            Ok(connection) => {
+                troubles.reached(addresses(), connection.address());
+                state.connection = Some(connection.clone());
+                state.backoff.reset();
+                state.not_before = None;
+                return Ok(connection);
             }
-        }
+            Err(last) => last,
+        };
         let wait = state.backoff.next_wait();
         state.not_before = Some(Instant::now() + wait);
-        let last = last.expect("there is always somebody to dial");
         // Before a cluster was found, such an error ends the client, which tells it.
         if last.is_retriable() || dials.iter().any(|dial| dial.cluster_id.is_some()) {
             troubles.unreachable(addresses(), &last);
         }
         Err(last)
+    }
+
+    /// A connection to another broker than `left`, which takes the place of one to that. Where none of `others` answers,
+    /// all stays as it is.
+    pub(super) async fn leave(
+        &self,
+        left: BrokerId,
+        others: &[Dial],
+        settings: &ConnectionSettings,
+    ) -> Result<Connection, ConnectionError> {
+        let is_another = |it: &Connection| it.is_open() && it.broker() != left;
+        if let Some(connection) = self.current().await.filter(is_another) {
+            return Ok(connection);
+        }
+        // Without the lock: the broker that is left may only be slow, and the others gone.
+        let connection = dial_any(others, settings).await?;
+        self.state.lock().await.connection = Some(connection.clone());
+        Ok(connection)
+    }
+}
+
+/// A connection to the first of `dials` that answers. Each begins when one before it has failed, or has had its head start.
+async fn dial_any(
+    dials: &[Dial],
+    settings: &ConnectionSettings,
+) -> Result<Connection, ConnectionError> {
+    let mut waiting = dials.iter();
+    let mut under_way = FuturesUnordered::new();
+    let mut last: Option<ConnectionError> = None;
+    loop {
+        if let Some(next) = waiting.next() {
+            under_way.push(async move { (next, dial(next, settings).await) });
+        }
+        let ended = tokio::select! {
+            ended = under_way.next() => ended,
+            () = tokio::time::sleep(HEAD_START), if waiting.len() > 0 => continue,
+        };
+        match ended {
+            Some((Dial { address, .. }, Ok((connection, hello)))) => {
+                debug!(address, broker = %hello.broker_id, shard = %hello.shard, "connected");
+                return Ok(connection);
+            }
+            Some((Dial { address, .. }, Err(error))) => {
+                debug!(address, %error, "not connected");
+                // One that is gone for a moment is worth another attempt, whoever else is the wrong one.
+                if error.is_retriable() || !last.as_ref().is_some_and(|it| it.is_retriable()) {
+                    last = Some(error);
+                }
+            }
+            None => return Err(last.expect("there is always somebody to dial")),
+        }
     }
 }
 

@@ -74,6 +74,7 @@ async fn open(
         }
     };
     check_peer(dial, &answer)?;
+    connection.shared().broker.get_or_init(|| answer.broker_id);
     connection.set_send_limits(FrameLimits {
         max_metadata: answer.max_frame_metadata,
         max_payload: answer.max_frame_payload,

@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use corelog_protocol::BrokerId;
 use corelog_protocol::native::{
     ApiKey, EncodeMessage, Encoder, Frame, FrameKind, FrameLimits, GoodbyePush, Message,
 };
@@ -54,6 +55,8 @@ impl Drop for CloseOnDrop {
 /// What the two tasks and the handles share.
 struct Shared {
     address: String,
+    /// Who answered the Hello.
+    broker: OnceLock<BrokerId>,
     request_timeout: Duration,
     /// Knows what the broker accepts, once its Hello came.
     encoder: Mutex<Encoder>,
@@ -86,6 +89,7 @@ impl Connection {
     fn start(socket: tokio::net::TcpStream, address: String, request_timeout: Duration) -> Self {
         let shared = Arc::new(Shared {
             address,
+            broker: OnceLock::new(),
             request_timeout,
             encoder: Mutex::new(Encoder::default()),
             outgoing: Mutex::new(VecDeque::new()),
@@ -123,6 +127,12 @@ impl Connection {
     /// The `host:port` this connection was dialled with.
     pub(crate) fn address(&self) -> &str {
         &self.shared().address
+    }
+
+    /// The broker at the other end.
+    pub(crate) fn broker(&self) -> BrokerId {
+        let broker = self.shared().broker.get();
+        *broker.expect("a connection is given out after its Hello")
     }
 
     /// False once the connection has ended.

@@ -110,5 +110,8 @@ pub(crate) fn name_of(api: ApiKey) -> &'static str {
         ApiKey::DescribeTransactions => "DescribeTransactions",
         ApiKey::DescribeProducers => "DescribeProducers",
         ApiKey::AbortTransaction => "AbortTransaction",
+        ApiKey::DescribeCluster => "DescribeCluster",
+        ApiKey::ChangeVoter => "ChangeVoter",
+        ApiKey::RemoveBroker => "RemoveBroker",
     }
 }

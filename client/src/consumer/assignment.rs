@@ -435,7 +435,9 @@ impl Assignment {
                 })
             });
             state.route = route;
-            complete &= route.is_some() || !matches!(state.target, Target::At { .. });
+            complete &= route.is_some()
+                || !matches!(state.target, Target::At { .. })
+                || image.is_leaderless(partition);
         }
         complete
     }
@@ -464,11 +466,19 @@ impl Assignment {
         }
     }
 
-    /// True if a partition that is read has no known leader.
-    pub(super) fn lacks_routes(&self) -> bool {
-        self.partitions
-            .values()
-            .any(|state| state.route.is_none() && matches!(state.target, Target::At { .. }))
+    /// True if a partition that is read has no route, and is not known to be without a leader.
+    pub(super) fn lacks_routes(&self, image: &ClusterImage) -> bool {
+        self.partitions.iter().any(|(partition, state)| {
+            state.route.is_none()
+                && matches!(state.target, Target::At { .. })
+                && !image.is_leaderless(partition)
+        })
+    }
+
+    /// The partitions whose brokers are away.
+    pub(super) fn leaderless(&self, image: &ClusterImage) -> Vec<TopicPartition> {
+        let all = self.partitions.keys();
+        all.filter(|it| image.is_leaderless(it)).cloned().collect()
     }
 
     /// Every node that leads a partition which can be fetched.

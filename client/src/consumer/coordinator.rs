@@ -1,4 +1,7 @@
 //! Keeps the assignment workable: looks up positions and leaders, and starts a fetcher per node that leads a partition.
+//!
+//! Partitions that are known to have no leader stand aside, so that they hold up no others: until they have one, the
+//! metadata only grows old sooner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +19,7 @@ use crate::error::ConsumeError;
 use crate::leaders::check_exists;
 use crate::offsets::positions_each;
 use crate::record::TopicPartition;
+use crate::troubles::NO_LEADER;
 
 /// How long one round of looking up positions may take before seeks that came meanwhile have their turn.
 const LOOK_UP_ROUND: Duration = Duration::from_secs(1);
@@ -24,18 +28,20 @@ const LOOK_UP_ROUND: Duration = Duration::from_secs(1);
 pub(super) async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings.connection;
     let mut backoff = Backoff::new(settings.retry_backoff);
+    let started = Instant::now();
     let mut refreshed: Option<Instant> = None;
     loop {
         let found = look_up_positions(&shared).await;
-        let stale = refreshed.map_or_else(Instant::now, |at| at + settings.metadata_max_age);
-        let routed = find_leaders(&shared, stale, &mut refreshed).await;
+        // A leader that gave no position may have been given up by the other brokers.
+        let is_old = !found || Instant::now() >= refreshed.unwrap_or(started) + max_age(&shared);
+        let routed = find_leaders(&shared, is_old, &mut refreshed).await;
         let nodes = shared.assignment().nodes();
         shared.start_fetchers(&nodes, |node| {
             tokio::spawn(fetcher::run(node, Arc::clone(&shared))).abort_handle()
         });
         if found && routed {
             backoff.reset();
-            let stale = refreshed.unwrap_or_else(Instant::now) + settings.metadata_max_age;
+            let stale = refreshed.unwrap_or(started) + max_age(&shared);
             tokio::select! {
                 () = shared.attention.notified() => {}
                 () = tokio::time::sleep_until(stale) => {}
@@ -46,9 +52,21 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
+/// How long metadata is good.
+fn max_age(shared: &Shared) -> Duration {
+    let settings = &shared.settings.connection;
+    let image = shared.cluster.image();
+    match image.has_leaderless() && !shared.assignment().leaderless(&image).is_empty() {
+        true => settings.retry_backoff.max.min(settings.metadata_max_age),
+        false => settings.metadata_max_age,
+    }
+}
+
 /// Asks the leaders for positions that are given by place or time. True if none is left to ask for.
 async fn look_up_positions(shared: &Arc<Shared>) -> bool {
-    let seeking = shared.assignment().seeking();
+    let mut seeking = shared.assignment().seeking();
+    let image = shared.cluster.image();
+    seeking.retain(|(partition, ..)| !image.is_leaderless(partition));
     if seeking.is_empty() {
         return true;
     }
@@ -86,17 +104,12 @@ async fn look_up_positions(shared: &Arc<Shared>) -> bool {
 }
 
 /// Points the partitions at their leaders, with new metadata where the present one is old or has proved wrong. True if
-/// every partition that is read has one.
-async fn find_leaders(
-    shared: &Arc<Shared>,
-    stale: Instant,
-    refreshed: &mut Option<Instant>,
-) -> bool {
+/// every partition that is read has one, or is known to have none.
+async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option<Instant>) -> bool {
     let settings = &shared.settings.connection;
     let image = shared.cluster.image();
-    let old = Instant::now() >= stale && refreshed.is_some();
-    if !old {
-        if !shared.assignment().lacks_routes() {
+    if !is_old {
+        if !shared.assignment().lacks_routes(&image) {
             return true;
         }
         let routed = {
@@ -117,6 +130,10 @@ async fn find_leaders(
             *refreshed = Some(Instant::now());
             let routed = shared.assignment().route(&image);
             report_missing(shared, &image);
+            let leaderless = shared.assignment().leaderless(&image);
+            for partition in leaderless {
+                shared.cluster.troubles().refused(&partition, &NO_LEADER);
+            }
             shared.changed();
             routed
         }

@@ -111,8 +111,8 @@ pub enum ConnectionError {
         /// The limit it exceeds.
         reason: String,
     },
-    /// The cluster's metadata names no such broker.
-    #[error("broker {broker} is not in the cluster's metadata")]
+    /// The cluster's metadata names no such broker: it has stopped, or was never there.
+    #[error("broker {broker} is not among the cluster's live brokers")]
     UnknownBroker {
         /// The broker wanted.
         broker: BrokerId,

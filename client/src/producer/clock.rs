@@ -106,6 +106,7 @@ fn sweep(shared: &Arc<Shared>, now: Instant) {
     if shared.memory.in_use() == 0 {
         return;
     }
+    shared.ask_about_silent_brokers();
     let Some(opened) = now.checked_sub(shared.settings.delivery_timeout) else {
         return;
     };

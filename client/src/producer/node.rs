@@ -1,7 +1,7 @@
 //! Sends what the lanes of one (broker, shard) hold: one task per node, several requests under way.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -38,6 +38,8 @@ pub(super) struct NodeQueue {
     pub(super) node: Node,
     ready: Mutex<VecDeque<Arc<Lane>>>,
     wake: Notify,
+    /// While an answer or a connection is waited for, one more than the clock's looks since the last one came; else 0.
+    silence: AtomicU32,
 }
 
 impl NodeQueue {
@@ -46,6 +48,7 @@ impl NodeQueue {
             node,
             ready: Mutex::new(VecDeque::new()),
             wake: Notify::new(),
+            silence: AtomicU32::new(0),
         }
     }
 
@@ -53,6 +56,22 @@ impl NodeQueue {
     pub(super) fn push(&self, lane: Arc<Lane>) {
         self.ready().push_back(lane);
         self.wake.notify_one();
+    }
+
+    /// Counts a look of the clock. True if the node has owed an answer since the look before the last.
+    pub(super) fn is_silent(&self) -> bool {
+        let relaxed = Ordering::Relaxed;
+        let count = |looks: u32| (looks > 0).then(|| looks.saturating_add(1));
+        let before = self.silence.fetch_update(relaxed, relaxed, count);
+        before.is_ok_and(|looks| looks > 2)
+    }
+
+    fn waits(&self) {
+        self.silence.fetch_max(1, Ordering::Relaxed);
+    }
+
+    fn waited(&self) {
+        self.silence.store(0, Ordering::Relaxed);
     }
 
     /// True if a lane of this node waits; those that have moved are passed on.
@@ -118,6 +137,7 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
             connection = None;
         }
         while under_way.len() < shared.settings.max_in_flight && queue.has_lanes() {
+            queue.waits();
             let open = match &connection {
                 Some(open) => open,
                 None => match shared.cluster.node(queue.node).await {
@@ -133,14 +153,44 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
                 under_way.push(send(open, shipped, &shared));
             }
         }
+        match under_way.is_empty() {
+            true => queue.waited(),
+            false => queue.waits(),
+        }
         tokio::select! {
             biased;
             Some(answer) = under_way.next(), if !under_way.is_empty() => {
+                queue.waited();
                 settle(answer, &queue, &shared);
             }
             () = queue.wake.notified(), if under_way.len() < shared.settings.max_in_flight => {}
+            () = ended_among_several(connection.as_ref(), &shared), if under_way.is_empty() => {
+                connection = look_for(&queue, &shared).await;
+            }
         }
     }
+}
+
+/// Resolves once the connection has ended, if there are other brokers to turn to.
+async fn ended_among_several(connection: Option<&Connection>, shared: &Shared) {
+    match connection.filter(|it| shared.cluster.image().has_others(it.broker())) {
+        Some(connection) => connection.ended().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// A connection has ended while there was nothing to send. If its broker is gone, that must be known before the next
+/// record without a key is given to one of its partitions.
+async fn look_for(queue: &Arc<NodeQueue>, shared: &Shared) -> Option<Connection> {
+    queue.waits();
+    while !queue.has_lanes() {
+        match shared.cluster.node(queue.node).await {
+            Ok(connection) => return Some(connection),
+            Err(ConnectionError::UnknownBroker { .. }) => break,
+            Err(_) => shared.want_metadata(),
+        }
+    }
+    None
 }
 
 /// Takes the batches of the lanes that are ready, up to `max.request.size` and to what the broker accepts in a frame.

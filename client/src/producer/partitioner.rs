@@ -83,16 +83,18 @@ pub(super) fn choose(
     {
         return Ok(fixed(index));
     }
-    let (turn, by) = match settings.partitioner {
-        Partitioner::Sticky => (topic.sticky.load(Ordering::Relaxed), Rule::Sticky),
+    Ok(match settings.partitioner {
+        Partitioner::Sticky => Choice {
+            index: topic.or_led(topic.sticky.load(Ordering::Relaxed) as usize % count),
+            by: Rule::Sticky,
+        },
         Partitioner::RoundRobin => {
             let turn = topic.next_round.load(Ordering::Relaxed);
-            (turn, Rule::RoundRobin(turn))
+            Choice {
+                index: topic.in_turn(turn as usize),
+                by: Rule::RoundRobin(turn),
+            }
         }
-    };
-    Ok(Choice {
-        index: turn as usize % count,
-        by,
     })
 }
 
@@ -112,7 +114,7 @@ fn of_key(key: &[u8], hash: KeyHash, count: usize) -> Option<usize> {
     }
 }
 
-/// Moves the sticky partition on, to any other one that has a leader.
+/// Moves the sticky partition on, to any other one that has a leader, if there is one.
 pub(super) fn move_on(topic: &TopicLanes, from: usize) -> usize {
     let count = topic.lanes.len();
     if count == 1 {
@@ -122,7 +124,7 @@ pub(super) fn move_on(topic: &TopicLanes, from: usize) -> usize {
     let index = (0..count)
         .map(|step| (start + step) % count)
         .find(|index| *index != from && topic.lanes[*index].has_route())
-        .unwrap_or(start);
+        .unwrap_or_else(|| topic.or_led(start));
     topic.sticky.store(
         u32::try_from(index).expect("partition counts are i32 on the wire"),
         Ordering::Relaxed,

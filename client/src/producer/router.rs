@@ -13,7 +13,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings.connection;
     let mut backoff = Backoff::new(settings.retry_backoff);
     loop {
-        let stale = Instant::now() + settings.metadata_max_age;
+        // Nobody tells when a broker is back, and until it is known its partitions get no records without a key.
+        let max_age = match shared.cluster.image().has_leaderless() {
+            true => settings.retry_backoff.max.min(settings.metadata_max_age),
+            false => settings.metadata_max_age,
+        };
+        let stale = Instant::now() + max_age;
         tokio::select! {
             () = shared.metadata_wanted.notified() => {}
             // With nothing to send, nobody would find out before the next record that the brokers are gone.

@@ -22,6 +22,7 @@ use super::transaction::Transactions;
 use crate::cluster::{Cluster, ClusterImage, Node, Topic};
 use crate::config::ProducerSettings;
 use crate::record::TopicPartition;
+use crate::troubles::NO_LEADER;
 
 /// Numbers the producers of this process.
 static PRODUCERS: AtomicU64 = AtomicU64::new(0);
@@ -71,6 +72,10 @@ pub(super) struct TopicLanes {
     /// The partition that records without a key go to at the moment.
     pub(super) sticky: AtomicU32,
     pub(super) next_round: AtomicU32,
+    /// The partitions that have a leader, in order; read only while `are_some_led`.
+    led: RwLock<Vec<usize>>,
+    /// Some partitions have a leader, and some have none.
+    are_some_led: AtomicBool,
     replaced: AtomicBool,
 }
 
@@ -88,6 +93,36 @@ impl TopicLanes {
     /// True if these are the lanes for this topic. Metadata of before partitions were added has fewer.
     fn fits(&self, topic: &Topic) -> bool {
         self.id == topic.id && self.lanes.len() >= topic.partitions.len()
+    }
+
+    /// The partition whose turn it is. Those without a leader are passed over, unless none has one.
+    #[inline]
+    pub(super) fn in_turn(&self, turn: usize) -> usize {
+        if self.are_some_led.load(Ordering::Relaxed) {
+            let led = self.led.read().unwrap_or_else(PoisonError::into_inner);
+            if !led.is_empty() {
+                return led[turn % led.len()];
+            }
+        }
+        turn % self.lanes.len()
+    }
+
+    /// This partition, or another one if it has no leader and that has.
+    #[inline]
+    pub(super) fn or_led(&self, index: usize) -> usize {
+        match self.are_some_led.load(Ordering::Relaxed) && !self.lanes[index].has_route() {
+            true => self.in_turn(index),
+            false => index,
+        }
+    }
+
+    fn note_leaders(&self, topic: &Topic) {
+        let partitions = topic.partitions.iter().take(self.lanes.len()).enumerate();
+        let led = partitions.filter_map(|(index, it)| it.leader.map(|_| index));
+        let led: Vec<usize> = led.collect();
+        let are_some_led = !led.is_empty() && led.len() < self.lanes.len();
+        *self.led.write().unwrap_or_else(PoisonError::into_inner) = led;
+        self.are_some_led.store(are_some_led, Ordering::Relaxed);
     }
 
     /// The lane of a partition, if the topic is known to have it.
@@ -204,6 +239,18 @@ impl Shared {
         self.metadata_wanted.notify_one();
     }
 
+    /// A broker that owes answers may have been given up by the others, who then know that its partitions have no leader.
+    pub(super) fn ask_about_silent_brokers(&self) {
+        let image = self.cluster.image();
+        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        for (node, queue) in nodes.iter() {
+            let is_listed = image.brokers.contains_key(&node.broker);
+            if queue.is_silent() && is_listed && image.has_others(node.broker) {
+                self.want_metadata();
+            }
+        }
+    }
+
     pub(super) fn has_leaderless_lanes(&self) -> bool {
         !self.leaderless().is_empty()
     }
@@ -250,6 +297,8 @@ impl Shared {
             lanes,
             sticky: AtomicU32::new(0),
             next_round: AtomicU32::new(0),
+            led: RwLock::default(),
+            are_some_led: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
         });
         topics.insert(Arc::clone(&topic.name), Arc::clone(&lanes));
@@ -270,12 +319,17 @@ impl Shared {
         // Not within the loop's head, where the lock would be held to the loop's end.
         let leaderless = std::mem::take(&mut *self.leaderless());
         for lane in leaderless {
+            if image.is_leaderless(lane.partition()) {
+                let troubles = self.cluster.troubles();
+                troubles.refused(lane.partition(), &NO_LEADER);
+            }
             lane.unlist();
             self.list(&lane);
         }
     }
 
     fn route_topic(self: &Arc<Self>, lanes: &TopicLanes, topic: &Topic) {
+        lanes.note_leaders(topic);
         for (lane, partition) in lanes.lanes.iter().zip(&topic.partitions) {
             lane.set_route(partition.leader.map(|node| Route {
                 queue: self.node_queue(node),

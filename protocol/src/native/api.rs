@@ -39,6 +39,12 @@ api_keys! {
     CreatePartitions = 9,
     /// Settings of topics and brokers, where they come from and what they mean.
     DescribeConfigs = 10,
+    /// All brokers, the fenced ones too, and the quorum.
+    DescribeCluster = 12,
+    /// Gives a member of the quorum a vote, or takes it away.
+    ChangeVoter = 13,
+    /// Has the cluster forget a broker that is gone for good.
+    RemoveBroker = 14,
     /// Appends record batches.
     Produce = 16,
     /// Reads record batches.

@@ -1,6 +1,7 @@
 //! One message of every kind, with every optional part present. Shared by the tests of messages.
 #![allow(dead_code, unused_imports, reason = "each test takes what it needs")]
 
+mod cluster;
 mod groups;
 mod transactions;
 
@@ -10,6 +11,7 @@ use corelog_protocol::{
     ProducerEpoch, ProducerId, ShardId, Timestamp, TopicId,
 };
 
+pub(crate) use cluster::*;
 pub(crate) use groups::*;
 pub(crate) use transactions::*;
 

@@ -87,7 +87,10 @@ fn settings(
             }
             Err(Refusal::new(
                 ErrorCode::InvalidRequest,
-                format!("this is broker {id}, which does not know the settings of broker `{name}`"),
+                format!(
+                    "this is broker {id}, which does not know the settings of broker `{name}`: \
+                     only a broker that runs tells its own"
+                ),
             ))
         }
     }

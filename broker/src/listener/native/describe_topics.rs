@@ -1,4 +1,4 @@
-//! DescribeTopics: configuration from the image, offsets and sizes from the partitions.
+//! DescribeTopics: configuration from the image, offsets and sizes from the partitions that this broker leads.
 
 use corelog_protocol::native::messages::{
     ConfigEntry, ConfigSource, DescribeTopicsRequest, DescribeTopicsResponse, PartitionDescription,
@@ -48,7 +48,10 @@ async fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) ->
                 topic_id: topic.id,
                 partition: index,
             };
-            let outcome = router.describe(topic_partition).await;
+            let outcome = match partition.leader == Some(router.broker_id()) {
+                true => Some(router.describe(topic_partition).await),
+                false => None,
+            };
             describe_partition(image, topic, (index, partition), outcome)
         })
         .buffered(CONCURRENT_PARTITIONS)
@@ -65,16 +68,16 @@ async fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) ->
     }
 }
 
-/// Offsets are zero where the partition could not be asked: it is being opened, or its log
-/// directory failed.
+/// Offsets are zero where the partition could not be asked: another broker leads it, it is being
+/// opened, or its log directory failed.
 fn describe_partition(
     image: &MetadataImage,
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),
-    outcome: DescribeOutcome,
+    outcome: Option<DescribeOutcome>,
 ) -> PartitionDescription {
-    let marks = outcome.marks;
-    let size = outcome.result.ok();
+    let marks = outcome.as_ref().and_then(|outcome| outcome.marks);
+    let size = outcome.and_then(|outcome| outcome.result.ok());
     PartitionDescription {
         index,
         leader: partition.leader,

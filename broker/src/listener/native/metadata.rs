@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics, leaders and shards, as this core's image has them.
+//! Metadata: live brokers, topics, leaders and shards, as this core's image has them.
 
 use corelog_protocol::native::messages::{
     BrokerInfo, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata, TopicSelector,
@@ -16,8 +16,7 @@ pub(super) fn answer(
 ) -> MetadataResponse {
     let image = router.image();
     let brokers = image
-        .brokers
-        .values()
+        .live_brokers()
         .map(|broker| BrokerInfo {
             id: broker.id,
             host: reached_by.host(&broker.host).to_owned(),

@@ -8,6 +8,7 @@
 
 mod alter_topic_configs;
 mod api_versions;
+mod cluster;
 mod connection;
 mod create_partitions;
 mod create_topics;

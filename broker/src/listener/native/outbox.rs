@@ -5,16 +5,17 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use corelog_protocol::native::messages::{
-    AbortTransactionResponse, AlterTopicConfigsResponse, ApiVersionsResponse,
+    AbortTransactionResponse, AlterTopicConfigsResponse, ApiVersionsResponse, ChangeVoterResponse,
     ConsumerGroupHeartbeatResponse, CreatePartitionsResponse, CreateTopicsResponse,
-    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeConfigsResponse,
-    DescribeGroupsResponse, DescribeProducersResponse, DescribeTopicsResponse,
-    DescribeTransactionsResponse, EndTransactionResponse, ErrorResponse, FetchResponse,
-    FindCoordinatorResponse, FindTransactionCoordinatorResponse, GoodbyePush, HelloResponse,
-    InitProducerIdResponse, InitTransactionsResponse, ListGroupsResponse, ListOffsetsResponse,
-    ListTransactionsResponse, MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetFetchResponse, ProduceResponse, StableOffsetFetchResponse, SubscribeResponse,
-    TransactionOffsetCommitResponse, UnsubscribeResponse,
+    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeClusterResponse,
+    DescribeConfigsResponse, DescribeGroupsResponse, DescribeProducersResponse,
+    DescribeTopicsResponse, DescribeTransactionsResponse, EndTransactionResponse, ErrorResponse,
+    FetchResponse, FindCoordinatorResponse, FindTransactionCoordinatorResponse, GoodbyePush,
+    HelloResponse, InitProducerIdResponse, InitTransactionsResponse, ListGroupsResponse,
+    ListOffsetsResponse, ListTransactionsResponse, MetadataResponse, OffsetCommitResponse,
+    OffsetDeleteResponse, OffsetFetchResponse, ProduceResponse, RemoveBrokerResponse,
+    StableOffsetFetchResponse, SubscribeResponse, TransactionOffsetCommitResponse,
+    UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
 
@@ -66,6 +67,9 @@ pub(super) enum Reply {
     DescribeTransactions(DescribeTransactionsResponse),
     DescribeProducers(DescribeProducersResponse),
     AbortTransaction(AbortTransactionResponse),
+    DescribeCluster(DescribeClusterResponse),
+    ChangeVoter(ChangeVoterResponse),
+    RemoveBroker(RemoveBrokerResponse),
     Subscribe(SubscribeResponse),
     Unsubscribe(UnsubscribeResponse),
     /// Records for a subscription.
@@ -142,6 +146,9 @@ impl Reply {
             }
             Self::DescribeProducers(message) => encoder.frame(Response, id, message, payload, out),
             Self::AbortTransaction(message) => encoder.frame(Response, id, message, payload, out),
+            Self::DescribeCluster(message) => encoder.frame(Response, id, message, payload, out),
+            Self::ChangeVoter(message) => encoder.frame(Response, id, message, payload, out),
+            Self::RemoveBroker(message) => encoder.frame(Response, id, message, payload, out),
             Self::Subscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Unsubscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Push(message, _) => encoder.frame(Push, id, message, payload, out),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
-    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, ListGroupsRequest,
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, DescribeClusterRequest, ListGroupsRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
 use futures_util::FutureExt;
@@ -17,7 +17,7 @@ use super::receiver::Request;
 use super::reply_order::Ticket;
 use super::server::Server;
 use super::{
-    alter_topic_configs, api_versions, create_partitions, create_topics, delete_records,
+    alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
     delete_topics, describe_configs, describe_topics, fetch, groups, init_producer_id,
     list_offsets, metadata, produce, subscribe, transactions,
 };
@@ -286,6 +286,19 @@ fn begin(
         ApiKey::AbortTransaction => {
             let answer = transactions::abort(Rc::clone(server), decode(request)?);
             reply(answer, Reply::AbortTransaction)
+        }
+        ApiKey::DescribeCluster => {
+            decode::<DescribeClusterRequest>(request)?;
+            let answer = cluster::describe(router, connection.reached_by.clone());
+            change(server, answer, Reply::DescribeCluster)
+        }
+        ApiKey::ChangeVoter => {
+            let answer = cluster::change_voter(router, decode(request)?);
+            change(server, answer, Reply::ChangeVoter)
+        }
+        ApiKey::RemoveBroker => {
+            let answer = cluster::remove_broker(router, decode(request)?);
+            change(server, answer, Reply::RemoveBroker)
         }
         ApiKey::Hello => {
             return Err(Refusal::new(

@@ -16,7 +16,7 @@ fields! {
     pub struct MetadataResponse: MetadataResponseArgs {
         /// The cluster.
         pub cluster_id: String,
-        /// The active controller.
+        /// A broker that takes commands for the controller. DescribeCluster tells the controller itself.
         pub controller: Option<BrokerId>,
         /// How far the broker has applied the metadata log.
         pub metadata_offset: i64,

@@ -7,6 +7,7 @@
 
 mod abort_transaction;
 mod alter_topic_configs;
+mod cluster;
 mod connection;
 mod consumer_group_heartbeat;
 mod create_partitions;
@@ -41,6 +42,7 @@ mod transaction_offset_commit;
 
 pub use abort_transaction::*;
 pub use alter_topic_configs::*;
+pub use cluster::*;
 pub use connection::*;
 pub use consumer_group_heartbeat::*;
 pub use create_partitions::*;
@@ -90,6 +92,9 @@ messages! {
     Goodbye: GoodbyePush;
     CreatePartitions: CreatePartitionsRequest, CreatePartitionsResponse;
     DescribeConfigs: DescribeConfigsRequest, DescribeConfigsResponse;
+    DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
+    ChangeVoter: ChangeVoterRequest, ChangeVoterResponse;
+    RemoveBroker: RemoveBrokerRequest, RemoveBrokerResponse;
     Produce: ProduceResponse;
     Fetch: FetchRequest;
     Subscribe: SubscribeRequest, SubscribeResponse;

@@ -1,0 +1,102 @@
+//! DescribeCluster, ChangeVoter and RemoveBroker: the brokers from the image, the quorum from the metadata thread.
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::messages::{
+    ChangeVoterRequest, ChangeVoterResponse, DescribeClusterResponse, QuorumMember,
+    RegisteredBroker, RemoveBrokerRequest, RemoveBrokerResponse,
+};
+
+use crate::controller::{Command, ControllerError, MemberView, Outcome, VoterChange};
+use crate::listener::reached_by::ReachedBy;
+use crate::listener::topics::wrong_outcome;
+use crate::partition::Refusal;
+use crate::shard::Router;
+
+/// # Errors
+/// The broker is stopping.
+pub(super) async fn describe(
+    router: Router,
+    reached_by: ReachedBy,
+) -> Result<DescribeClusterResponse, Refusal> {
+    let view = router.quorum().await.map_err(refusal)?;
+    let image = router.image();
+    let brokers = image.brokers.values().map(|broker| RegisteredBroker {
+        id: broker.id,
+        host: reached_by.host(&broker.host).to_owned(),
+        port: broker.port,
+        shards: broker.shards,
+        rack: broker.rack.clone(),
+        fenced: broker.fenced,
+    });
+    Ok(DescribeClusterResponse {
+        cluster_id: image.cluster_id.to_string(),
+        seen_by: view.seen_by,
+        controller: view.controller,
+        term: view.term,
+        committed: view.committed,
+        brokers: brokers.collect(),
+        members: view.members.into_iter().map(member).collect(),
+    })
+}
+
+fn member(member: MemberView) -> QuorumMember {
+    let silent_ms = member.silent_for.map(|silence| silence.as_millis());
+    QuorumMember {
+        id: member.broker,
+        voter: member.is_voter,
+        address: member.address.map(|address| address.to_string()),
+        holds: member.holds,
+        silent_ms: silent_ms.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
+        version: member.version,
+        trouble: member.trouble,
+    }
+}
+
+/// # Errors
+/// The controller did not decide.
+pub(super) async fn change_voter(
+    router: Router,
+    request: ChangeVoterRequest,
+) -> Result<ChangeVoterResponse, Refusal> {
+    let change = VoterChange {
+        broker: request.id,
+        directory: None,
+        votes: request.votes,
+    };
+    let (error, error_message) = match router.change_voters(change).await {
+        Ok(()) => (ErrorCode::None, None),
+        Err(ControllerError::Refused { code, message }) => (code, Some(message)),
+        Err(error) => return Err(refusal(error)),
+    };
+    Ok(ChangeVoterResponse {
+        error,
+        error_message,
+    })
+}
+
+/// # Errors
+/// The controller did not decide.
+pub(super) async fn remove_broker(
+    router: Router,
+    request: RemoveBrokerRequest,
+) -> Result<RemoveBrokerResponse, Refusal> {
+    let command = Command::UnregisterBroker {
+        id: request.id,
+        abandon_partitions: request.abandon_partitions,
+    };
+    let (error, error_message, abandoned) = match router.control(command).await {
+        Ok(Outcome::UnregisterBroker(Ok(abandoned))) => (ErrorCode::None, None, abandoned),
+        Ok(Outcome::UnregisterBroker(Err(error))) => (error.code, Some(error.message), 0),
+        Err(ControllerError::Refused { code, message }) => (code, Some(message), 0),
+        other => return Err(wrong_outcome(other)),
+    };
+    Ok(RemoveBrokerResponse {
+        error,
+        error_message,
+        abandoned: u32::try_from(abandoned).unwrap_or(u32::MAX),
+    })
+}
+
+fn refusal(error: ControllerError) -> Refusal {
+    Refusal::new(error.code(), error.to_string())
+}

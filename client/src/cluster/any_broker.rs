@@ -1,0 +1,95 @@
+//! Requests that any broker can answer. They go over one connection, so that a client finds its own changes made, until
+//! the broker there is gone or silent.
+
+use std::pin::pin;
+
+use corelog_protocol::BrokerId;
+use rand::seq::SliceRandom;
+use tracing::debug;
+
+use super::{Cluster, ClusterImage, SILENCE, address_of};
+use crate::connection::{Connection, Dial, Request};
+use crate::error::{ConnectionError, RequestError};
+
+impl Cluster {
+    /// Sends a request that may be carried out twice to any broker, and to a second one if the first is silent.
+    pub(crate) async fn call_any<R: Request>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
+        Ok(self.ask_any(request).await?.0)
+    }
+
+    /// As [`call_any`](Self::call_any), with the broker that answered.
+    pub(crate) async fn ask_any<R: Request>(
+        &self,
+        request: &R,
+    ) -> Result<(R::Response, BrokerId), RequestError> {
+        let ask = |connection: Connection| async move {
+            let response = connection.call(request).await?;
+            Ok::<_, RequestError>((response, connection.broker()))
+        };
+        let connection = self.any().await?;
+        let broker = connection.broker();
+        let mut first = pin!(ask(connection));
+        let second = async {
+            tokio::time::sleep(SILENCE).await;
+            ask(self.another_than(broker).await?).await.ok()
+        };
+        tokio::select! {
+            biased;
+            answer = &mut first => answer,
+            Some(answer) = second => Ok(answer),
+        }
+    }
+
+    /// A connection to any broker.
+    pub(crate) async fn any(&self) -> Result<Connection, ConnectionError> {
+        let image = self.image();
+        let mut dials = live_brokers(&image);
+        let live = dials.len();
+        for server in &self.settings.bootstrap_servers {
+            if !dials.iter().any(|dial| dial.address == *server) {
+                dials.push(Dial {
+                    address: server.clone(),
+                    cluster_id: image.known_cluster_id(),
+                    broker: None,
+                    shard: None,
+                });
+            }
+        }
+        dials[live..].shuffle(&mut rand::rng());
+        self.control
+            .get(&dials, &self.settings, &self.troubles)
+            .await
+    }
+
+    /// Has further requests go to another broker, if one is soon connected to.
+    pub(super) async fn turn_from(&self, broker: BrokerId) {
+        drop(tokio::time::timeout(SILENCE, self.another_than(broker)).await);
+    }
+
+    async fn another_than(&self, broker: BrokerId) -> Option<Connection> {
+        let mut others = live_brokers(&self.image());
+        others.retain(|dial| dial.broker != Some(broker));
+        if others.is_empty() {
+            return None;
+        }
+        debug!(%broker, "another broker is asked");
+        let left = self.control.leave(broker, &others, &self.settings);
+        left.await.ok()
+    }
+}
+
+/// In an order of chance, so that clients spread over them.
+fn live_brokers(image: &ClusterImage) -> Vec<Dial> {
+    let brokers = image.brokers.values().map(|broker| Dial {
+        address: address_of(&broker.host, broker.port),
+        cluster_id: Some(image.cluster_id.clone()),
+        broker: Some(broker.id),
+        shard: None,
+    });
+    let mut dials: Vec<Dial> = brokers.collect();
+    dials.shuffle(&mut rand::rng());
+    dials
+}
