@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Has real Kafka clients do their ordinary work with a fresh broker, and checks what comes out.
 #
-#   run.sh [--only CLIENT]... [--quick] [--checks NAMES] [--clients DIR] [--table] [DIR]
+#   run.sh [--only CLIENT]... [--quick] [--checks NAMES] [--brokers N] [--clients DIR] [--table] [DIR]
 #
 #   DIR            folder of the binaries corelog-broker and corelog, or the broker itself with corelog
 #                  beside it (default: $CORELOG_BROKER, then target/release)
 #   --only CLIENT  only this client (see `all` in clients.sh); may be repeated
 #   --quick        only the clients that take little time
 #   --checks NAMES only the checks whose names begin with one of these, separated by |, such as `transactions`
+#   --brokers N    a cluster of so many brokers in the place of one (default: 1)
 #   --clients DIR  keep the installed clients there, for the next run (default: a temporary folder)
 #   --table        write the table of README.md anew from this run, which is of all clients then
 #
@@ -36,7 +37,7 @@ usage() {
 
 . "$here/clients.sh"
 
-only=() checks='' clients='' table='' binaries=${CORELOG_BROKER:-$here/../../target/release}
+only=() brokers=1 checks='' clients='' table='' binaries=${CORELOG_BROKER:-$here/../../target/release}
 # The broker would take it for a setting.
 unset CORELOG_BROKER
 while [ $# -gt 0 ]; do
@@ -53,6 +54,10 @@ while [ $# -gt 0 ]; do
         [[ $# -gt 1 && $2 ]] || usage
         checks=$2 && shift
         ;;
+    --brokers)
+        [[ $# -gt 1 && $2 == [1-9] ]] || usage
+        brokers=$2 && shift
+        ;;
     --quick) only+=("${quick[@]}") ;;
     --table) table=yes ;;
     -*) usage ;;
@@ -60,8 +65,8 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-# A table of some clients or checks would leave out the others.
-[[ ! $table || (${#only[@]} = 0 && ! $checks) ]] || usage
+# A table of some clients or checks would leave out the others, and it is of one broker.
+[[ ! $table || (${#only[@]} = 0 && ! $checks && $brokers = 1) ]] || usage
 [ ${#only[@]} -gt 0 ] || only=("${all[@]}")
 
 # The beginnings of the names that begin as one of the first list does, and as one of the second.
@@ -74,7 +79,7 @@ in_both() {
     done
     echo "${both[*]}"
 }
-export CHECKS=$checks
+export CHECKS=$checks BROKERS=$brokers NODES=$brokers
 [ ! "$checks" ] || shard_checks=$(in_both "$checks" "$shard_checks")
 
 broker=$binaries
@@ -116,23 +121,29 @@ installed() { [ ! -e "$work/skipped/$1" ]; }
 
 # --- The broker
 
-# Starts a broker of the given name, with the given settings, on an empty folder.
+# Starts a broker or a cluster of the given name, with the given settings, on an empty folder. Clients are given the
+# address of one broker, and find the others.
 start_broker() {
     local name=$1 waited=0 out=$work/$1.out && shift
+    local command=("$broker" --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0)
+    # Kafka's session: the clients leave the brokers little of a small machine.
+    [ "$brokers" = 1 ] || command=("$CORELOG" cluster start --brokers "$brokers" --free-ports --program "$broker"
+        --set broker.session.timeout.ms=9000)
     : >"$out"
-    "$broker" --data-dir "$work/$name.data" --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 \
-        --kafka-listen 127.0.0.1:0 --cores 2 --set journal.file.bytes=8MiB "$@" >"$out" 2>"$work/$name.log" &
+    "${command[@]}" --data-dir "$work/$name.data" --cores 2 --set journal.file.bytes=8MiB "$@" >"$out" 2>"$work/$name.log" &
     broker_pid[$name]=$!
-    until kafka[$name]=$(sed -n 's/^kafka //p' "$out") && [ -n "${kafka[$name]}" ]; do
-        if ! kill -0 "${broker_pid[$name]}" 2>/dev/null || [ $((waited++)) -gt 300 ]; then
-            tail -n 20 "$work/$name.log" >&2
+    until kafka[$name]=$(sed -nE 's/^(kafka |.*bootstrap.servers=)([^,]*).*/\2/p' "$out") && [ -n "${kafka[$name]}" ]; do
+        if ! kill -0 "${broker_pid[$name]}" 2>/dev/null || [ $((waited++)) -gt $((300 * brokers)) ]; then
+            show_logs "$name" 20
             tell "FAIL $name start"
             exit 1
         fi
         sleep 0.1
     done
-    native[$name]=$(sed -n 's/^native //p' "$out")
+    native[$name]=$(sed -nE 's/^(native |.*CORELOG_BROKERS=)([^,]*).*/\2/p' "$out")
 }
+
+show_logs() { tail -n "$2" "$work/$1.log" "$work/$1.data"/broker-*.log >&2 2>/dev/null; }
 
 # Ends a broker, which must have lived until now and must stop cleanly.
 stop_broker() {
@@ -143,10 +154,11 @@ stop_broker() {
         sleep 0.1
     done
     wait "$pid" || status=$?
-    if [ "$status" = 0 ]; then
+    # A cluster goes on without one of its brokers, and says so.
+    if [ "$status" = 0 ] && ! grep -q '^corelog: broker . has ended' "$work/$name.log"; then
         tell "ok $name clean-stop"
     else
-        tail -n 40 "$work/$name.log" >&2
+        show_logs "$name" 40
         tell "FAIL $name clean-stop (exit code $status)"
     fi
 }
@@ -161,7 +173,7 @@ check() {
     local name=$1 client=${1%+shards} on=broker status=0 told=$work/told-$1
     if [ "$name" != "$client" ]; then
         on=broker+shards
-        export NODES=2 CHECKS=$shard_checks
+        export NODES=$((2 * brokers)) CHECKS=$shard_checks
     fi
     NATIVE=${native[$on]} "run_$client" "$client" "${kafka[$on]}" >"$told" 2>"$told.log" || status=$?
     # 0 and 1 are the checks' own words; whatever else, the client did not come to its end.

@@ -47,7 +47,7 @@ import org.apache.kafka.common.resource.PatternType;
 import org.apache.kafka.common.resource.ResourcePattern;
 import org.apache.kafka.common.resource.ResourceType;
 
-/** Every method of Java's Admin that one broker without accounts can answer, also where the answer is a refusal. */
+/** Every method of Java's Admin that brokers without accounts can answer, also where the answer is a refusal. */
 final class Administration {
     private final Client4 client;
     private final Admin admin;
@@ -304,8 +304,10 @@ final class Administration {
 
     private void quorum() throws Exception {
         var quorum = admin.describeMetadataQuorum().quorumInfo().get();
-        Checks.equal(quorum.voters().size(), 1);
-        Checks.equal(quorum.voters().get(0).replicaId(), quorum.leaderId());
+        // A new cluster has three voters if it has as many brokers, and else one.
+        Checks.equal(quorum.voters().size(), Checks.BROKERS < 3 ? 1 : 3);
+        Checks.equal(quorum.voters().size() + quorum.observers().size(), Checks.BROKERS);
+        Checks.equal(quorum.voters().stream().filter(it -> it.replicaId() == quorum.leaderId()).count(), 1L);
         Checks.isTrue(quorum.highWatermark() > 0, quorum);
     }
 

@@ -25,8 +25,9 @@ final class Checks {
     private static final Duration CHECK_LIMIT = Duration.ofSeconds(60);
     /** What the names of the checks to run begin with; all run if it is empty. */
     private static final String[] CHOSEN = System.getenv().getOrDefault("CHECKS", "").split("\\|");
-    /** As many nodes as the broker shows: one, or one for each shard. */
+    /** As many nodes as the cluster shows: one for each broker, or for each shard. */
     static final int NODES = Integer.parseInt(System.getenv().getOrDefault("NODES", "1"));
+    static final int BROKERS = Integer.parseInt(System.getenv().getOrDefault("BROKERS", "1"));
     /** The checks themselves can be tried on Apache Kafka; then there is no broker for a check of its own. */
     static final boolean AGAINST_CORELOG = System.getenv("BROKER") != null;
     /** The checks' own: some of what they run writes to the standard output, and some of it is read there. */

@@ -75,6 +75,9 @@ abstract class Client {
             Checks.check("subscription-by-pattern" + suffix, () -> pattern(protocol));
         }
         Checks.check("goes-on-after-restarts", this::goesOnAfterRestarts);
+        if (Checks.BROKERS >= 3) {
+            Checks.check("goes-on-while-brokers-are-killed", Duration.ofSeconds(120), KilledBrokers::check);
+        }
         Checks.check("admin-topics", this::adminTopics);
         Checks.check("admin-configs-of-a-topic", this::adminConfigs);
         Checks.check("admin-groups", this::adminGroups);

@@ -300,9 +300,13 @@ final class Tools {
     }
 
     private static void reassign() throws Exception {
-        var topic = newTopic("reassign", 2);
+        // Partitions do not move yet: they are made where the plan will have them.
+        var topic = Checks.unique("reassign");
+        var broker = broker();
+        run("TopicCommand", "--create", "--topic", topic, "--replica-assignment", broker + "," + broker);
+        Checks.eventually("the topic is listed", () -> run("TopicCommand", "--list").contains(topic));
         var topics = file("{\"version\": 1, \"topics\": [{\"topic\": \"" + topic + "\"}]}");
-        var told = run("reassign.ReassignPartitionsCommand", "--generate", "--broker-list", broker(),
+        var told = run("reassign.ReassignPartitionsCommand", "--generate", "--broker-list", broker,
                 "--topics-to-move-json-file", topics);
         var plan = told.substring(told.lastIndexOf("{\"version\""));
         var json = file(plan);

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 export { assert, sleep }
 export const [client, bootstrap] = process.argv.slice(2)
-// As many nodes as the broker shows: one, or one for each shard.
+// As many nodes as the cluster shows: one for each broker, or for each shard.
 export const nodes = Number(process.env.NODES ?? 1)
 // What the names of the checks to run begin with; all run if it is empty.
 const chosen = (process.env.CHECKS ?? '').split('|')

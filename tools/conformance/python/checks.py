@@ -13,8 +13,9 @@ import uuid
 
 CLIENT, BOOTSTRAP = sys.argv[1:3]
 CHECK_SECONDS = 45
-# As many nodes as the broker shows: one, or one for each shard.
+# As many nodes as the cluster shows: one for each broker, or for each shard.
 NODES = int(os.environ.get("NODES", "1"))
+BROKERS = int(os.environ.get("BROKERS", "1"))
 # What the names of the checks to run begin with; all run if it is empty.
 CHOSEN = tuple(os.environ.get("CHECKS", "").split("|"))
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")

@@ -30,6 +30,7 @@ from confluent_kafka.admin import (
 from checks import *
 from confluent_transactions import Confluent
 from own_broker import OwnBroker
+from own_cluster import OwnCluster
 from transactions import check_transactions
 
 admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
@@ -241,6 +242,56 @@ def consumer_of_empty_partitions_reads_on_after_restarts():
             equal(read, [(partition, how.name.encode()) for partition in range(partitions)], how.name)
         consumer.close()
     return f"{partitions} partitions, SIGTERM and SIGKILL"
+
+
+def goes_on_while_brokers_are_killed():
+    """Each broker is killed in its turn, the controller and the group's coordinator among them. A producer and a member of
+    a group go on with the other partitions, and with all once it is back; nothing is lost or doubled."""
+    partitions = range(2 * BROKERS)
+    sent, failures = [0 for _ in partitions], []
+    # By offset: a member that has to join again reads once more what it had not committed.
+    found = [{} for _ in partitions]
+    with OwnCluster(BROKERS) as cluster:
+        servers = {"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500}
+        creator = AdminClient(servers)
+        one(creator.create_topics([NewTopic("killed", len(partitions), 1)]))
+        listed = creator.list_topics("killed", timeout=10).topics["killed"].partitions
+        producer = Producer({**servers, "enable.idempotence": True})
+        consumer = Consumer({**servers, "group.id": "killed", "auto.offset.reset": "earliest"})
+        consumer.subscribe(["killed"])
+
+        def send_to_all():
+            for partition in list(partitions) * 50:
+                value = b"%d" % sent[partition]
+                producer.produce("killed", value, partition=partition, on_delivery=lambda error, _: failures.append(error))
+                sent[partition] += 1
+
+        def has_read(some):
+            for message in consumer.consume(1000, 0.1):
+                if not message.error():
+                    found[message.partition()][message.offset()] = message.value()
+            return all(len(found[partition]) >= sent[partition] for partition in some)
+
+        send_to_all()
+        eventually(lambda: has_read(partitions), "all is read")
+        for killed in range(1, BROKERS + 1):
+            others = [partition for partition in partitions if listed[partition].leader != killed]
+            equal(len(others), len(partitions) - 2, f"partitions of others than broker {killed}")
+            send_to_all()
+            cluster.kill(killed)
+            send_to_all()
+            eventually(lambda: has_read(others), f"the others' partitions are read without broker {killed}")
+            cluster.start_again()
+            eventually(lambda: has_read(partitions), f"all is read with broker {killed} back")
+        equal(producer.flush(10), 0, "records without an answer")
+        equal(set(failures), {None}, "errors of records")
+        for partition in partitions:
+            equal(found[partition], {offset: b"%d" % offset for offset in range(sent[partition])}, f"partition {partition}")
+        consumer.close()
+
+
+if BROKERS >= 3:
+    check(goes_on_while_brokers_are_killed)
 
 
 @check

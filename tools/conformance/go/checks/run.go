@@ -32,7 +32,7 @@ var (
 	Suffix string
 	// NullIsEmpty is whether the client takes the one for the other.
 	NullIsEmpty bool
-	// As many nodes as the broker shows: one, or one for each shard.
+	// As many nodes as the cluster shows: one for each broker, or for each shard.
 	nodes = 1
 )
 

@@ -53,7 +53,7 @@ fn argument(index: usize) -> &'static str {
     )
 }
 
-/// As many nodes as the broker shows: one, or one for each shard.
+/// As many nodes as the cluster shows: one for each broker, or for each shard.
 pub fn nodes() -> usize {
     env::var("NODES").map_or(1, |nodes| nodes.parse().expect("NODES is a number"))
 }

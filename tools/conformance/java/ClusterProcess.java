@@ -1,0 +1,63 @@
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.regex.Pattern;
+
+/** A cluster of a check's own, for checks that kill its brokers: the others share theirs. */
+final class ClusterProcess implements AutoCloseable {
+    private final Process process;
+    private final BufferedReader lines;
+    /** Of brokers 1, 2 and so on. */
+    private List<String> pids;
+    final String address;
+
+    ClusterProcess(Path folder) throws IOException {
+        process = new ProcessBuilder(System.getenv("CORELOG"), "cluster", "start", "--brokers", "" + Checks.BROKERS,
+                "--data-dir", folder.toString(), "--free-ports", "--cores", "1", "--program", System.getenv("BROKER"),
+                "--set", "journal.file.bytes=4MiB", "--set", "offsets.topic.num.partitions=3")
+                .redirectErrorStream(true).start();
+        lines = new BufferedReader(new InputStreamReader(process.getInputStream()));
+        address = all(serving(), "bootstrap.servers=(\\S+)").get(0);
+    }
+
+    private static List<String> all(String told, String pattern) {
+        return Pattern.compile(pattern, Pattern.MULTILINE).matcher(told).results().map(it -> it.group(1)).toList();
+    }
+
+    /** What the command says up to a line with these words. */
+    private String until(String words) throws IOException {
+        var told = new StringBuilder();
+        for (String line = ""; !line.contains(words); told.append(line).append('\n')) {
+            line = lines.readLine();
+            if (line == null) {
+                throw new IOException("the cluster has ended: " + told);
+            }
+        }
+        return told.toString();
+    }
+
+    private String serving() throws IOException {
+        var told = until("Ctrl-C");
+        pids = all(told, "^ +\\d+ +(\\d+) ");
+        return told;
+    }
+
+    /** SIGKILL; waits until the command has told of it. */
+    void kill(int broker) throws IOException {
+        ProcessHandle.of(Long.parseLong(pids.get(broker - 1))).orElseThrow().destroyForcibly();
+        until("has ended");
+    }
+
+    void startAgain() throws IOException, InterruptedException {
+        new ProcessBuilder("sh", "-c", "kill -USR1 " + process.pid()).start().waitFor();
+        serving();
+    }
+
+    /** Its brokers end with it. */
+    @Override
+    public void close() throws InterruptedException {
+        process.destroyForcibly().waitFor();
+    }
+}

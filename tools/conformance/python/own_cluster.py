@@ -1,0 +1,49 @@
+"""A cluster of a check's own, for checks that kill its brokers: the others share theirs."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+
+
+class OwnCluster:
+    """Use it as a context: at the end it is gone, with its data."""
+
+    def __init__(self, brokers):
+        self.folder = tempfile.mkdtemp(prefix="own-cluster-")
+        command = [
+            os.environ["CORELOG"], "cluster", "start", "--brokers", str(brokers), "--data-dir", self.folder, "--free-ports",
+            "--cores", "1", "--program", os.environ["BROKER"], "--format", "json", "--set", "journal.file.bytes=4MiB",
+            "--set", "offsets.topic.num.partitions=3",
+        ]
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+    def __enter__(self):
+        self._wait_until_all_serve()
+        return self
+
+    def __exit__(self, *error):
+        # Its brokers end with it.
+        self.process.kill()
+        self.process.communicate()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def _wait_until_all_serve(self):
+        line = self.process.stdout.readline()
+        if not line:
+            raise RuntimeError(f"the cluster did not start: {self.process.stderr.read()[-500:]}")
+        told = json.loads(line)
+        self.address = told["kafka"]
+        self.pids = {broker["id"]: broker["pid"] for broker in told["brokers"]}
+
+    def kill(self, broker):
+        """SIGKILL; waits until the command has told of it."""
+        os.kill(self.pids[broker], signal.SIGKILL)
+        while "has ended" not in (line := self.process.stderr.readline()):
+            assert line, "the whole cluster has ended"
+
+    def start_again(self):
+        self.process.send_signal(signal.SIGUSR1)
+        self._wait_until_all_serve()
