@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use corelog_client::{ClientConfig, DeleteUntil, Offset};
 
+use crate::broker::BrokerCommand;
 use crate::cluster::ClusterCommand;
 use crate::consume::arguments::ConsumeArguments;
 use crate::group::arguments::GroupCommand;
@@ -90,10 +91,15 @@ pub(crate) enum Format {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the brokers and what they hold.
+    /// Show the brokers and what they hold, change the voters, and run a cluster on this machine.
     Cluster {
         #[command(subcommand)]
         command: ClusterCommand,
+    },
+    /// Remove a broker that is gone for good.
+    Broker {
+        #[command(subcommand)]
+        command: BrokerCommand,
     },
     /// Create, list, describe, delete and enlarge topics.
     Topic {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use corelog_client::{Admin, AdminError, ErrorCode, TopicDescription, nearest_name};
+use corelog_client::{Admin, AdminError, ErrorCode, PartitionInfo, TopicDescription, nearest_name};
 use tokio::sync::OnceCell;
 
 use crate::admin::watched;
@@ -21,9 +21,25 @@ pub(crate) async fn describe(
     admin: &Admin,
     names: &[&str],
 ) -> anyhow::Result<Vec<TopicDescription>> {
+    look_for(admin, async || admin.describe_topics(names).await).await
+}
+
+/// The partitions of topics, in their order. It waits for no broker that is away.
+pub(crate) async fn partitions<'a>(
+    admin: &Admin,
+    names: &[&'a str],
+) -> anyhow::Result<Vec<(&'a str, Vec<PartitionInfo>)>> {
+    let partitions = look_for(admin, async || admin.list_partitions(names).await).await?;
+    Ok(names.iter().copied().zip(partitions).collect())
+}
+
+async fn look_for<T>(
+    admin: &Admin,
+    look: impl AsyncFn() -> Result<Vec<Result<T, AdminError>>, AdminError>,
+) -> anyhow::Result<Vec<T>> {
     let mut looks = 1;
     loop {
-        let described = admin.describe_topics(names).await?;
+        let described = look().await?;
         match described.into_iter().collect() {
             Ok(topics) => return Ok(topics),
             Err(AdminError::Topic {

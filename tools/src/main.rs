@@ -5,6 +5,7 @@
 mod acknowledgements;
 mod admin;
 mod args;
+mod broker;
 mod cluster;
 mod config;
 mod consume;
@@ -76,6 +77,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let done = runtime.block_on(async {
         match &cli.command {
             Command::Cluster { command } => cluster::run(command, &cli.global).await,
+            Command::Broker { command } => broker::run(command, &cli.global).await,
             Command::Topic { command } => topic::run(command, &cli.global).await,
             Command::Config { command } => config::run(command, &cli.global).await,
             Command::Group { command } => group::run(command, &cli.global).await,

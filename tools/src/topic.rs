@@ -254,18 +254,20 @@ impl Described {
             "BYTES",
         ]);
         for partition in &self.partitions {
+            // Only a leader knows them.
+            let known = |value: String| partition.leader.map_or("-".to_owned(), |_| value);
             table.row([
                 partition.partition.to_string(),
                 partition
                     .leader
                     .map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
-                partition.leader_shard.to_string(),
+                known(partition.leader_shard.to_string()),
                 partition.leader_epoch.to_string(),
                 join(&partition.replicas),
                 join(&partition.in_sync_replicas),
-                partition.log_start_offset.to_string(),
-                partition.high_watermark.to_string(),
-                partition.size_bytes.to_string(),
+                known(partition.log_start_offset.to_string()),
+                known(partition.high_watermark.to_string()),
+                known(partition.size_bytes.to_string()),
             ]);
         }
         table.write(out, "  ")?;

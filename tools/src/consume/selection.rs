@@ -61,18 +61,18 @@ impl<'a> Selection<'a> {
         names.sort_unstable();
         names.dedup();
         let mut partitions = Vec::new();
-        for topic in existing::describe(admin, &names).await? {
-            let count = topic.partitions.len();
+        for (name, known) in existing::partitions(admin, &names).await? {
+            let count = known.len();
             let is_beyond = |index: &&i32| usize::try_from(**index).is_ok_and(|it| it >= count);
-            if self.names.contains(&topic.name.as_str())
+            if self.names.contains(&name)
                 && let Some(beyond) = only.iter().find(is_beyond)
             {
-                bail!("{} has no partition {beyond}; it has {count}", topic.name);
+                bail!("{name} has no partition {beyond}; it has {count}");
             }
-            let indexes = topic.partitions.iter().map(|partition| partition.index);
+            let indexes = known.iter().map(|known| known.partition);
             let is_wanted = |index: &PartitionIndex| only.is_empty() || only.contains(&index.get());
             let wanted = indexes.filter(is_wanted);
-            partitions.extend(wanted.map(|index| TopicPartition::new(topic.name.as_str(), index)));
+            partitions.extend(wanted.map(|index| TopicPartition::new(name, index)));
         }
         let is_missing = |index: &&i32| !partitions.iter().any(|it| it.partition.get() == **index);
         if let Some(missing) = only.iter().find(is_missing) {

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::admin::connect;
 use crate::args::{Format, Global};
+use crate::cluster::AWAY;
 use crate::existing;
 use crate::output;
 use crate::table::Table;
@@ -64,6 +65,9 @@ fn kind_name(kind: GroupKind) -> &'static str {
     }
 }
 
+/// The topic whose leaders are the coordinators.
+const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+
 #[derive(Serialize)]
 struct Listed {
     group: String,
@@ -96,6 +100,15 @@ async fn list(admin: &Admin, states: &[String], format: Format) -> anyhow::Resul
         }
         table.write(out, "")
     })?;
+    let coordinators = admin.list_partitions(&[CONSUMER_OFFSETS]).await?;
+    let mut coordinators = coordinators.into_iter().flatten().flatten();
+    if let Some(away) = coordinators.find(|it| it.leader.is_none()) {
+        let partition = away.partition;
+        let error =
+            anyhow::anyhow!("groups may be missing: {CONSUMER_OFFSETS}-{partition}: {AWAY}");
+        output::print_error(format, &error);
+        return Ok(ExitCode::FAILURE);
+    }
     Ok(ExitCode::SUCCESS)
 }
 

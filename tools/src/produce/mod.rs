@@ -107,8 +107,8 @@ async fn open(arguments: &ProduceArguments, config: &ClientConfig) -> anyhow::Re
         .set("default.api.timeout.ms", 10_000);
     let admin = Admin::new(&admin_config).await?;
     let name = arguments.topic();
-    for topic in existing::describe(&admin, &[name]).await? {
-        let partitions = topic.partitions.len();
+    for (_, partitions) in existing::partitions(&admin, &[name]).await? {
+        let partitions = partitions.len();
         if let Some(partition) = arguments.partition
             && usize::try_from(partition).is_ok_and(|partition| partition >= partitions)
         {

@@ -2,10 +2,12 @@
 
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use corelog_client::{Admin, OffsetQuery, Timestamp, TopicPartition};
 use serde::Serialize;
 
 use crate::args::Format;
+use crate::cluster::AWAY;
 use crate::existing;
 use crate::moment::{Moment, readable};
 use crate::output;
@@ -40,10 +42,16 @@ pub(super) async fn run(
     let topics = existing::describe(admin, &names).await?;
     let mut offsets = Vec::new();
     let mut queries = Vec::new();
+    let mut code = ExitCode::SUCCESS;
     for topic in topics {
         for partition in topic.partitions {
+            let named = TopicPartition::new(topic.name.as_str(), partition.index);
+            if partition.leader.is_none() {
+                output::print_error(format, &anyhow!("{named}: {AWAY}"));
+                code = ExitCode::FAILURE;
+                continue;
+            }
             if let Some(Moment(millis)) = since {
-                let named = TopicPartition::new(topic.name.as_str(), partition.index);
                 queries.push((named, OffsetQuery::Timestamp(Timestamp::new(millis))));
             }
             offsets.push(Offsets {
@@ -83,5 +91,5 @@ pub(super) async fn run(
         }
         table.write(out, "")
     })?;
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
 }

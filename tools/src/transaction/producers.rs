@@ -36,9 +36,9 @@ pub(super) async fn partitions_of(
     let mut partitions: BTreeSet<_> = scopes.iter().filter_map(Scope::named).flatten().collect();
     let whole = scopes.iter().filter(|scope| scope.partitions.is_none());
     let whole: BTreeSet<&str> = whole.map(|scope| scope.topic.as_str()).collect();
-    for topic in existing::describe(admin, &Vec::from_iter(whole)).await? {
-        let indexes = topic.partitions.iter().map(|partition| partition.index);
-        partitions.extend(indexes.map(|index| TopicPartition::new(topic.name.as_str(), index)));
+    for (name, known) in existing::partitions(admin, &Vec::from_iter(whole)).await? {
+        let indexes = known.iter().map(|known| known.partition);
+        partitions.extend(indexes.map(|index| TopicPartition::new(name, index)));
     }
     Ok(partitions.into_iter().collect())
 }

@@ -1,0 +1,49 @@
+//! `corelog broker remove`: the cluster forgets a broker.
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use corelog_client::BrokerId;
+
+use crate::admin::{connect, watched};
+use crate::args::Global;
+use crate::output;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BrokerCommand {
+    /// Have the cluster forget a broker that does not run any more.
+    ///
+    /// It leaves the quorum too, and its id is free again. A broker that has the only replica of some partition is not
+    /// removed, unless that is given up.
+    Remove {
+        /// The broker's id.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        id: i32,
+        /// Give up the partitions of which it has the only replica: they begin anew, empty, on other brokers. Their
+        /// records are lost, and so are the offsets of the groups and the transactions that it coordinated.
+        #[arg(long)]
+        abandon_partitions: bool,
+    },
+}
+
+pub(crate) async fn run(command: &BrokerCommand, global: &Global) -> anyhow::Result<ExitCode> {
+    let BrokerCommand::Remove {
+        id,
+        abandon_partitions,
+    } = *command;
+    let admin = connect(global).await?;
+    let broker = BrokerId::new(id);
+    let abandoned = match abandon_partitions {
+        true => watched(admin.abandon_broker(broker)).await?,
+        false => watched(admin.remove_broker(broker)).await.map(|()| 0)?,
+    };
+    let removed = serde_json::json!({ "id": id, "abandoned_partitions": abandoned });
+    output::print(global.format, &removed, |out| match abandoned {
+        0 => writeln!(out, "removed broker {id}"),
+        _ => writeln!(
+            out,
+            "removed broker {id}; {abandoned} partitions begin anew, empty"
+        ),
+    })?;
+    Ok(ExitCode::SUCCESS)
+}

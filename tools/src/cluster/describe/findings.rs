@@ -1,0 +1,224 @@
+//! What is amiss in a cluster, and what to do about it.
+
+use serde::Serialize;
+
+use super::{Broker, Member, Overview, State};
+use crate::cluster::listed;
+
+/// Partitions that a finding names; the JSON lists all.
+const NAMED: usize = 8;
+/// A dedicated controller that was not heard for so long counts as away.
+const SILENT_MS: u64 = 3_000;
+
+#[derive(Serialize)]
+pub(super) struct Finding {
+    pub(super) what: String,
+    pub(super) remedy: String,
+}
+
+/// The gravest first.
+pub(super) fn of(overview: &Overview) -> Vec<Finding> {
+    let away = overview.brokers.iter().filter(|it| it.state != State::Live);
+    let troubles = overview.quorum.members.iter().filter_map(trouble);
+    quorum(overview)
+        .into_iter()
+        .chain(away.map(|broker| away_broker(overview, broker)))
+        .chain(troubles)
+        .collect()
+}
+
+fn quorum(overview: &Overview) -> Option<Finding> {
+    let voters: Vec<&Member> = overview
+        .quorum
+        .members
+        .iter()
+        .filter(|it| it.voter)
+        .collect();
+    let away = voters.iter().filter(|voter| is_away(overview, voter));
+    let away: Vec<i32> = away.map(|voter| voter.id).collect();
+    let (all, needed) = (voters.len(), voters.len() / 2 + 1);
+    let missed = format!("voters that are away: {}", listed(&away));
+    let (what, remedy) = match overview.controller {
+        None if all - away.len() < needed => (
+            format!(
+                "there is no controller, which takes {needed} of the {all} voters; {missed}. Live brokers \
+                 serve their partitions, but topics and settings cannot change, and no broker can begin to serve"
+            ),
+            "start them again; if they are gone for good, stop the others and see `corelog cluster recover --help`",
+        ),
+        None => (
+            format!(
+                "there is no controller, although {} of the {all} voters run",
+                all - away.len()
+            ),
+            "an election takes a second or two; if it lasts, they cannot reach each other, and their logs say why",
+        ),
+        Some(_) if !away.is_empty() && all - away.len() <= needed => (
+            format!("{missed}; with one more, the cluster has no controller"),
+            "start them again, or replace them: `corelog cluster voters add ID`, then `corelog cluster voters remove ID`",
+        ),
+        Some(_) if all == 2 => (
+            "two voters need each other: with one of them away, the cluster has no controller"
+                .to_owned(),
+            "add a third: `corelog cluster voters add ID`",
+        ),
+        Some(_) => return None,
+    };
+    Some(Finding {
+        what,
+        remedy: remedy.to_owned(),
+    })
+}
+
+/// A fenced broker may still vote, so what the controller hears comes first.
+fn is_away(overview: &Overview, member: &Member) -> bool {
+    let is_heard = member.silent_ms.is_some_and(|ms| ms < SILENT_MS);
+    match overview.brokers.iter().find(|it| it.id == member.id) {
+        _ if member.id == overview.quorum.seen_by => false,
+        Some(broker) if broker.state == State::Live => false,
+        Some(broker) if broker.state == State::Unreachable && overview.controller.is_none() => true,
+        _ => !is_heard,
+    }
+}
+
+fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
+    let (id, address) = (broker.id, broker.address());
+    let offline = overview
+        .offline
+        .iter()
+        .filter(|it| it.replicas.contains(&id));
+    let offline: Vec<String> = offline
+        .map(|it| format!("{}-{}", it.topic, it.partition))
+        .collect();
+    let partitions = match offline.len() {
+        0 => "no partition waits for it".to_owned(),
+        count @ ..=NAMED => format!("{count} partitions wait for it: {}", listed(&offline)),
+        count => format!(
+            "{count} partitions wait for it: {}, ...",
+            listed(&offline[..NAMED])
+        ),
+    };
+    if broker.state == State::Unreachable {
+        return Finding {
+            what: format!("broker {id} does not answer at {address}; {partitions}"),
+            remedy: "start it again on its data folder; if it runs, this machine cannot reach that address"
+                .to_owned(),
+        };
+    }
+    let remove = match offline.is_empty() {
+        true => format!("`corelog broker remove {id}` forgets it"),
+        false => {
+            format!("`corelog broker remove {id} --abandon-partitions` lets them begin anew, empty")
+        }
+    };
+    Finding {
+        what: format!("broker {id} at {address} is fenced; {partitions}"),
+        remedy: format!("start it again on its data folder; if that is lost, {remove}"),
+    }
+}
+
+fn trouble(member: &Member) -> Option<Finding> {
+    let trouble = member.trouble.as_ref()?;
+    Some(Finding {
+        what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
+        remedy: "look at its log and its disk; it leads its partitions again when that is over"
+            .to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Offline;
+    use super::*;
+
+    /// Voters 1 to 3 as node 1 sees them, each a broker in its state with one partition.
+    fn overview(controller: Option<i32>, states: [State; 3]) -> Overview {
+        let mut overview = Overview {
+            controller,
+            ..Overview::default()
+        };
+        overview.quorum.seen_by = 1;
+        for (id, state) in (1..).zip(states) {
+            overview.brokers.push(Broker {
+                id,
+                host: format!("host-{id}"),
+                port: 9190,
+                state,
+                rack: None,
+                version: None,
+                leaders: 0,
+                size_bytes: 0,
+                shards: Vec::new(),
+            });
+            overview.quorum.members.push(Member {
+                id,
+                voter: true,
+                address: None,
+                holds: None,
+                silent_ms: (state == State::Live).then_some(0),
+                version: None,
+                trouble: None,
+            });
+            overview
+                .offline
+                .extend((state != State::Live).then(|| Offline {
+                    topic: "orders".to_owned(),
+                    partition: id,
+                    replicas: vec![id],
+                }));
+        }
+        overview
+    }
+
+    fn told(overview: &Overview) -> Vec<String> {
+        let findings = of(overview).into_iter();
+        findings
+            .map(|it| format!("{}: {}", it.what, it.remedy))
+            .collect()
+    }
+
+    #[test]
+    fn a_whole_cluster_has_no_findings() {
+        assert!(told(&overview(Some(1), [State::Live; 3])).is_empty());
+    }
+
+    #[test]
+    fn a_fenced_broker_is_told_with_its_partitions_and_what_it_means_for_the_quorum() {
+        let told = told(&overview(
+            Some(1),
+            [State::Live, State::Fenced, State::Live],
+        ));
+        assert_eq!(told.len(), 2, "{told:?}");
+        assert!(
+            told[0].starts_with("voters that are away: 2; with one more"),
+            "{told:?}"
+        );
+        assert!(
+            told[1].contains("wait for it: orders-2: start it again"),
+            "{told:?}"
+        );
+        assert!(
+            told[1].contains("remove 2 --abandon-partitions"),
+            "{told:?}"
+        );
+    }
+
+    #[test]
+    fn recovery_is_advised_only_where_most_voters_are_away() {
+        let lost = told(&overview(
+            None,
+            [State::Live, State::Fenced, State::Unreachable],
+        ));
+        assert!(lost[0].contains("voters that are away: 2, 3"), "{lost:?}");
+        assert!(lost[0].contains("corelog cluster recover"), "{lost:?}");
+        let electing = told(&overview(
+            None,
+            [State::Live, State::Live, State::Unreachable],
+        ));
+        assert!(
+            electing[0].contains("although 2 of the 3 voters run"),
+            "{electing:?}"
+        );
+        assert!(!electing.concat().contains("recover"), "{electing:?}");
+    }
+}

@@ -1,0 +1,218 @@
+//! `corelog cluster describe`: the brokers, their cores, what lies where, and the quorum.
+
+mod findings;
+mod text;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use corelog_client::{Admin, ClusterStatus, QuorumMember, RegisteredBroker, TopicDescription};
+use serde::Serialize;
+
+use crate::admin::{connect, watched};
+use crate::args::{Format, Global};
+use crate::output;
+use findings::Finding;
+
+#[derive(Default, Serialize)]
+struct Overview {
+    cluster_id: String,
+    controller: Option<i32>,
+    brokers: Vec<Broker>,
+    topics: usize,
+    partitions: usize,
+    /// Of the leaders' logs.
+    size_bytes: u64,
+    partitions_without_leader: usize,
+    partitions_not_in_sync: usize,
+    quorum: Quorum,
+    /// The partitions that have no leader, or one that cannot be reached.
+    offline: Vec<Offline>,
+    findings: Vec<Finding>,
+}
+
+#[derive(Serialize)]
+struct Broker {
+    id: i32,
+    host: String,
+    port: u16,
+    state: State,
+    rack: Option<String>,
+    version: Option<String>,
+    /// Partitions that it leads, and bytes of their logs.
+    leaders: usize,
+    size_bytes: u64,
+    shards: Vec<Shard>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum State {
+    Live,
+    /// The controller has given it up.
+    Fenced,
+    /// It does not answer this command, and the controller, if there is one, has not given it up.
+    Unreachable,
+}
+
+/// What one core leads.
+#[derive(Clone, Default, Serialize)]
+struct Shard {
+    shard: u16,
+    partitions: usize,
+    size_bytes: u64,
+}
+
+#[derive(Default, Serialize)]
+struct Quorum {
+    seen_by: i32,
+    term: u64,
+    committed: u64,
+    members: Vec<Member>,
+}
+
+#[derive(Serialize)]
+struct Member {
+    id: i32,
+    voter: bool,
+    address: Option<String>,
+    /// Entries of the metadata log.
+    holds: Option<u64>,
+    silent_ms: Option<u64>,
+    version: Option<String>,
+    trouble: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Offline {
+    topic: String,
+    partition: i32,
+    replicas: Vec<i32>,
+}
+
+pub(super) async fn run(global: &Global) -> anyhow::Result<ExitCode> {
+    let admin = connect(global).await?;
+    watched(describe(&admin, global.format)).await
+}
+
+async fn describe(admin: &Admin, format: Format) -> anyhow::Result<ExitCode> {
+    let status = admin.cluster_status().await?;
+    let listed = admin.list_topics().await?;
+    let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
+    let (described, answering) =
+        tokio::join!(admin.describe_topics(&names), admin.answering_brokers());
+    // One that was deleted a moment ago is none of the cluster's any more.
+    let described = described?.into_iter().flatten();
+    let answering: Vec<i32> = answering?.into_iter().map(|id| id.get()).collect();
+    let overview = Overview::new(status, &answering, described);
+    output::print(format, &overview, |out| text::write(&overview, out))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Overview {
+    fn new(
+        status: ClusterStatus,
+        answering: &[i32],
+        topics: impl Iterator<Item = TopicDescription>,
+    ) -> Self {
+        let mut overview = Self {
+            cluster_id: status.cluster_id,
+            controller: status.controller.map(|broker| broker.get()),
+            quorum: Quorum {
+                seen_by: status.seen_by.get(),
+                term: status.term,
+                committed: status.committed,
+                members: status.members.into_iter().map(Member::from).collect(),
+            },
+            ..Self::default()
+        };
+        let mut led = overview.count(topics);
+        for broker in status.brokers {
+            let broker = Broker::new(broker, answering, &overview.quorum, &mut led);
+            overview.brokers.push(broker);
+        }
+        overview.findings = findings::of(&overview);
+        overview
+    }
+
+    /// Counts the partitions, and returns what each core of each broker leads.
+    fn count(
+        &mut self,
+        topics: impl Iterator<Item = TopicDescription>,
+    ) -> BTreeMap<(i32, u16), Shard> {
+        let mut led: BTreeMap<(i32, u16), Shard> = BTreeMap::new();
+        for topic in topics {
+            self.topics += 1;
+            for partition in topic.partitions {
+                self.partitions += 1;
+                self.size_bytes += partition.size_bytes;
+                let in_sync = partition.in_sync_replicas.len();
+                self.partitions_not_in_sync += usize::from(in_sync < partition.replicas.len());
+                let Some(leader) = partition.leader else {
+                    self.partitions_without_leader += 1;
+                    self.offline.push(Offline {
+                        topic: topic.name.clone(),
+                        partition: partition.index.get(),
+                        replicas: partition.replicas.iter().map(|it| it.get()).collect(),
+                    });
+                    continue;
+                };
+                let place = (leader.get(), partition.leader_shard.get());
+                let shard = led.entry(place).or_default();
+                shard.partitions += 1;
+                shard.size_bytes += partition.size_bytes;
+            }
+        }
+        led
+    }
+}
+
+impl Broker {
+    fn new(
+        broker: RegisteredBroker,
+        answering: &[i32],
+        quorum: &Quorum,
+        led: &mut BTreeMap<(i32, u16), Shard>,
+    ) -> Self {
+        let id = broker.id.get();
+        let shards = (0..broker.shards).map(|shard| Shard {
+            shard,
+            ..led.remove(&(id, shard)).unwrap_or_default()
+        });
+        let shards: Vec<Shard> = shards.collect();
+        let member = quorum.members.iter().find(|member| member.id == id);
+        Self {
+            id,
+            host: broker.host,
+            port: broker.port,
+            state: match (broker.fenced, answering.contains(&id)) {
+                (true, _) => State::Fenced,
+                (false, true) => State::Live,
+                (false, false) => State::Unreachable,
+            },
+            rack: broker.rack,
+            version: member.and_then(|member| member.version.clone()),
+            leaders: shards.iter().map(|shard| shard.partitions).sum(),
+            size_bytes: shards.iter().map(|shard| shard.size_bytes).sum(),
+            shards,
+        }
+    }
+
+    fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
+impl From<QuorumMember> for Member {
+    fn from(member: QuorumMember) -> Self {
+        Self {
+            id: member.id.get(),
+            voter: member.voter,
+            address: member.address,
+            holds: member.holds,
+            silent_ms: member.silent_ms,
+            version: member.version,
+            trouble: member.trouble,
+        }
+    }
+}

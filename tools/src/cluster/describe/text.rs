@@ -1,0 +1,105 @@
+//! The overview of a cluster, for people.
+
+use std::io::{self, Write};
+
+use super::{Overview, State};
+use crate::table::Table;
+
+pub(super) fn write(overview: &Overview, out: &mut dyn Write) -> io::Result<()> {
+    write!(out, "cluster {}", overview.cluster_id)?;
+    match overview.controller {
+        Some(controller) => writeln!(out, ", controller: broker {controller}")?,
+        None => writeln!(out, ", no controller")?,
+    }
+    writeln!(
+        out,
+        "{} topics, {} partitions, {} bytes; {} partitions without a leader, {} with replicas that are behind",
+        overview.topics,
+        overview.partitions,
+        overview.size_bytes,
+        overview.partitions_without_leader,
+        overview.partitions_not_in_sync
+    )?;
+    for table in [brokers(overview), shards(overview)] {
+        writeln!(out)?;
+        table.write(out, "  ")?;
+    }
+    let quorum = &overview.quorum;
+    writeln!(
+        out,
+        "\nquorum as node {} sees it: term {}, {} entries committed",
+        quorum.seen_by, quorum.term, quorum.committed
+    )?;
+    members(overview).write(out, "  ")?;
+    for finding in &overview.findings {
+        writeln!(out, "\n{}\n  {}", finding.what, finding.remedy)?;
+    }
+    Ok(())
+}
+
+fn brokers(overview: &Overview) -> Table {
+    let mut table = Table::new(&[
+        "BROKER", "ADDRESS", "STATE", "RACK", "VERSION", "LEADERS", "BYTES",
+    ]);
+    for broker in &overview.brokers {
+        let state = match broker.state {
+            State::Live => "live",
+            State::Fenced => "fenced",
+            State::Unreachable => "unreachable",
+        };
+        table.row([
+            broker.id.to_string(),
+            broker.address(),
+            state.to_owned(),
+            cell(broker.rack.as_ref()),
+            cell(broker.version.as_ref()),
+            broker.leaders.to_string(),
+            broker.size_bytes.to_string(),
+        ]);
+    }
+    table
+}
+
+fn shards(overview: &Overview) -> Table {
+    let mut table = Table::new(&["BROKER", "SHARD", "PARTITIONS", "BYTES"]);
+    for broker in overview.brokers.iter().filter(|it| it.state == State::Live) {
+        for shard in &broker.shards {
+            table.row([
+                broker.id.to_string(),
+                shard.shard.to_string(),
+                shard.partitions.to_string(),
+                shard.size_bytes.to_string(),
+            ]);
+        }
+    }
+    table
+}
+
+fn members(overview: &Overview) -> Table {
+    let mut table = Table::new(&["NODE", "ADDRESS", "ROLE", "ENTRIES", "BEHIND", "LAST HEARD"]);
+    let committed = overview.quorum.committed;
+    for member in &overview.quorum.members {
+        let role = match member.voter {
+            true if overview.controller == Some(member.id) => "controller",
+            true => "voter",
+            false => "learner",
+        };
+        table.row([
+            member.id.to_string(),
+            cell(member.address.as_ref()),
+            role.to_owned(),
+            cell(member.holds),
+            cell(member.holds.map(|holds| committed.saturating_sub(holds))),
+            cell(
+                member
+                    .silent_ms
+                    .map(|ms| format!("{}.{} s ago", ms / 1000, ms % 1000 / 100)),
+            ),
+        ]);
+    }
+    table
+}
+
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

@@ -1,0 +1,348 @@
+//! Where the brokers of a cluster on one machine have their files, ports and cores.
+//!
+//! The folder has `cluster.toml`, which all brokers read, and for each a data folder and a log. `cluster.nodes` in that
+//! file is all that is remembered from one run to the next.
+
+use std::fs::File;
+use std::io::{ErrorKind, Read, Seek, SeekFrom};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, bail};
+use corelog_broker::config::{BrokerConfig, ConfigLayers, Cores, ListenAddress};
+
+use super::StartArguments;
+use crate::args::{Contradiction, Setting};
+
+/// With more, the ports for Kafka's clients would run into the native ones.
+pub(super) const MOST_BROKERS: u16 = 9;
+const BROKERS: u16 = 3;
+/// Enough for requests to cross cores; a machine that runs the clients too has none to spare.
+const CORES: usize = 2;
+
+/// Each broker has two ports from here on: for native clients, and for HTTP.
+const NATIVE_PORT: u16 = 9190;
+const KAFKA_PORT: u16 = 9092;
+
+const PROGRAM: &str = "corelog-broker";
+const FILE: &str = "cluster.toml";
+const SMALL: &str = "\
+# Less than a broker takes on a machine of its own.
+shard.memory.bytes = \"128 MiB\"
+socket.request.max.bytes = \"64 MiB\"
+journal.file.bytes = \"16 MiB\"
+";
+
+/// How much of a log's end is looked at for the reason of a failure.
+const LAST_BYTES: u64 = 16 * 1024;
+
+pub(super) struct Layout {
+    pub(super) folder: PathBuf,
+    pub(super) brokers: Vec<Broker>,
+    program: PathBuf,
+    settings: Vec<Setting>,
+    /// Each core has a port for Kafka's clients, so that a broker's first port says nothing of the others.
+    has_shard_listeners: bool,
+    /// Locked for as long as this command runs.
+    _file: File,
+}
+
+pub(super) struct Broker {
+    pub(super) id: i32,
+    /// Until it has served, some may have port 0.
+    pub(super) addresses: Addresses,
+    listen: Addresses,
+    cores: Cores,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Addresses {
+    pub(super) native: String,
+    /// Empty if it serves none of Kafka's clients.
+    pub(super) kafka: String,
+    pub(super) http: String,
+}
+
+impl Layout {
+    /// Reads the folder, or makes it. Nothing is written where the settings are wrong.
+    pub(super) fn prepare(arguments: &StartArguments) -> anyhow::Result<Self> {
+        let folder = arguments.data_dir.clone();
+        let path = folder.join(FILE);
+        let (text, is_new) = match std::fs::read_to_string(&path) {
+            Ok(text) => (text, false),
+            Err(error) if error.kind() == ErrorKind::NotFound => (new_file(arguments)?, true),
+            Err(error) => return Err(error).context(format!("cannot read {}", path.display())),
+        };
+        let config = read(&path, &text, &arguments.settings)?;
+        check(arguments, &config, &path)?;
+        if is_new {
+            write(&folder, &text)?;
+        }
+        let file = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        if file.try_lock().is_err() {
+            bail!(
+                "the cluster in {} runs already: stop it, or choose another --data-dir",
+                folder.display()
+            );
+        }
+        let available = core_affinity::get_core_ids().unwrap_or_default();
+        let available: Vec<usize> = available.into_iter().map(|core| core.id).collect();
+        Ok(Self {
+            folder,
+            brokers: brokers(&config, arguments.cores, &available),
+            program: arguments.program.clone().unwrap_or_else(program),
+            settings: arguments.settings.clone(),
+            has_shard_listeners: config.kafka_shard_listeners,
+            _file: file,
+        })
+    }
+
+    pub(super) fn broker(&self, id: i32) -> &Broker {
+        let broker = self.brokers.iter().find(|broker| broker.id == id);
+        broker.expect("only these were started")
+    }
+
+    /// A broker serves at these addresses. It comes back at the same ones, which clients were given.
+    pub(super) fn note(&mut self, id: i32, addresses: Addresses) {
+        for broker in self.brokers.iter_mut().filter(|broker| broker.id == id) {
+            broker.listen.http.clone_from(&addresses.http);
+            if !self.has_shard_listeners {
+                broker.listen.kafka.clone_from(&addresses.kafka);
+            }
+            broker.addresses = addresses.clone();
+        }
+    }
+
+    pub(super) fn command(&self, broker: &Broker) -> Command {
+        let mut command = Command::new(&self.program);
+        command.arg("--config").arg(self.folder.join(FILE));
+        command.arg("--data-dir");
+        command.arg(self.folder.join(format!("broker-{}", broker.id)));
+        command.args(["--broker-id", &broker.id.to_string()]);
+        command.args(["--cores", &broker.cores.to_string()]);
+        command.args(["--listen", &broker.listen.native]);
+        command.args(["--kafka-listen", &broker.listen.kafka]);
+        command.args(["--http-listen", &broker.listen.http]);
+        for Setting { name, value } in &self.settings {
+            command.args(["--set", &format!("{name}={value}")]);
+        }
+        command
+    }
+
+    pub(super) fn log(&self, id: i32) -> PathBuf {
+        self.folder.join(format!("broker-{id}.log"))
+    }
+
+    /// Why a broker says that it has ended: its log from the last line that begins with its name, or else the last line.
+    pub(super) fn last_words(&self, id: i32) -> String {
+        let mut end = Vec::new();
+        // Without the log there is still the exit code to tell.
+        drop(File::open(self.log(id)).and_then(|mut log| {
+            let length = log.metadata()?.len();
+            log.seek(SeekFrom::Start(length.saturating_sub(LAST_BYTES)))?;
+            log.read_to_end(&mut end)
+        }));
+        let end = String::from_utf8_lossy(&end);
+        let words = match end.rsplit_once(&format!("{PROGRAM}: ")) {
+            Some((_, words)) => words,
+            None => end.lines().next_back().unwrap_or("it said nothing"),
+        };
+        words.trim().to_owned()
+    }
+}
+
+fn new_file(arguments: &StartArguments) -> anyhow::Result<String> {
+    let host = arguments.host.as_deref().unwrap_or("127.0.0.1");
+    let host = host.trim_matches(['[', ']']);
+    // All are held until the last is known, so that the system picks none twice.
+    let mut held = Vec::new();
+    let mut nodes = Vec::new();
+    for place in 0..arguments.count().unwrap_or(BROKERS) {
+        let wanted = match arguments.free_ports {
+            true => 0,
+            false => NATIVE_PORT + 2 * place,
+        };
+        let listener = TcpListener::bind((host, wanted)).map_err(|error| {
+            let remedy = match error.kind() {
+                ErrorKind::AddrInUse => "stop what listens there, or use --free-ports",
+                _ => "--host must be an address of this machine",
+            };
+            let address = ListenAddress::new(host, wanted);
+            anyhow::anyhow!("cannot listen on {address}: {error}; {remedy}")
+        })?;
+        let address = ListenAddress::new(host, listener.local_addr()?.port());
+        nodes.push(format!("{}@{address}", place + 1));
+        held.push(listener);
+    }
+    Ok(format!(
+        "# Every broker of `corelog cluster start` reads this file. Changes count from the next start on.\n\
+         cluster.nodes = \"{}\"\n\n{SMALL}",
+        nodes.join(", ")
+    ))
+}
+
+/// The settings as the first broker would have them.
+fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, Contradiction> {
+    let layered = || {
+        let mut layers = ConfigLayers::new();
+        layers.file(&path.to_string_lossy(), text)?;
+        for Setting { name, value } in settings {
+            layers.flag(name, value)?;
+        }
+        // The brokers listen where they are listed; the defaults would be taken for a mistake.
+        layers.flag("listen", "0.0.0.0:0")?;
+        layers.flag("kafka.advertised.host", "listed")?;
+        layers.build()
+    };
+    layered().map_err(|error| Contradiction(error.to_string()))
+}
+
+/// What the command line says of a cluster must be true of the one in the folder.
+fn check(
+    arguments: &StartArguments,
+    config: &BrokerConfig,
+    path: &Path,
+) -> Result<(), Contradiction> {
+    let nodes = &config.cluster_nodes;
+    let host = arguments
+        .host
+        .as_ref()
+        .map(|host| host.trim_matches(['[', ']']));
+    let differs = if nodes.is_empty() {
+        "no brokers".to_owned()
+    } else if arguments
+        .count()
+        .is_some_and(|count| usize::from(count) != nodes.len())
+    {
+        format!("{} brokers", nodes.len())
+    } else if nodes
+        .iter()
+        .any(|(_, it)| host.is_some_and(|host| host != it.host()))
+    {
+        "another host".to_owned()
+    } else if arguments.free_ports && has_usual_ports(config) {
+        "the usual ports".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Contradiction(format!(
+        "`cluster.nodes` in {} has {differs}: change it there, leave the option out, or choose \
+         another --data-dir for a new cluster",
+        path.display()
+    )))
+}
+
+fn write(folder: &Path, text: &str) -> anyhow::Result<()> {
+    if folder
+        .read_dir()
+        .is_ok_and(|mut entries| entries.next().is_some())
+    {
+        bail!(
+            "{} is not empty, and has no {FILE}: choose a new folder with --data-dir",
+            folder.display()
+        );
+    }
+    std::fs::create_dir_all(folder)
+        .and_then(|()| std::fs::write(folder.join(FILE), text))
+        .with_context(|| format!("cannot write to {}", folder.display()))
+}
+
+fn has_usual_ports(config: &BrokerConfig) -> bool {
+    let first = config.cluster_nodes.iter().next();
+    first.is_some_and(|(_, address)| address.port() == NATIVE_PORT)
+}
+
+/// Each broker gets cores of its own as far as there are enough.
+fn brokers(config: &BrokerConfig, cores: Option<u16>, available: &[usize]) -> Vec<Broker> {
+    let nodes = &config.cluster_nodes;
+    let cores = cores.map_or((available.len() / nodes.len()).clamp(1, CORES), usize::from);
+    let kafka_ports = match config.kafka_shard_listeners {
+        true => cores.min(config.kafka_shard_nodes_max.into()),
+        false => 1,
+    };
+    let brokers = nodes.iter().enumerate().map(|(place, (id, native))| {
+        let at = |usual: usize| {
+            let port = u16::try_from(usual)
+                .ok()
+                .filter(|_| has_usual_ports(config));
+            ListenAddress::new(native.host(), port.unwrap_or(0)).to_string()
+        };
+        let listen = Addresses {
+            native: native.to_string(),
+            kafka: match config.kafka_listen {
+                Some(_) => at(usize::from(KAFKA_PORT) + place * kafka_ports),
+                None => String::new(),
+            },
+            http: at(usize::from(native.port()) + 1),
+        };
+        let own = available
+            .iter()
+            .copied()
+            .cycle()
+            .skip(place * cores)
+            .take(cores);
+        Broker {
+            id: id.get(),
+            addresses: listen.clone(),
+            listen,
+            cores: match available.is_empty() {
+                true => Cores::Count(cores),
+                false => Cores::List(own.collect()),
+            },
+        }
+    });
+    brokers.collect()
+}
+
+fn program() -> PathBuf {
+    let beside = std::env::current_exe().map(|own| own.with_file_name(PROGRAM));
+    beside
+        .ok()
+        .filter(|it| it.exists())
+        .unwrap_or_else(|| PROGRAM.into())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    const USUAL: &str = "cluster.nodes = '1@localhost:9190, 2@localhost:9192, 3@localhost:9194'\n";
+
+    fn laid_out(file: &str, cores: Option<u16>, available: &[usize]) -> Vec<String> {
+        let config = read(Path::new(FILE), &format!("{file}{SMALL}"), &[]).unwrap();
+        let brokers = brokers(&config, cores, available).into_iter();
+        let told = brokers.map(|it| format!("{} {} {}", it.cores, it.listen.kafka, it.listen.http));
+        told.map(|it| it.replace("localhost", "")).collect()
+    }
+
+    #[test]
+    fn brokers_get_cores_of_their_own_where_there_are_enough_and_ports_that_count_up() {
+        let many: Vec<usize> = (0..16).collect();
+        assert_eq!(
+            laid_out(USUAL, None, &many),
+            ["0,1 :9092 :9191", "2,3 :9093 :9193", "4,5 :9094 :9195"]
+        );
+        assert_eq!(
+            laid_out(USUAL, None, &[4, 6]),
+            ["4, :9092 :9191", "6, :9093 :9193", "4, :9094 :9195"]
+        );
+    }
+
+    #[test]
+    fn a_port_for_each_shard_leaves_room_between_the_brokers() {
+        let file = format!("{USUAL}kafka.shard.listeners = true\n");
+        assert_eq!(
+            laid_out(&file, Some(2), &[0]),
+            ["0,0 :9092 :9191", "0,0 :9094 :9193", "0,0 :9096 :9195"]
+        );
+    }
+
+    #[test]
+    fn beside_ports_that_the_system_picked_it_picks_the_others() {
+        let file = "cluster.nodes = '1@localhost:40001'\n";
+        assert_eq!(laid_out(file, None, &[0]), ["0, :0 :0"]);
+    }
+}
