@@ -13,6 +13,7 @@ pub mod log;
 mod log_limit;
 pub mod logging;
 mod metadata;
+pub mod metadata_copy;
 pub mod metrics;
 pub mod partition;
 mod peer;

@@ -22,6 +22,6 @@ pub(crate) use command::{
 };
 pub(crate) use decide::Rules;
 pub(crate) use handle::{ControllerHandle, create_topics_at_start};
-pub(crate) use store::MetadataError;
 pub(crate) use store::old::{BrokerStart, MetadataStore};
+pub(crate) use store::{Member, MetadataError, StoredCopy};
 pub(crate) use topic_name::check_name;

@@ -23,9 +23,13 @@ mod log_file;
 mod members;
 pub(super) mod old;
 mod open;
+mod recovery;
 mod room;
 mod snapshot;
 mod state;
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -38,6 +42,7 @@ use self::ledger::Ledger;
 use self::log_file::{HELD_BYTES, LogFile};
 pub(crate) use self::members::{Member, Members, NodeNumber};
 pub(crate) use self::open::Opened;
+pub(crate) use self::recovery::StoredCopy;
 use self::snapshot::{Identity, LogStart, Snapshot};
 pub(crate) use self::state::State;
 use crate::config::ByteSize;

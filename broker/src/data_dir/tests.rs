@@ -242,3 +242,52 @@ fn a_folder_that_cannot_be_made_is_an_error_with_its_path() {
     let refused = DataDir::open(&config(&file)).unwrap_err().to_string();
     assert!(refused.contains("file"), "{refused}");
 }
+
+#[test]
+fn an_older_folder_is_given_the_newest_format_and_nothing_else() {
+    let folder = tempfile::tempdir().unwrap();
+    let meta = folder.path().join(META);
+    let old = "# by hand\nversion=1\ncluster.id=old\nnode.id=1\ndirectory.id=d\n\
+               corelog.format.version = 1\nunknown=1\n";
+    fs::write(&meta, old).unwrap();
+    let other = BrokerConfig {
+        broker_id: BrokerId::new(2),
+        ..config(folder.path())
+    };
+    assert!(DataDir::open(&other).is_err());
+    assert_eq!(fs::read_to_string(&meta).unwrap(), old);
+    assert_eq!(
+        DataDir::open(&config(folder.path())).unwrap().cluster_id(),
+        "old"
+    );
+    assert_eq!(
+        fs::read_to_string(&meta).unwrap(),
+        old.replace("= 1", "= 2")
+    );
+}
+
+#[test]
+fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let (alone, meta) = (config(folder.path()), folder.path().join(META));
+    let listed = BrokerConfig {
+        cluster_nodes: "1@127.0.0.1:1, 2@127.0.0.1:2".parse().unwrap(),
+        ..config(folder.path())
+    };
+    let ids = |config| {
+        let opened = DataDir::open(config).unwrap();
+        (opened.cluster_id().to_owned(), opened.directory())
+    };
+    let (cluster, directory) = ids(&listed);
+    assert_eq!(cluster, "");
+    assert_ne!(directory, DirectoryId::UNKNOWN);
+    // Until it has metadata, each start decides anew.
+    assert_ne!(ids(&alone).0, "");
+    assert_eq!(ids(&listed), (String::new(), directory));
+
+    let text = fs::read_to_string(&meta).unwrap();
+    fs::write(&meta, properties::with_adopted(&text, "joined")).unwrap();
+    for config in [&listed, &alone] {
+        assert_eq!(ids(config), ("joined".to_owned(), directory));
+    }
+}

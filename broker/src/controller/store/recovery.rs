@@ -1,0 +1,138 @@
+//! A way on when the quorum is gone for good: one copy becomes a cluster of one, and the others join it as
+//! new nodes. Each is one snapshot, written while no broker runs.
+//!
+//! The lost voters may have agreed on entries that no copy here has seen, and brokers and clients may have
+//! acted on them. So everything that the log counts makes a leap, beyond what such entries can have used.
+
+use corelog_protocol::{LeaderEpoch, ProducerId};
+
+use super::empty::{begin_alone, write_with_empty_log};
+use super::ledger::Ledger;
+use super::open::Found;
+use super::snapshot::{Identity, LogStart, Snapshot};
+use super::{EntryId, Member, MetadataError, NodeNumber, State};
+use crate::metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
+use crate::runtime::{OpenMode, Storage};
+
+/// For terms, indexes, node numbers, metadata offsets (which broker epochs are) and producer ids.
+pub(super) const LEAP: u32 = 1_000_000_000;
+
+/// For epochs, which have 31 bits.
+pub(super) const EPOCH_LEAP: i32 = 100_000;
+
+/// The metadata of a data folder in which no broker runs.
+pub(crate) struct StoredCopy {
+    this: Member,
+    identity: Identity,
+    log_number: u64,
+    term: u64,
+    node: NodeNumber,
+    committed: State,
+    last: State,
+}
+
+impl StoredCopy {
+    /// Changes nothing. The metadata may be that of another folder than `this`.
+    pub(crate) async fn read(storage: &Storage, this: Member) -> Result<Self, MetadataError> {
+        let found = Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
+        found.log.close().await?;
+        let Snapshot {
+            identity,
+            ledger,
+            mut state,
+            log,
+        } = found.snapshot;
+        let (known, open) = ledger.entries().split_at(ledger.committed_entries().len());
+        known.iter().try_for_each(|entry| state.apply(entry))?;
+        let committed = state.clone();
+        open.iter().try_for_each(|entry| state.apply(entry))?;
+        let terms = [ledger.vote().map(|it| it.term), state.id.map(|it| it.term)];
+        Ok(Self {
+            this,
+            identity,
+            log_number: log.number,
+            term: terms.into_iter().flatten().max().unwrap_or(0),
+            node: ledger.node(),
+            committed,
+            last: state,
+        })
+    }
+
+    pub(crate) fn cluster_id(&self) -> &str {
+        &self.identity.cluster_id
+    }
+
+    /// `None` if it waits to join.
+    pub(crate) fn node(&self) -> Option<NodeNumber> {
+        (self.node != NodeNumber::NONE).then_some(self.node)
+    }
+
+    /// As of the last entry that is known here to be committed.
+    pub(crate) fn committed(&self) -> &State {
+        &self.committed
+    }
+
+    /// As of the last entry.
+    pub(crate) fn last(&self) -> &State {
+        &self.last
+    }
+
+    /// Makes it the only member, with all its entries: the others may have committed any of them.
+    pub(crate) async fn lead_alone(self, storage: &Storage) -> Result<(), MetadataError> {
+        let leap = u64::from(LEAP);
+        let id = EntryId {
+            term: self.term + leap,
+            leader: NodeNumber(self.last.members.next_number.0 + leap),
+            index: self.last.id.map_or(0, |id| id.index) + leap,
+        };
+        let identity = Identity::of(self.this, self.cluster_id());
+        let image = after_leap(&self.last.image)?;
+        let snapshot = begin_alone(identity, id, image, self.next_log());
+        replace(storage, &snapshot).await
+    }
+
+    /// Ends its membership: the next start asks to be admitted as a new node. What is committed stays until
+    /// then, because the journals cannot be read without their topics.
+    pub(crate) async fn leave(self, storage: &Storage) -> Result<(), MetadataError> {
+        let snapshot = Snapshot {
+            identity: Identity {
+                copy: DirectoryId::draw(),
+                ..Identity::of(self.this, self.cluster_id())
+            },
+            ledger: Ledger::new(NodeNumber::NONE, &self.committed),
+            log: self.next_log(),
+            state: self.committed,
+        };
+        replace(storage, &snapshot).await
+    }
+
+    fn next_log(&self) -> LogStart {
+        LogStart::of_empty(self.log_number + 1)
+    }
+}
+
+async fn replace(storage: &Storage, snapshot: &Snapshot) -> Result<(), MetadataError> {
+    let mut log = write_with_empty_log(storage, snapshot).await?;
+    log.hold_space_if_there_is(0).await?;
+    Ok(log.close().await?)
+}
+
+fn after_leap(image: &MetadataImage) -> Result<MetadataImage, MetadataError> {
+    let mut records = image.to_records();
+    for record in &mut records {
+        let MetadataRecord::TopicCreated { partitions, .. } = record else {
+            continue;
+        };
+        for partition in partitions {
+            let leader_epoch = partition.leader_epoch.get().saturating_add(EPOCH_LEAP);
+            partition.leader_epoch = LeaderEpoch::new(leader_epoch);
+            partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_LEAP);
+        }
+    }
+    let next = ProducerId::new(image.next_producer_id.get() + i64::from(LEAP));
+    records.push(MetadataRecord::ProducerIdsAllocated { next });
+    let offset = image.offset + i64::from(LEAP);
+    let epoch = image.epoch.saturating_add(EPOCH_LEAP);
+    let image = MetadataImage::from_records(offset, epoch, &records, BrokerDefaults::default())?;
+    Ok(image)
+}

@@ -1,0 +1,96 @@
+use super::*;
+
+#[test]
+fn a_write_that_finds_no_room_changes_nothing_and_can_be_repeated() {
+    let mut simulator = Simulator::new(12);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let mut store = open(&disk, NEVER).await;
+        append(&mut store, &[created(0, 1)]).await.unwrap();
+        // A part of it is on the disk by then.
+        disk.fail_nth(Operation::Write, 2, Fault::NoSpace);
+        let refused = append(&mut store, &[created(1, 50_000)]).await.unwrap_err();
+        assert!(refused.is_full(), "{refused}");
+        append(&mut store, &[created(1, 1)]).await.unwrap();
+        append(&mut store, &[created(2, 1)]).await.unwrap();
+    });
+    simulator.crash();
+    let image = simulator.run(open(&disk, NEVER)).image();
+    assert_eq!((topic_count(&image), partition_count(&image)), (3, 3));
+}
+
+/// The story: the disk fills up, and the operator deletes topics to get room: before a restart, after it,
+/// and when a snapshot is due. Were a deletion refused, nothing would help but a shell on the machine.
+#[test]
+fn a_full_disk_takes_deletions_and_refuses_what_needs_room() {
+    for seed in seeds(20) {
+        let mut choices = StdRng::seed_from_u64(seed);
+        let mut simulator = Simulator::new(seed);
+        let disk = simulator.disk();
+        let mut there: Vec<u32> = Vec::new();
+        let mut next = 0;
+        for _ in 0..4 {
+            simulator.run(async {
+                let mut store = open(&disk, ByteSize::kib(40)).await;
+                let found = register(&mut store).await;
+                assert!(
+                    there
+                        .iter()
+                        .all(|it| found.topic_by_id(topic_id(*it)).is_some())
+                );
+                assert_eq!(topic_count(&found) as usize, there.len());
+                disk.leave_room(None);
+                for _ in 0..choices.random_range(20..40) {
+                    append(&mut store, &[created(next, 1)]).await.unwrap();
+                    there.push(next);
+                    next += 1;
+                }
+                disk.leave_room(Some(0));
+                for _ in 0..choices.random_range(0..15) {
+                    let number = there.remove(choices.random_range(0..there.len()));
+                    append(&mut store, &[deleted(number)]).await.unwrap();
+                    let refused = append(&mut store, &[created(next, 1)]).await.unwrap_err();
+                    assert!(refused.is_full(), "{refused}");
+                }
+            });
+            cut_power_or_kill(&mut simulator, choices.random());
+        }
+    }
+}
+
+/// An entry that is in the quorum's log cannot be refused any more.
+#[test]
+fn when_the_space_that_is_held_is_used_up_it_is_said_before_the_write() {
+    let mut simulator = Simulator::new(3);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let mut store = open(&disk, NEVER).await;
+        let topics: Vec<MetadataRecord> = (0..100).map(|number| created(number, 1)).collect();
+        append(&mut store, &topics).await.unwrap();
+        disk.leave_room(Some(0));
+        let mut number = 0;
+        while store.check_room(&[deleted(number)]).await.is_ok() {
+            append(&mut store, &[deleted(number)]).await.unwrap();
+            number += 1;
+        }
+        assert!((32..=64).contains(&number), "{number}");
+        disk.leave_room(None);
+        append(&mut store, &[deleted(number)]).await.unwrap();
+    });
+}
+
+#[test]
+fn partitions_that_the_disk_has_no_room_for_are_refused_with_the_figures() {
+    let mut simulator = Simulator::new(16);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let mut store = open(&disk, NEVER).await;
+        disk.leave_room(Some(100 << 10));
+        let refused = append(&mut store, &[created(0, 100)]).await.unwrap_err();
+        assert!(refused.is_full(), "{refused}");
+        let refused = refused.to_string();
+        assert!(refused.contains("100 more partitions"), "{refused}");
+        assert!(refused.contains("819200 bytes"), "{refused}");
+        append(&mut store, &[created(0, 3)]).await.unwrap();
+    });
+}
