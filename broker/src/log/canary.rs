@@ -59,4 +59,12 @@ canaries! {
     OpenTransactionLostAtReplay,
     /// A segment that compaction wrote has the lists of aborted transactions of those it replaces.
     OldListWithNewSegment,
+    /// A leader that takes over does not note its epoch.
+    EpochNotNoted,
+    /// The journal does not say that offsets are left out.
+    GapsNotFlagged,
+    /// A truncation leaves the high watermark where it was.
+    HighWatermarkNotCut,
+    /// Compaction drops a tombstone before a checkpoint says so.
+    TombstoneDroppedUnannounced,
 }

@@ -224,6 +224,7 @@ impl Checkpoint {
 
 impl Checkpoint {
     /// The same checkpoint in which the partition is no suspect any more and stands at `place`.
+    /// Nothing of it is known to be committed then, and any closed segment may have lost a tombstone.
     /// Reads a whole file and returns the new one; the error completes "the checkpoint is …".
     pub fn accept(
         bytes: &[u8],
@@ -238,6 +239,8 @@ impl Checkpoint {
             position: place.position,
             next_offset: place.next_offset,
             log_start: place.log_start,
+            high_watermark: place.log_start,
+            dropped_tombstones_end: place.segment_base,
             block_crc: place.block_crc,
             epochs: place.epochs.clone(),
             producers: place.producers.0.clone(),
@@ -245,6 +248,28 @@ impl Checkpoint {
         };
         checkpoint.partitions.insert(id, start);
         Ok(checkpoint.encode())
+    }
+}
+
+/// What a checkpoint keeps of a partition for its replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicaMarks {
+    /// Everything below is committed.
+    pub high_watermark: Offset,
+    /// The offset behind the last tombstone or marker that compaction dropped.
+    pub dropped_tombstones_end: Offset,
+}
+
+impl ReplicaMarks {
+    /// Of each partition in a whole `.checkpoint` file; the error completes "the checkpoint is …".
+    pub fn decode(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, ReplicaMarks>, String> {
+        let partitions = checkpoint::Checkpoint::decode(bytes)?.partitions;
+        let marks = |start: &PartitionStart| ReplicaMarks {
+            high_watermark: start.high_watermark,
+            dropped_tombstones_end: start.dropped_tombstones_end,
+        };
+        Ok(partitions.iter().map(|(id, it)| (*id, marks(it))).collect())
     }
 }
 
@@ -315,6 +340,12 @@ impl JournalGroup {
             Some((JournalEntry::from(header), data))
         })
     }
+
+    /// For each of [`JournalGroup::entries`], whether its batches leave offsets out.
+    pub fn gaps<'a>(&self, body: &'a [u8]) -> impl Iterator<Item = bool> + use<'a> {
+        let entries = format::Entries::new(&self.0, body);
+        entries.map(|entry| entry.is_ok_and(|(header, _)| header.has_gaps))
+    }
 }
 
 /// The header of a journal entry. Which fields mean something depends on the kind.
@@ -332,7 +363,7 @@ pub struct JournalEntry {
     pub position: u64,
     /// Bytes it describes.
     pub length: u32,
-    /// First offset.
+    /// The log end before it: its first offset, unless it has [gaps](JournalGroup::gaps).
     pub base_offset: Offset,
     /// The log end with it.
     pub next_offset: Offset,

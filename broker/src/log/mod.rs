@@ -15,9 +15,9 @@
 //! ```
 //!
 //! Everything here lives on one core: `Rc`, `Cell` and `RefCell`, and no borrow is held across an
-//! `.await`. This module knows nothing of leaders, high watermarks or clients. It reports per
-//! partition how far the log reaches at each durability level; what may be read or acknowledged
-//! is the partition's decision.
+//! `.await`. This module knows nothing of roles or clients. It reports per partition how far the log
+//! reaches at each durability level, and keeps the high watermark that it is told; what may be read or
+//! acknowledged is the partition's decision.
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use corelog_protocol::LeaderEpoch;
+use corelog_protocol::{LeaderEpoch, Offset};
 use crc32c::crc32c;
 
 use crate::field_reader::FieldReader;
@@ -19,9 +19,12 @@ use crate::log::transactions::Checkpointed;
 use crate::log::{Generation, TopicPartition};
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
-pub(crate) const FORMAT_VERSION: u16 = 4;
-/// It is read as well. It says nothing of transactions.
-const FORMAT_BEFORE: u16 = 3;
+pub(crate) const FORMAT_VERSION: u16 = 5;
+/// The oldest that is read.
+const OLDEST_FORMAT: u16 = 3;
+/// The first that speaks of transactions, and the first with high watermarks and dropped tombstones.
+const WITH_TRANSACTIONS: u16 = 4;
+const WITH_HIGH_WATERMARKS: u16 = 5;
 /// magic, version, reserved, CRC of what follows, generation, salt, covered sequence, flushed
 /// sequence, count of partitions, count of suspects
 pub(crate) const HEADER_BYTES: usize = 52;
@@ -52,7 +55,13 @@ pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
 }
 
 fn is_read(format: u16) -> bool {
-    (FORMAT_BEFORE..=FORMAT_VERSION).contains(&format)
+    (OLDEST_FORMAT..=FORMAT_VERSION).contains(&format)
+}
+
+/// Whether the format of this checkpoint has high watermarks.
+pub(crate) fn has_high_watermarks(bytes: &[u8]) -> bool {
+    let mut fields = FieldReader::new(bytes);
+    fields.array() == Some(MAGIC) && fields.u16() >= Some(WITH_HIGH_WATERMARKS)
 }
 
 /// What a checkpoint file says.
@@ -90,6 +99,8 @@ impl Checkpoint {
             bytes.extend_from_slice(&length.to_le_bytes());
             bytes.extend_from_slice(&start.producers);
             start.transactions.put(&mut bytes);
+            bytes.extend_from_slice(&start.high_watermark.get().to_le_bytes());
+            bytes.extend_from_slice(&start.dropped_tombstones_end.get().to_le_bytes());
         }
         for (id, reason) in &self.suspects {
             id.put(&mut bytes);
@@ -126,7 +137,7 @@ impl Checkpoint {
         let format = fields.u16().ok_or_else(cut)?;
         if !is_read(format) {
             return Err(format!(
-                "of format {format}, and {FORMAT_BEFORE} and {FORMAT_VERSION} are read"
+                "of format {format}, and {OLDEST_FORMAT} to {FORMAT_VERSION} are read"
             ));
         }
         fields.u16().ok_or_else(cut)?;
@@ -181,8 +192,12 @@ fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionSt
     let length = usize::try_from(fields.u32()?).ok()?;
     let producers = fields.bytes(length).filter(|bytes| is_coherent(bytes))?;
     let transactions = match format {
-        FORMAT_BEFORE => Checkpointed::unknown(),
+        ..WITH_TRANSACTIONS => Checkpointed::unknown(),
         _ => Checkpointed::take(fields)?,
+    };
+    let (high_watermark, dropped_tombstones_end) = match format {
+        ..WITH_HIGH_WATERMARKS => (next_offset, Offset::ZERO),
+        _ => (fields.offset()?, fields.offset()?),
     };
     Some(PartitionStart {
         applied_sequence,
@@ -190,6 +205,8 @@ fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionSt
         position,
         next_offset,
         log_start,
+        high_watermark,
+        dropped_tombstones_end,
         block_crc,
         epochs,
         producers: Bytes::copy_from_slice(producers),
@@ -201,7 +218,7 @@ fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionSt
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use corelog_protocol::{Offset, PartitionIndex, TopicId};
+    use corelog_protocol::{PartitionIndex, TopicId};
 
     use super::*;
     use crate::log::producers::example_producers;
@@ -218,6 +235,8 @@ mod tests {
             position: 8191,
             next_offset: Offset::new(190),
             log_start: Offset::new(50),
+            high_watermark: Offset::new(170),
+            dropped_tombstones_end: Offset::new(80),
             block_crc: 99,
             epochs: vec![
                 (LeaderEpoch::new(1), Offset::new(0)),

@@ -190,7 +190,7 @@ impl Checkpointer {
     }
 
     /// What the file says: where the logs stand that were written out, and of the others what the last
-    /// checkpoint said.
+    /// checkpoint said, with the high watermarks of now.
     fn describe(&self, covered: u64, settled: &[(Rc<PartitionLog>, Standing)]) -> Checkpoint {
         let logs = self.logs.all();
         let known = logs
@@ -201,6 +201,12 @@ impl Checkpointer {
             // A partition deleted meanwhile has no place in the checkpoint.
             if let Some(known) = partitions.get_mut(&log.id()) {
                 known.clone_from(&standing.start);
+            }
+        }
+        // It moves without a change to the log, and never beyond what the segments hold.
+        for log in &logs {
+            if let Some(start) = partitions.get_mut(&log.id()) {
+                start.high_watermark = log.high_watermark().min(start.next_offset);
             }
         }
         let commits = &self.resources.commits;

@@ -195,12 +195,13 @@ impl Job<'_> {
         let largest = sources.iter().map(|source| source.size()).sum();
         let interval = self.log.state().config().index_interval_bytes;
         let mut output = Output::new(self.compaction, self.log, &sources[0], largest, interval);
-        let filled = self.fill(round, group, &mut output, scratch, turn);
-        let finished = match filled.await {
-            Ok(()) => output.finish().await,
-            Err(stop) => Err(stop),
+        let finished = async {
+            self.fill(round, group, &mut output, scratch, turn).await?;
+            let dropped = round.dropped_tombstones_end();
+            self.compaction.announce_dropped(self.log, dropped).await?;
+            output.finish().await
         };
-        match finished {
+        match finished.await {
             Ok(Some(cleaned)) => {
                 let swapped = swap(self.compaction, self.log, sources, cleaned).await;
                 // Nobody else could meanwhile.
@@ -237,11 +238,12 @@ impl Job<'_> {
                     let (batch, after) = read_batch(segment, position, rest)?;
                     self.check_clean_part(round, &batch).await?;
                     let ends = position + batch.size_in_bytes() as u64 == segment.size();
-                    let is_last = ends && Some(n) == last;
+                    let is_boundary = (ends && Some(n) == last)
+                        || self.log.state().begins_later_epoch(batch.base_offset());
                     let outcome = scratch
                         .with(round, &batch, |round, limit| {
                             out.clear();
-                            round.rewrite(&batch, is_last, limit, &mut out)
+                            round.rewrite(&batch, is_boundary, limit, &mut out)
                         })
                         .await?
                         .map_err(|error| Stop::uncleanable(segment.path(), position, error))?;

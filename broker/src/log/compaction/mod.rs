@@ -7,7 +7,7 @@
 //!
 //! - Only closed segments are touched that lie wholly below the last checkpoint that was *written*:
 //!   they have their exact length, are synced, and no replay reads them. And below the offset that
-//!   the caller gives and the first transaction that is not decided: the last stable offset.
+//!   the caller gives, the high watermark and the first transaction that is not decided: the last stable offset.
 //! - A segment that was rewritten has no list of aborted transactions. A round goes from the first
 //!   segment upwards, so the records that the lists of its sources spoke of are gone by then.
 //! - Memory comes from the shard's pool: the key map, two steps to read, two to write, and room for
@@ -20,6 +20,7 @@
 
 mod clean;
 mod cleaned;
+mod dropped;
 mod key_hash;
 mod key_map;
 mod last_batches;
@@ -252,7 +253,7 @@ impl Compaction {
             let _written = checkpoints.turn().await;
             let logs = self.logs.all().into_iter().filter_map(|log| {
                 let checkpointed = log.state().checkpointed().segment_base;
-                let readable = readable(log.id())?;
+                let readable = readable(log.id())?.min(log.state().removable_end());
                 let unstable = log.first_unstable_offset();
                 let readable = unstable.map_or(readable, |first| first.min(readable));
                 Some((log, checkpointed, readable))

@@ -15,7 +15,8 @@
 //! - A marker is never compared by key. It stays while a batch of its transaction is left, and from
 //!   then on until its delete horizon, for readers who have that batch already.
 //! - The last batch or marker of a producer stays, empty if need be (`last_batches`). So does the last
-//!   batch of what becomes a segment, so that a segment always ends where its sources ended.
+//!   batch of what becomes a segment, so that a segment always ends where its sources ended, and the first
+//!   batch of a leader epoch, so that a copy of the log finds the epoch where it began.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -50,6 +51,7 @@ pub(super) struct Round {
     last_batches: LastBatches,
     transactions: Transactions,
     met_transactions: bool,
+    dropped_tombstones_end: Offset,
     filter: Filter,
 }
 
@@ -70,6 +72,7 @@ impl Round {
             last_batches,
             transactions: Transactions::default(),
             met_transactions: false,
+            dropped_tombstones_end: Offset::ZERO,
             filter: Filter::new(),
         }
     }
@@ -86,6 +89,11 @@ impl Round {
     /// Whether the second pass came by a batch of a transaction.
     pub(super) fn met_transactions(&self) -> bool {
         self.met_transactions
+    }
+
+    /// The offset behind the last tombstone or marker that the second pass left out for its age.
+    pub(super) fn dropped_tombstones_end(&self) -> Offset {
+        self.dropped_tombstones_end
     }
 
     /// Before a segment is read, in either pass: the aborted transactions that overlap it, each from
@@ -138,18 +146,18 @@ impl Round {
         self.end = end;
     }
 
-    /// Second pass: appends what is left of a batch to `out`, unless all of it is. `is_last` says
-    /// that it is the last one of what becomes a segment. With an error `out` is as it was, or is
-    /// not to be used.
+    /// Second pass: appends what is left of a batch to `out`, unless all of it is. `is_boundary` says
+    /// that it is the last one of what becomes a segment, or the first of an epoch. With an error `out`
+    /// is as it was, or is not to be used.
     pub(super) fn rewrite(
         &mut self,
         batch: &BatchView<'_>,
-        is_last: bool,
+        is_boundary: bool,
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<Outcome, FilterError> {
         self.met_transactions |= batch.is_transactional();
-        let must_stay = is_last || self.last_batches.includes(batch);
+        let must_stay = is_boundary || self.last_batches.includes(batch);
         if batch.is_control() {
             let outcome = self.rewrite_control(batch, must_stay, limit, out)?;
             self.transactions.end(batch);
@@ -185,7 +193,10 @@ impl Round {
             return Ok(Outcome::Unchanged);
         }
         match batch.delete_horizon() {
-            Some(horizon) if horizon <= self.now => Ok(without_records(batch, must_stay, out)),
+            Some(horizon) if horizon <= self.now => {
+                self.dropped_tombstones_end = batch.next_offset();
+                Ok(without_records(batch, must_stay, out))
+            }
             Some(_) => Ok(Outcome::Unchanged),
             None => {
                 self.filter.select(batch, limit, |_| true)?;
@@ -211,12 +222,17 @@ impl Round {
         let horizon = batch.delete_horizon();
         let tombstones_go = horizon.is_some_and(|horizon| horizon <= self.now);
         let (map, end) = (&self.map, self.end);
+        let dropped_end = &mut self.dropped_tombstones_end;
         let stays = |record: &Record<'_>| {
             let Some(key) = record.key.filter(|_| record.offset < end) else {
                 return true;
             };
             let superseded = map.newest(key).is_some_and(|newest| newest > record.offset);
-            !superseded && (record.value.is_some() || !tombstones_go)
+            let is_dropped = !superseded && record.value.is_none() && tombstones_go;
+            if is_dropped {
+                *dropped_end = Offset::new(record.offset.get() + 1);
+            }
+            !superseded && !is_dropped
         };
         let survivors = self.filter.select(batch, limit, stays)?;
         if survivors.kept == 0 {

@@ -15,6 +15,7 @@ use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
 use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, Member};
 use crate::log::TopicPartition;
+use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::{Chunk, LARGE_APPEND, LARGEST_CHUNK, LogState, Mark, PartitionLog};
 use crate::log::segments::Segment;
 use crate::runtime::BLOCK;
@@ -116,8 +117,10 @@ fn bypass_bytes(alone: u64, logs_in_line: usize) -> u64 {
 /// What one pass of a group takes of one segment of one log.
 struct Share {
     segment: Rc<Segment>,
+    /// The log end before it and behind it.
     base_offset: Offset,
     next_offset: Offset,
+    has_gaps: bool,
     /// The cursor behind the last batch.
     end: u64,
     /// Whole chunks go straight to the segment.
@@ -190,8 +193,9 @@ fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Shar
     let last = &tail.batches[behind - 1];
     Share {
         segment,
-        base_offset: tail.batches[from].base_offset,
+        base_offset: tail.batches[from].follows(),
         next_offset: last.next_offset,
+        has_gaps: tail.batches.range(from..behind).any(|it| it.gap > 0),
         end: last.end(),
         bypasses,
     }
@@ -225,6 +229,7 @@ fn push_entries(
         segment_base: share.segment.base_offset(),
         position: position_of(range.start),
         length: u32::try_from(length_of(range)).expect("a group is bounded"),
+        has_gaps: share.has_gaps && !is_planted(Canary::GapsNotFlagged),
         base_offset: share.base_offset,
         next_offset: share.next_offset,
         log_start: mark.log_start(),

@@ -89,6 +89,7 @@ mod tests {
             let buffers = buffers.collect::<Result<_, _>>().unwrap();
             tail.add_chunks(plan.replaces_last, buffers, &segment);
             tail.begin_batch(BatchPlace {
+                gap: 0,
                 base_offset: Offset::new(index as i64),
                 next_offset: Offset::new(index as i64 + 1),
                 start: tail.end(),

@@ -23,6 +23,9 @@ const _: () = {
     assert!(ENTRY_HEADER_BYTES == 80);
 };
 
+/// The flag of an entry whose batches leave offsets out.
+const HAS_GAPS: u8 = 1;
+
 /// The entry checksum covers everything before it.
 const ENTRY_CRC_TO: usize = 76;
 
@@ -75,7 +78,8 @@ impl GroupHeaderBytes {
 #[repr(C)]
 struct EntryHeaderBytes {
     kind: u8,
-    reserved: [u8; 3],
+    flags: u8,
+    reserved: [u8; 2],
     leader_epoch: I32,
     topic_id: [u8; 16],
     partition: I32,
@@ -119,6 +123,7 @@ pub(crate) fn field_positions() -> Vec<(&'static str, usize)> {
             offset_of!(GroupHeaderBytes, written_sequence),
         ),
         ("entry kind", offset_of!(EntryHeaderBytes, kind)),
+        ("entry flags", offset_of!(EntryHeaderBytes, flags)),
         (
             "entry leader epoch",
             offset_of!(EntryHeaderBytes, leader_epoch),
@@ -275,7 +280,9 @@ pub(crate) struct EntryHeader {
     pub(crate) position: u64,
     /// Bytes at `position` that the entry describes.
     pub(crate) length: u32,
-    /// First offset of the append that these bytes belong to.
+    /// Offsets are left out before or between the batches of the append that these bytes belong to.
+    pub(crate) has_gaps: bool,
+    /// The log end before that append: its first offset, unless it has gaps.
     pub(crate) base_offset: Offset,
     /// The log end after that append.
     pub(crate) next_offset: Offset,
@@ -296,6 +303,7 @@ impl EntryHeader {
             segment_base: Offset::ZERO,
             position: 0,
             length: 0,
+            has_gaps: false,
             base_offset: Offset::ZERO,
             next_offset: Offset::ZERO,
             log_start: Offset::ZERO,
@@ -306,7 +314,8 @@ impl EntryHeader {
     pub(crate) fn encode(&self, seal: EntrySeal, out: &mut [u8]) {
         let mut bytes = EntryHeaderBytes {
             kind: self.kind as u8,
-            reserved: [0; 3],
+            flags: if self.has_gaps { HAS_GAPS } else { 0 },
+            reserved: [0; 2],
             leader_epoch: I32::new(self.leader_epoch.get()),
             topic_id: *self.topic_partition.topic_id.as_bytes(),
             partition: I32::new(self.topic_partition.partition.get()),
@@ -347,6 +356,7 @@ impl EntryHeader {
             segment_base: Offset::try_from(header.segment_base.get()).ok()?,
             position: header.position.get(),
             length: header.length.get(),
+            has_gaps: header.flags & HAS_GAPS != 0,
             base_offset: Offset::try_from(header.base_offset.get()).ok()?,
             next_offset: Offset::try_from(header.next_offset.get()).ok()?,
             log_start: Offset::try_from(header.log_start.get()).ok()?,
@@ -423,6 +433,7 @@ mod tests {
 
     fn entry(kind: EntryKind, length: u32) -> EntryHeader {
         EntryHeader {
+            has_gaps: kind == EntryKind::Extent,
             kind,
             topic_partition: TopicPartition {
                 topic_id: TopicId::from_bytes([9; 16]),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use corelog_protocol::record::{BatchView, patch_log_append_time};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 
-use super::state::Appended;
+use super::state::{Appended, Placing};
 use super::{Berth, PartitionLog};
 use crate::log::segments::Segment;
 use crate::log::{AppendError, LogFailure};
@@ -92,7 +92,10 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
     ) -> Result<(), AppendError> {
         let bytes = berth.len();
-        let (run, roll) = self.state().run_for_one_segment(&berth, unix_millis())?;
+        let placing = Placing::Next(leader_epoch);
+        let (run, roll) = self
+            .state()
+            .run_for_one_segment(&berth, placing, unix_millis())?;
         if run == bytes && !roll {
             let segment = self.active_segment();
             self.remove_unbegun(&segment).await?;
@@ -115,7 +118,7 @@ impl PartitionLog {
     }
 
     /// Refuses an append after a failure, and while a checkpoint waits for room on the disk.
-    fn check_room(&self, bytes: usize) -> Result<(), AppendError> {
+    pub(super) fn check_room(&self, bytes: usize) -> Result<(), AppendError> {
         self.resources.check()?;
         let disk_room = &self.resources.disk_room;
         if let Some(path) = disk_room.missing_for_checkpoint() {
@@ -152,34 +155,47 @@ impl PartitionLog {
         let mut rest = batches;
         let mut max_timestamp = None;
         while !rest.is_empty() {
-            let (run, roll) = self.state().run_for_one_segment(rest, unix_millis())?;
-            // Nothing is closed before its successor has room: a full disk must leave the log as
-            // it was.
-            let segment = match roll {
-                true => self.state().successor(),
-                false => self.active_segment(),
-            };
-            self.remove_unbegun(&segment).await?;
-            let reserved = self.reserve(&segment, run).await;
-            if roll {
-                match reserved {
-                    Ok(()) => self.state_mut().roll(&segment),
-                    Err(_) => self.state_mut().not_begun(&segment),
-                }
-            }
-            reserved?;
-            self.take_memory(run).await?;
-            let (bytes, after) = rest.split_at(run);
-            let appended = self.state_mut().append(bytes, leader_epoch, unix_millis)?;
-            self.hand_to_journal(&appended, run);
-            max_timestamp = max_timestamp.max(Some(appended.max_timestamp));
-            rest = after;
+            let (run, timestamp) = self.append_run(rest, Placing::Next(leader_epoch)).await?;
+            max_timestamp = max_timestamp.max(Some(timestamp));
+            rest = &rest[run..];
         }
         max_timestamp.ok_or_else(|| AppendError::Malformed("no batch".to_owned()))
     }
 
+    /// Appends those of the batches that go to the same segment as the first. Returns their length and
+    /// their largest timestamp.
+    pub(super) async fn append_run(
+        &self,
+        batches: &[u8],
+        placing: Placing,
+    ) -> Result<(usize, Timestamp), AppendError> {
+        let (run, roll) = self
+            .state()
+            .run_for_one_segment(batches, placing, unix_millis())?;
+        // Nothing is closed before its successor has room: a full disk must leave the log as it was.
+        let segment = match roll {
+            true => self.state().successor(),
+            false => self.active_segment(),
+        };
+        self.remove_unbegun(&segment).await?;
+        let reserved = self.reserve(&segment, run).await;
+        if roll {
+            match reserved {
+                Ok(()) => self.state_mut().roll(&segment),
+                Err(_) => self.state_mut().not_begun(&segment),
+            }
+        }
+        reserved?;
+        self.take_memory(run).await?;
+        let appended = self
+            .state_mut()
+            .append(&batches[..run], placing, unix_millis)?;
+        self.hand_to_journal(&appended, run);
+        Ok((run, appended.max_timestamp))
+    }
+
     /// Removes the file of a segment that was never begun, durably, unless `next` takes its place.
-    async fn remove_unbegun(&self, next: &Segment) -> Result<(), LogFailure> {
+    pub(super) async fn remove_unbegun(&self, next: &Segment) -> Result<(), LogFailure> {
         let Some(unbegun) = self.state_mut().take_unbegun(next) else {
             return Ok(());
         };

@@ -4,7 +4,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
-use corelog_protocol::{Durability, LeaderEpoch, Offset};
+use corelog_protocol::{Durability, Offset};
 
 use super::OpenLogs;
 use super::compaction_state::CompactionState;
@@ -133,16 +133,10 @@ impl PartitionLog {
         room.missing_for().is_some() || !room.has_some().await
     }
 
-    /// The epoch of the last record, if there is one.
+    /// The last epoch that it knows.
     #[cfg(test)]
-    pub(crate) fn latest_epoch(&self) -> Option<LeaderEpoch> {
+    pub(crate) fn latest_epoch(&self) -> Option<corelog_protocol::LeaderEpoch> {
         self.state().epochs().last().map(|(epoch, _)| *epoch)
-    }
-
-    /// Looks at the leader epochs that wrote the log, in order, each with the offset of its first
-    /// record.
-    pub fn with_epochs<T>(&self, look: impl FnOnce(&[(LeaderEpoch, Offset)]) -> T) -> T {
-        look(self.state().epochs())
     }
 
     /// Looks at what the log holds of idempotent producers.

@@ -4,6 +4,7 @@
 //! do. One task appends (the partition's); any number read.
 
 mod append;
+mod as_is;
 mod berth;
 mod compaction_state;
 pub(crate) mod first_dirty;
@@ -13,7 +14,9 @@ mod log;
 mod open_logs;
 mod producer_bound;
 mod rearrange;
+mod replicated;
 mod retention;
+mod skip;
 mod start;
 mod state;
 mod tail;

@@ -53,28 +53,36 @@ impl PartitionLog {
         indexes.largest_timestamp(&segment).await
     }
 
-    /// Moves the log start up to `to`, if it is below. When this returns the move is durable and
-    /// nothing below is read any more; the files of whole segments below go later, the active one
-    /// among them when nothing is left in it.
+    /// Moves the log start up to `to`, if it is below, and not past a [high
+    /// watermark](PartitionLog::set_high_watermark) that was set. Returns where the log starts. The move is
+    /// durable then, and nothing below is read any more; the files of whole segments below go later, the
+    /// active one among them when nothing is left in it.
     ///
     /// # Errors
     /// The log directory has stopped, the partition was deleted, or `to` is behind the log end.
     pub async fn advance_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
         let _permit = self.rearranging.acquire(1).await;
         self.resources.check()?;
-        if to == self.log_end_offset() {
+        let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
+        if to > log_end {
+            return Err(RearrangeError::OutOfRange {
+                asked: to,
+                log_start,
+                log_end,
+            });
+        }
+        let to = to.min(self.state().removable_end());
+        if to == log_end {
             self.roll_idle();
         }
+        self.move_log_start(to).await
+    }
+
+    /// The same, to any offset of the log. By whoever holds `rearranging`.
+    pub(crate) async fn move_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
         {
             let mut state = self.state_mut();
-            let (log_start, log_end) = (state.log_start(), state.log_end());
-            if to > log_end {
-                return Err(RearrangeError::OutOfRange {
-                    asked: to,
-                    log_start,
-                    log_end,
-                });
-            }
+            let log_start = state.log_start();
             if to <= log_start {
                 return Ok(log_start);
             }
@@ -113,14 +121,14 @@ impl PartitionLog {
 
     /// Closes the active segment, if it holds anything and nothing is being appended.
     pub fn roll_idle(&self) -> bool {
-        let mut state = self.state_mut();
-        let is_idle = state.active().size() > 0 && !state.is_appending() && !state.is_deleted();
+        let is_idle = {
+            let state = self.state();
+            state.active().size() > 0 && !state.is_appending() && !state.is_deleted()
+        };
         if !is_idle || self.resources.check().is_err() {
             return false;
         }
-        let next = state.successor();
-        state.roll(&next);
-        self.enter_line(&mut state, 0);
+        self.close_active();
         true
     }
 

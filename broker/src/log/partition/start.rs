@@ -17,6 +17,10 @@ pub struct PartitionStart {
     /// The log end.
     pub(crate) next_offset: Offset,
     pub(crate) log_start: Offset,
+    /// Everything below is committed.
+    pub(crate) high_watermark: Offset,
+    /// The offset behind the last tombstone or marker that compaction dropped.
+    pub(crate) dropped_tombstones_end: Offset,
     /// CRC-32C of the bytes of the last, begun block.
     pub(crate) block_crc: u32,
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
@@ -33,6 +37,8 @@ impl PartitionStart {
             position: 0,
             next_offset: Offset::ZERO,
             log_start: Offset::ZERO,
+            high_watermark: Offset::ZERO,
+            dropped_tombstones_end: Offset::ZERO,
             block_crc: 0,
             epochs: Vec::new(),
             producers: Bytes::new(),

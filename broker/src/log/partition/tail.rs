@@ -156,9 +156,16 @@ pub(crate) struct BatchPlace {
     /// The cursor of its first byte.
     pub(crate) start: u64,
     pub(crate) length: u32,
+    /// Offsets that were left out before it.
+    pub(crate) gap: u32,
 }
 
 impl BatchPlace {
+    /// Where the log ended when it came. Who asks for an offset from here on gets this batch.
+    pub(crate) fn follows(&self) -> Offset {
+        Offset::new(self.base_offset.get() - i64::from(self.gap))
+    }
+
     pub(crate) fn end(&self) -> u64 {
         self.start + u64::from(self.length)
     }
@@ -347,6 +354,12 @@ impl Tail {
             self.end = chunk.end();
             self.chunks.push_back(chunk);
         }
+    }
+
+    /// The first batch that ends behind `offset`.
+    pub(crate) fn batch_from(&self, offset: Offset) -> Option<&BatchPlace> {
+        let batches = &self.batches;
+        batches.get(batches.partition_point(|batch| batch.next_offset <= offset))
     }
 
     /// Where the next batch begins: behind those whose bytes are still to come.

@@ -16,7 +16,7 @@ use crate::runtime::ReadBuffer;
 pub(super) enum Found {
     /// Whole batches, and the offset behind them.
     Batches(Vec<ReadBuffer>, Offset),
-    /// Compaction left nothing from there to the end of the segment; the next one begins here.
+    /// Compaction left nothing from there to the end of the segment's file; the log goes on here.
     Gap(Offset),
     /// Nothing that the reader may have.
     Nothing,
@@ -74,7 +74,7 @@ impl PartitionLog {
             None if !has_room(SEARCH_BYTES) => return Ok(Found::Nothing),
             None => match self.find_batch(span, bounds.from).await? {
                 Some(position) => ReadAhead::begin(bounds.from, &span.segment, position),
-                None => return Ok(self.behind(span)),
+                None => return Ok(self.behind(span, bounds.from)),
             },
         };
         let position = ahead.position;
@@ -120,11 +120,19 @@ impl PartitionLog {
         Ok(Found::Batches(pieces, next_offset))
     }
 
-    /// Where a reader goes on that found nothing up to the end of a segment.
-    fn behind(&self, span: &Span) -> Found {
+    /// Where a reader goes on that found nothing from `from` up to the end of a segment's file.
+    fn behind(&self, span: &Span, from: Offset) -> Found {
         let state = self.state();
-        match state.segment_behind(span.segment.base_offset()) {
-            Some(next) if span.end == span.segment.size() => Found::Gap(next),
+        let next_segment = state.segment_behind(span.segment.base_offset());
+        if span.end == span.segment.size() {
+            return next_segment.map_or(Found::Nothing, Found::Gap);
+        }
+        // The log once ended in a gap, and what came then is in the tail, unless it has left it meanwhile.
+        let is_as_it_was = self.span_of(from).is_some_and(|now| {
+            Rc::ptr_eq(&now.segment, &span.segment) && (now.end, now.cuts) == (span.end, span.cuts)
+        });
+        match state.tail().batch_from(from) {
+            Some(batch) if is_as_it_was => Found::Gap(batch.follows()),
             _ => Found::Nothing,
         }
     }

@@ -4,7 +4,7 @@
 //! continues the one before starts the read behind it. What a read returns does not depend on where
 //! segments, chunks and earlier reads happen to end: it goes on across all of them.
 //!
-//! Offsets have gaps where compaction removed records: a read begins with the first batch at or
+//! Offsets have gaps where compaction removed records, here or in the log that this one copies: a read begins with the first batch at or
 //! behind the offset asked for, in a later segment if need be.
 
 mod committed;
@@ -263,13 +263,14 @@ impl PartitionLog {
     }
 }
 
-/// The index of the batch in the tail that holds `offset`; `None` when the tail does not hold it.
+/// The index of the batch in the tail that holds `offset`, or came behind a gap with it; `None` when the
+/// tail does not hold it.
 fn tail_position(state: &LogState, offset: Offset) -> Option<usize> {
     let batches = &state.tail().batches;
     let index = batches.partition_point(|batch| batch.next_offset <= offset);
     batches
         .get(index)
-        .is_some_and(|batch| batch.base_offset <= offset)
+        .is_some_and(|batch| batch.follows() <= offset)
         .then_some(index)
 }
 

@@ -363,6 +363,11 @@ impl Adoption<'_> {
             position,
             next_offset: found.next_offset,
             log_start,
+            high_watermark: match self.origin {
+                Origin::Unacknowledged => log_start,
+                Origin::Foreign => found.next_offset,
+            },
+            dropped_tombstones_end: Offset::ZERO,
             block_crc: self.begun_block_crc(active, position).await?,
             epochs: found.epochs,
             producers: found.producers.encode_at(found.next_offset),

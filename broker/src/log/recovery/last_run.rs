@@ -11,7 +11,7 @@ use corelog_protocol::ShardId;
 
 use crate::log::canary::{Canary, is_planted};
 use crate::log::checkpoint::format::{
-    Checkpoint, LARGEST_CHECKPOINT, other_format, start_checkpoint_path,
+    Checkpoint, LARGEST_CHECKPOINT, has_high_watermarks, other_format, start_checkpoint_path,
 };
 use crate::log::journal::begun_blocks;
 use crate::log::paths::{DATA_FOLDER, JOURNAL_FOLDER};
@@ -27,6 +27,8 @@ pub(super) struct LastRun {
     pub(super) partitions: BTreeMap<TopicPartition, PartitionStart>,
     pub(super) suspects: BTreeMap<TopicPartition, String>,
     pub(super) shards: Vec<LastShard>,
+    /// It kept no high watermarks, for it had no replicas: all that it left is committed.
+    pub(super) is_all_committed: bool,
 }
 
 /// The files of one shard.
@@ -61,7 +63,8 @@ impl LastRun {
         let journal_folder = Path::new(JOURNAL_FOLDER);
         let mut files = list_files(storage, journal_folder).await?;
         let path = start_checkpoint_path();
-        let Some(start) = load_checkpoint(storage, &path, None).await? else {
+        let Some((start, has_high_watermarks)) = load_checkpoint(storage, &path, None).await?
+        else {
             // No checkpoint is right once only: before the first start has written it, and then
             // there is no data either.
             let data = Path::new(DATA_FOLDER);
@@ -76,6 +79,7 @@ impl LastRun {
                 partitions: BTreeMap::new(),
                 suspects: BTreeMap::new(),
                 shards: Vec::new(),
+                is_all_committed: false,
             });
         };
         let aside = set_aside_folder(start.generation);
@@ -88,6 +92,7 @@ impl LastRun {
             partitions: start.partitions,
             suspects: start.suspects,
             shards: Vec::new(),
+            is_all_committed: !has_high_watermarks,
         };
         let mut shards: BTreeMap<ShardId, Vec<(ShardFile, PathBuf)>> = BTreeMap::new();
         for path in files {
@@ -129,7 +134,7 @@ impl LastRun {
             }
         }
         for path in checkpoints {
-            let Some(overlay) = load_checkpoint(storage, &path, Some(self.generation)).await?
+            let Some((overlay, _)) = load_checkpoint(storage, &path, Some(self.generation)).await?
             else {
                 continue;
             };
@@ -212,12 +217,12 @@ async fn list_files(storage: &Storage, folder: &Path) -> Result<Vec<PathBuf>, Re
     Ok(files.map(|entry| folder.join(entry.name)).collect())
 }
 
-/// Nothing if there is none, or one of another format that a run before `of` left.
+/// A checkpoint, and whether its format has high watermarks. Nothing if there is none, or one of another format that a run before `of` left.
 async fn load_checkpoint(
     storage: &Storage,
     path: &Path,
     of: Option<Generation>,
-) -> Result<Option<Checkpoint>, RecoveryError> {
+) -> Result<Option<(Checkpoint, bool)>, RecoveryError> {
     let exists = storage.exists(path).await;
     if !exists.map_err(RecoveryError::io("stat", path))? {
         return Ok(None);
@@ -232,7 +237,7 @@ async fn load_checkpoint(
         return Err(RecoveryError::OtherFormat { path, found });
     }
     Checkpoint::decode(&bytes)
-        .map(Some)
+        .map(|checkpoint| Some((checkpoint, has_high_watermarks(&bytes))))
         .map_err(|problem| RecoveryError::Checkpoint {
             path: path.to_owned(),
             problem,

@@ -140,6 +140,11 @@ async fn replay_journals(
         replay.apply_journal(journal).await?;
     }
     let mut outcome = replay.finish().await?;
+    if last_run.is_all_committed {
+        for start in outcome.partitions.values_mut() {
+            start.high_watermark = start.next_offset;
+        }
+    }
 
     // Before anything says that the old journals mean nothing any more.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);

@@ -4,7 +4,7 @@
 //! every segment stays in memory until all batches were read back and found right; only then it is
 //! written, padded, and what lies behind it in a closed one is cut.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -47,6 +47,8 @@ pub(super) struct PartitionReplay {
     trusted: (Offset, u64, Offset),
     /// Segments that the journal closed.
     closed: BTreeMap<Offset, Rest>,
+    /// Segments in which the journal says that offsets are left out.
+    with_gaps: BTreeSet<Offset>,
     segment_base: Offset,
     rest: Rest,
     next_offset: Offset,
@@ -74,6 +76,7 @@ impl PartitionReplay {
             folder,
             trusted: (start.segment_base, start.position, start.next_offset),
             closed: BTreeMap::new(),
+            with_gaps: BTreeSet::new(),
             segment_base: start.segment_base,
             rest: Rest {
                 at: start.position - begun as u64,
@@ -117,6 +120,9 @@ impl PartitionReplay {
         data: &[u8],
     ) -> Result<(), Stopped> {
         self.log_start = self.log_start.max(entry.log_start);
+        if entry.has_gaps {
+            self.with_gaps.insert(entry.segment_base);
+        }
         match entry.kind {
             EntryKind::Append | EntryKind::Extent if entry.segment_base < self.segment_base => {
                 Ok(())
@@ -257,6 +263,10 @@ impl PartitionReplay {
         let folder = self.folder;
         let (first, mut walked_to, mut next_offset) = self.trusted;
         let mut epochs = self.start.epochs;
+        if self.next_offset > next_offset {
+            // One that had no batch yet may have given way to a lower one: the batches tell.
+            epochs.retain(|(_, first)| *first < next_offset);
+        }
         // What the checkpoint says, and every batch behind it.
         let mut told = Told {
             producers: Producers::decode(&self.start.producers, i64::MIN),
@@ -270,7 +280,7 @@ impl PartitionReplay {
                 position: walked_to,
                 next_offset,
                 epoch: epochs.last().map(|(epoch, _)| *epoch),
-                dense: true,
+                dense: !self.with_gaps.contains(&base),
             };
             let note =
                 |header: &BatchHeader, marker: Option<&EndMarker>| told.note(base, header, marker);
@@ -317,6 +327,8 @@ impl PartitionReplay {
             position,
             next_offset,
             log_start: self.log_start,
+            high_watermark: self.start.high_watermark,
+            dropped_tombstones_end: self.start.dropped_tombstones_end,
             block_crc,
             epochs,
             producers: told.producers.encode_at(next_offset),
@@ -411,6 +423,7 @@ mod tests {
                 partition: PartitionIndex::new(0),
             },
             leader_epoch: EPOCH,
+            has_gaps: false,
             segment_base: Offset::new(segment_base),
             position,
             length: 0,

@@ -204,6 +204,9 @@ fn checkpoint_with(producers: Bytes, transactions: Checkpointed) -> Checkpoint {
         position: 8191,
         next_offset: Offset::new(190),
         log_start: Offset::new(50),
+        // What the formats without them stand for.
+        high_watermark: Offset::new(190),
+        dropped_tombstones_end: Offset::ZERO,
         block_crc: 99,
         epochs: vec![
             (LeaderEpoch::new(1), Offset::new(50)),
@@ -230,15 +233,34 @@ fn a_checkpoint_of_format_3_leaves_the_transactions_unknown() {
 }
 
 #[test]
+fn in_a_checkpoint_of_format_4_everything_is_committed() {
+    let bytes = std::fs::read(fixture_path("format-4.checkpoint")).unwrap();
+    assert_eq!(checkpoint::other_format(&bytes), None);
+    assert!(!checkpoint::has_high_watermarks(&bytes));
+    let expected = checkpoint_with(example_producers_in_transactions(), example_transactions());
+    assert_eq!(Checkpoint::decode(&bytes), Ok(expected));
+}
+
+#[test]
 fn a_checkpoint_is_what_it_was() {
-    let checkpoint = checkpoint_with(example_producers_in_transactions(), example_transactions());
+    let mut checkpoint =
+        checkpoint_with(example_producers_in_transactions(), example_transactions());
+    let start = checkpoint.partitions.get_mut(&id(0)).unwrap();
+    start.high_watermark = Offset::new(170);
+    start.dropped_tombstones_end = Offset::new(80);
     let committed = assert_fixture("start.checkpoint", &checkpoint.encode());
     assert_eq!(Checkpoint::decode(&committed), Ok(checkpoint));
 }
 
 #[test]
 fn a_journal_group_is_what_it_was() {
+    assert_group("group.journal", false);
+    assert_group("group-with-gaps.journal", true);
+}
+
+fn assert_group(fixture: &str, has_gaps: bool) {
     let entry = EntryHeader {
+        has_gaps,
         kind: EntryKind::Append,
         topic_partition: id(5),
         leader_epoch: LeaderEpoch::new(2),
@@ -269,7 +291,7 @@ fn a_journal_group_is_what_it_was() {
     let mut bytes = vec![0; format::GROUP_HEADER_BYTES];
     group.encode(&mut bytes);
     bytes.extend_from_slice(&body);
-    let committed = assert_fixture("group.journal", &bytes);
+    let committed = assert_fixture(fixture, &bytes);
     let (header, body) = committed.split_at(format::GROUP_HEADER_BYTES);
     assert_eq!(GroupHeader::decode(header), Some(group));
     let entries: Vec<_> = Entries::new(&group, body).map(Result::unwrap).collect();

@@ -3,6 +3,7 @@
 //! A cut is made durable by a checkpoint, not by an entry of the journal: a replay that began before the
 //! cut would need blocks that were cut off (`broker/docs/decisions/0003-a-truncation-is-a-checkpoint.md`).
 
+mod anew;
 mod lost_producers;
 
 use std::io;
@@ -18,7 +19,8 @@ use crate::runtime::{BLOCK, now};
 
 impl PartitionLog {
     /// Cuts the log back, so that it ends at `to`, or before the batch that holds `to`. A transaction whose
-    /// marker is cut off is open again. Only between appends.
+    /// marker is cut off is open again. The high watermark, and a log start within that batch, move back to
+    /// the new end; an epoch that begins at `to` is forgotten, also if the log ends there. Only between appends.
     /// When this returns the cut is durable; until then a crash leaves the log whole.
     ///
     /// # Errors
@@ -36,7 +38,7 @@ impl PartitionLog {
         let resources = &self.resources;
         resources.check()?;
         {
-            let state = self.state();
+            let mut state = self.state_mut();
             let (log_start, log_end) = (state.log_start(), state.log_end());
             if to < log_start {
                 return Err(RearrangeError::OutOfRange {
@@ -46,6 +48,7 @@ impl PartitionLog {
                 });
             }
             if to >= log_end {
+                state.forget_epochs_from(to);
                 return Ok(log_end);
             }
         }
@@ -161,10 +164,16 @@ impl PartitionLog {
     /// Where the log is cut to end at `to`.
     async fn find_cut(&self, to: Offset) -> Result<Cut, ReadError> {
         let in_memory = self.state().find_cut(to);
-        match in_memory {
-            Some(cut) => Ok(cut),
-            None => self.find_cut_in_file(to).await,
+        if let Some(cut) = in_memory {
+            return Ok(cut);
         }
+        let in_file = self.find_cut_in_file(to).await?;
+        // Behind a gap the file may end within the header of the next batch.
+        let is_earlier = |cut: &Cut| {
+            Rc::ptr_eq(&cut.segment, &in_file.segment) && cut.position < in_file.position
+        };
+        let in_memory = self.state().cut_before_tail_from(to).filter(is_earlier);
+        Ok(in_memory.unwrap_or(in_file))
     }
 
     /// The same, when the tail does not hold it.

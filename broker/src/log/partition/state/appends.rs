@@ -25,9 +25,26 @@ pub(crate) struct Appended {
     pub(crate) flush_due: bool,
 }
 
+/// Which offsets and epoch batches have in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Placing {
+    /// The next offsets, and this leader's epoch.
+    Next(LeaderEpoch),
+    /// Those that they have. They were checked.
+    AsIs,
+}
+
+/// Offsets in Kafka's indexes are relative to the segment's, and 32-bit.
+const WIDEST_SEGMENT: i64 = i32::MAX as i64;
+
+/// A segment that begins at `base` cannot hold this batch as it is.
+fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
+    batch.next_offset().distance_from(base) - 1 > WIDEST_SEGMENT
+}
+
 /// A run of batches while it is appended.
 struct Run {
-    leader_epoch: LeaderEpoch,
+    placing: Placing,
     max_timestamp: Timestamp,
     new_producers: usize,
     new_transactions: usize,
@@ -41,36 +58,48 @@ impl LogState {
         self.config.segment_bytes.min(LARGEST_SEGMENT)
     }
 
+    /// So many offsets are left out before this batch that neither the active segment nor its successor can
+    /// hold it as it is.
+    pub(crate) fn is_out_of_reach(&self, batch: &BatchView<'_>) -> bool {
+        match self.active().size() {
+            0 => is_too_far(batch, self.active().base_offset()),
+            _ => is_too_far(batch, self.log_end()),
+        }
+    }
+
     /// How many of these bytes, in whole batches, go to one segment, and whether it is a new one. `now_ms`
     /// is in wall-clock milliseconds.
     pub(crate) fn run_for_one_segment(
         &self,
         batches: &[u8],
+        placing: Placing,
         now_ms: i64,
     ) -> Result<(usize, bool), AppendError> {
         let active = self.active();
         let (base, index_bytes) = (active.base_offset(), self.config.segment_index_bytes);
         let index_full = active.index.borrow().offset_index_bytes() + 8 > index_bytes
             || self.transactions.list_is_full(base, index_bytes);
-        let too_far = self.log_end().get() - base.get() > i64::from(i32::MAX) / 2;
+        let too_far = self.log_end().get() - base.get() > WIDEST_SEGMENT / 2;
         let mut roll =
             active.size() > 0 && (self.active_is_too_old(now_ms) || index_full || too_far);
         let mut used = if roll { 0 } else { active.size() };
         let mut run = 0;
         while run < batches.len() {
-            let batch = BatchView::parse(&batches[run..])
-                .map_err(|error| AppendError::Malformed(error.to_string()))?
-                .0
-                .size_in_bytes();
-            if used + batch as u64 > self.segment_limit() {
+            let (batch, _) = BatchView::parse(&batches[run..])
+                .map_err(|error| AppendError::Malformed(error.to_string()))?;
+            let size = batch.size_in_bytes();
+            let base = if roll { self.log_end() } else { base };
+            if used + size as u64 > self.segment_limit()
+                || (placing == Placing::AsIs && is_too_far(&batch, base))
+            {
                 if run > 0 {
                     break;
                 }
-                roll = true;
+                roll = active.size() > 0;
                 used = 0;
             }
-            used += batch as u64;
-            run += batch;
+            used += size as u64;
+            run += size;
         }
         Ok((run, roll))
     }
@@ -91,10 +120,10 @@ impl LogState {
     pub(crate) fn append(
         &mut self,
         batches: &[u8],
-        leader_epoch: LeaderEpoch,
+        placing: Placing,
         clock: impl Fn() -> i64,
     ) -> Result<Appended, AppendError> {
-        let mut run = self.begin_run(leader_epoch, &clock);
+        let mut run = self.begin_run(placing, &clock);
         let mut rest = batches;
         while !rest.is_empty() {
             let (header, size) = self.note_batch(rest, &mut run, &clock)?;
@@ -115,7 +144,7 @@ impl LogState {
     ) -> Appended {
         let segment = Rc::clone(self.active());
         let position = segment.size();
-        let mut run = self.begin_run(leader_epoch, &clock);
+        let mut run = self.begin_run(Placing::Next(leader_epoch), &clock);
         let (_, mut rest) = berth.parts_mut();
         while !rest.is_empty() {
             let noted = self.note_batch(rest, &mut run, &clock);
@@ -127,18 +156,15 @@ impl LogState {
         self.end_run(&run)
     }
 
-    fn begin_run(&mut self, leader_epoch: LeaderEpoch, clock: impl Fn() -> i64) -> Run {
-        // An adopted log may hold epochs above its topic's. They must not fall all the same: a
-        // start that reads the batches back would take it for damage.
-        let latest = self.epochs.last().map(|(epoch, _)| *epoch);
-        let leader_epoch = latest.map_or(leader_epoch, |latest| leader_epoch.max(latest));
-        if latest.is_none_or(|latest| latest < leader_epoch) {
-            self.epochs.push((leader_epoch, self.log_end()));
-        }
+    fn begin_run(&mut self, placing: Placing, clock: impl Fn() -> i64) -> Run {
+        let placing = match placing {
+            Placing::Next(epoch) => Placing::Next(self.lead_in(epoch)),
+            Placing::AsIs => Placing::AsIs,
+        };
         let first_append = &self.active().first_append_ms;
         first_append.set(first_append.get().or_else(|| Some(clock())));
         Run {
-            leader_epoch,
+            placing,
             max_timestamp: Timestamp::new(-1),
             new_producers: 0,
             new_transactions: 0,
@@ -155,18 +181,29 @@ impl LogState {
     ) -> Result<([u8; BATCH_HEADER_BYTES], usize), AppendError> {
         let (batch, _) =
             BatchView::parse(batches).map_err(|error| AppendError::Malformed(error.to_string()))?;
-        let base_offset = self.log_end();
-        let records = i64::from(batch.last_offset_delta()) + 1;
-        let next_offset = Offset::new(base_offset.get() + records);
         let mut header = [0; BATCH_HEADER_BYTES];
         header.copy_from_slice(&batch.bytes()[..BATCH_HEADER_BYTES]);
-        patch_base_offset(&mut header, base_offset, run.leader_epoch);
+        let log_end = self.log_end();
+        let base_offset = match run.placing {
+            Placing::Next(epoch) => {
+                patch_base_offset(&mut header, log_end, epoch);
+                log_end
+            }
+            Placing::AsIs => {
+                self.follow_in(batch.partition_leader_epoch(), batch.base_offset());
+                batch.base_offset()
+            }
+        };
+        let records = i64::from(batch.last_offset_delta()) + 1;
+        let next_offset = Offset::new(base_offset.get() + records);
+        let gap = base_offset.distance_from(log_end);
         let size = batch.size_in_bytes();
         self.tail.begin_batch(BatchPlace {
             base_offset,
             next_offset,
             start: self.tail.next_batch_start(),
             length: u32::try_from(size).expect("a batch is smaller than a segment"),
+            gap: u32::try_from(gap).expect("a gap lies within a segment"),
         });
         let last_offset = Offset::new(next_offset.get() - 1);
         self.active()

@@ -5,8 +5,9 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use super::LogState;
+use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::tail::Chunk;
-use crate::log::producers::BeforeCut;
+use crate::log::producers::{BeforeCut, Producers};
 use crate::log::segments::Segment;
 use crate::log::transactions::Aborted;
 use crate::runtime::AppendBuffer;
@@ -30,14 +31,19 @@ pub(crate) enum CutPlace {
 impl LogState {
     /// Where the log is cut to end at `to`, if the tail holds that.
     pub(crate) fn find_cut(&self, to: Offset) -> Option<Cut> {
+        self.tail.batch_from(to).filter(|it| it.follows() <= to)?;
+        self.cut_before_tail_from(to)
+    }
+
+    /// The cut before the first batch of the tail that ends behind `to`.
+    pub(crate) fn cut_before_tail_from(&self, to: Offset) -> Option<Cut> {
         let tail = &self.tail;
-        let index = tail.batches.partition_point(|it| it.next_offset <= to);
-        let batch = tail.batches.get(index).filter(|it| it.base_offset <= to)?;
+        let batch = tail.batch_from(to)?;
         let chunk = &tail.chunks[tail.chunk_at(batch.start)?];
         Some(Cut {
             segment: chunk.segment.clone(),
             position: chunk.position + (batch.start - chunk.start),
-            next_offset: batch.base_offset,
+            next_offset: batch.base_offset.min(to),
             place: CutPlace::InMemory {
                 cursor: batch.start,
             },
@@ -75,12 +81,28 @@ impl LogState {
         self.revision += 1;
         self.counted_next = 0;
         self.marks
-            .cut(self.tail.end(), cut.next_offset, &cut.segment);
-        self.epochs.retain(|(_, first)| *first < cut.next_offset);
+            .end_anew(self.tail.end(), cut.next_offset, &cut.segment);
+        if cut.next_offset < self.log_start() {
+            // It lay within a batch, which has gone as a whole.
+            self.marks.start_anew(cut.next_offset);
+        }
+        if !is_planted(Canary::HighWatermarkNotCut) {
+            self.high_watermark = self.high_watermark.min(cut.next_offset);
+        }
+        self.forget_epochs_from(cut.next_offset);
         cut.segment.reopen_at(cut.position);
         self.unfinished
             .retain(|segment| segment.base_offset() < base);
         let behind = self.segments.split_off(&Offset::new(base.get() + 1));
         behind.into_values().collect()
+    }
+
+    /// The log starts where it ends, and knows nothing of what came before. Nothing of it is on its way.
+    pub(crate) fn forget_all(&mut self) {
+        self.marks.start_anew(self.log_end());
+        self.epochs.clear();
+        self.producers = Producers::default();
+        self.cuts += 1;
+        self.revision += 1;
     }
 }

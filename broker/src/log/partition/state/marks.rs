@@ -153,8 +153,8 @@ impl Marks {
         starts_later
     }
 
-    /// The log ends earlier, and nothing of it is on its way.
-    pub(super) fn cut(&mut self, cursor: u64, end_offset: Offset, segment: &Rc<Segment>) {
+    /// The log ends elsewhere, and nothing of it is on its way.
+    pub(super) fn end_anew(&mut self, cursor: u64, end_offset: Offset, segment: &Rc<Segment>) {
         for mark in [&mut self.grouped, &mut self.written] {
             mark.cursor = cursor;
             mark.end_offset = end_offset;
@@ -162,6 +162,14 @@ impl Marks {
         }
         self.log_end = end_offset;
         self.flushed_end = end_offset;
+    }
+
+    /// The log starts elsewhere, and nothing of it is on its way.
+    pub(super) fn start_anew(&mut self, log_start: Offset) {
+        self.grouped.log_start = log_start;
+        self.written.log_start = log_start;
+        self.log_start_asked = log_start;
+        self.log_start = log_start;
     }
 }
 

@@ -6,7 +6,9 @@
 //! Whoever does the I/O calls these methods and holds no borrow of the state while it waits.
 
 mod appends;
+mod committed;
 mod cuts;
+mod epochs;
 mod marks;
 mod rolls;
 mod segments;
@@ -26,7 +28,7 @@ use crate::log::segments::Segment;
 use crate::log::transactions::Transactions;
 use crate::log::{LogConfig, LogOptions};
 use crate::runtime::AppendBuffer;
-pub(crate) use appends::Appended;
+pub(crate) use appends::{Appended, Placing};
 pub(crate) use cuts::{Cut, CutPlace};
 pub(crate) use marks::Mark;
 use marks::Marks;
@@ -45,6 +47,10 @@ pub(crate) struct LogState {
     unbegun: Option<Rc<Segment>>,
     tail: Tail,
     epochs: Vec<(LeaderEpoch, Offset)>,
+    high_watermark: Offset,
+    /// Somebody tells it its high watermark.
+    is_replica: bool,
+    dropped_tombstones_end: Offset,
     producers: Producers,
     transactions: Transactions,
     /// How much the tail holds is counted again when the log is written up to here.
@@ -100,6 +106,9 @@ impl LogState {
             unbegun: None,
             tail: opened.tail,
             epochs: start.epochs.clone(),
+            high_watermark: start.high_watermark.min(start.next_offset),
+            is_replica: false,
+            dropped_tombstones_end: start.dropped_tombstones_end,
             producers: opened.producers,
             transactions: opened.transactions,
             counted_next: 0,
@@ -136,11 +145,6 @@ impl LogState {
     /// All offsets below have reached `level`.
     pub(crate) fn end_at(&self, level: Durability) -> Offset {
         self.marks.end_at(level)
-    }
-
-    /// Each with the offset of its first record, in order.
-    pub(crate) fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
-        &self.epochs
     }
 
     pub(crate) fn tail(&self) -> &Tail {

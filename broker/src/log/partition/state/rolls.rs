@@ -21,8 +21,12 @@ impl LogState {
 
     /// The segment that would follow the active one now; it does not exist yet.
     pub(crate) fn successor(&self) -> Rc<Segment> {
+        self.successor_at(self.log_end())
+    }
+
+    pub(crate) fn successor_at(&self, base: Offset) -> Rc<Segment> {
         let interval = self.config.index_interval_bytes;
-        Rc::new(self.active().successor(self.log_end(), interval))
+        Rc::new(self.active().successor(base, interval))
     }
 
     /// Closes the active segment and makes `next` the active one.
@@ -32,6 +36,23 @@ impl LogState {
         self.tail.close_segment();
         self.segments.insert(next.base_offset(), Rc::clone(next));
         self.unfinished.push(active);
+        self.begun(next);
+    }
+
+    /// `next` takes the place of the active segment, which is empty, and the log ends where it begins.
+    /// Nothing of the log is on its way.
+    pub(crate) fn skip_to(&mut self, next: &Rc<Segment>) {
+        let base = next.base_offset();
+        assert!(base >= self.log_end(), "a log skips forwards");
+        assert_eq!(self.active().size(), 0, "a segment with batches stays");
+        self.segments.pop_last();
+        self.segments.insert(base, Rc::clone(next));
+        self.marks.end_anew(self.tail.end(), base, next);
+        self.include_in_checkpoint();
+    }
+
+    /// The log goes on in `next`, whether or not the disk once had no room for it.
+    pub(crate) fn begun(&mut self, next: &Segment) {
         self.unbegun
             .take_if(|it| it.base_offset() == next.base_offset());
     }

@@ -59,7 +59,9 @@ impl Rig {
         let buffers = plan.sizes.iter().map(|size| self.pool.append_buffer(*size));
         let buffers = buffers.collect::<Result<_, _>>().unwrap();
         self.state.add_memory(plan.replaces_last, buffers);
-        let appended = self.state.append(&batch, LeaderEpoch::ZERO, || BEGUN_MS);
+        let appended = self
+            .state
+            .append(&batch, super::Placing::Next(LeaderEpoch::ZERO), || BEGUN_MS);
         appended.unwrap();
     }
 

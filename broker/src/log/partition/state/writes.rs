@@ -203,8 +203,10 @@ impl LogState {
             position,
             next_offset: written.end_offset,
             log_start: written.log_start,
+            high_watermark: self.high_watermark().min(written.end_offset),
+            dropped_tombstones_end: self.dropped_tombstones_end,
             block_crc,
-            epochs: self.epochs.clone(),
+            epochs: self.epochs_at(written.end_offset),
             // Only a checkpoint, which writes everything out, says them.
             producers: match reach {
                 Reach::Everything => self.producers.encode_at(written.end_offset),
@@ -232,6 +234,10 @@ impl LogState {
             .rfind(|chunk| chunk.start < cursor)
             .or(chunks.front());
         match chunk {
+            // A cut left nothing in it, and the log ends among offsets that were left out.
+            Some(chunk) if chunk.segment.base_offset() < next.base_offset() => {
+                (next, 0, crc32c(&[]))
+            }
             Some(chunk) => {
                 assert!(
                     chunk.start <= cursor,

@@ -1,0 +1,44 @@
+//! A tombstone goes only when a checkpoint says that it does.
+//!
+//! A follower that was away still has the value that the tombstone deleted. It is copied anew if it ends
+//! below the last one dropped, so no crash may take that offset and leave the segment without its tombstone.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use corelog_protocol::Offset;
+
+use super::Compaction;
+use super::stop::Stop;
+use crate::log::canary::{Canary, is_planted};
+use crate::log::partition::PartitionLog;
+use crate::runtime::timeout;
+
+/// How often the wait for the checkpoint looks whether it is to end.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+impl Compaction {
+    /// Waits for a checkpoint that says that tombstones below `end` may be gone, unless the last one does.
+    pub(super) async fn announce_dropped(
+        &self,
+        log: &PartitionLog,
+        end: Offset,
+    ) -> Result<(), Stop> {
+        log.note_dropped_tombstones(end);
+        let is_durable = log.state().checkpointed().dropped_tombstones_end >= end;
+        if is_durable || is_planted(Canary::TombstoneDroppedUnannounced) {
+            return Ok(());
+        }
+        let mut checkpoint = pin!(self.resources.checkpoints.anew());
+        // On a full disk the checkpoint may wait for a deletion that waits for this compaction.
+        while !self.is_over(log) {
+            if let Ok(written) = timeout(LOOK_EVERY, &mut checkpoint).await {
+                return written.map_err(|_| Stop::Ended);
+            }
+            if let Some(path) = self.resources.disk_room.missing_for_checkpoint() {
+                return Err(Stop::DiskFull(path));
+            }
+        }
+        Err(Stop::Ended)
+    }
+}
