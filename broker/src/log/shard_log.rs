@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 use corelog_protocol::{Offset, ShardId};
 
@@ -27,6 +28,7 @@ pub struct ShardLog {
 struct Parts {
     compaction: Compaction,
     checkpointer: Rc<Checkpointer>,
+    commit: Rc<Commit>,
     journal: Rc<JournalFiles>,
     logs: Rc<OpenLogs>,
     segments: Rc<Segments>,
@@ -58,24 +60,27 @@ impl ShardLog {
         let logs = Rc::new(OpenLogs::default());
         resources.disk_room.hold_reserve().await?;
         let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal);
+        let compaction = Compaction::new(&resources, &segments, &logs);
+        let commit = Commit::new(&resources, &logs, &journal).await;
         let parts = Rc::new(Parts {
-            compaction: Compaction::new(&resources, &segments, &logs),
+            compaction,
             checkpointer,
+            commit,
             journal,
             logs,
             segments,
             resources,
             deletions: UnderWay::default(),
         });
-        let commit = Commit::new(&parts.resources, &parts.logs, &parts.journal).await;
         let shard_log = ShardLog { parts };
-        shard_log.start_tasks(commit);
+        shard_log.start_tasks();
         Ok(shard_log)
     }
 
-    fn start_tasks(&self, commit: Rc<Commit>) {
+    fn start_tasks(&self) {
         let Parts {
             checkpointer,
+            commit,
             journal,
             logs,
             segments,
@@ -84,8 +89,8 @@ impl ShardLog {
         } = &*self.parts;
         let tasks = &resources.tasks;
         tasks.spawn(prepare_journal(Rc::clone(resources), Rc::clone(journal)));
-        tasks.spawn(Rc::clone(&commit).form_groups());
-        tasks.spawn(commit.flush_groups());
+        tasks.spawn(Rc::clone(commit).form_groups());
+        tasks.spawn(Rc::clone(commit).flush_groups());
         tasks.spawn(write_out_large_tails(Rc::clone(resources), Rc::clone(logs)));
         tasks.spawn(Rc::clone(checkpointer).write_when_due());
         tasks.spawn(Rc::clone(&segments.removal).run());
@@ -143,6 +148,11 @@ impl ShardLog {
     /// Why this shard's log directory stopped, if it did.
     pub fn failure(&self) -> Option<LogFailure> {
         self.resources().end.failure()
+    }
+
+    /// How long the disk has been at the journal's oldest unfinished write or flush; zero without one.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        self.parts.commit.stalled_for()
     }
 
     /// Resolves when the log directory has stopped.

@@ -42,6 +42,8 @@ const BETWEEN_COPIES: Duration = Duration::from_micros(500);
 /// A group between its forming and its flush.
 struct Group {
     sequence: u64,
+    /// When its write began.
+    began: Instant,
     /// It survives the death of the process: it is in the page cache, or was written.
     is_safe: bool,
     is_written: bool,
@@ -71,6 +73,8 @@ pub(crate) struct Commit {
     /// How many are being written.
     writing: Cell<usize>,
     last_began: Cell<Option<Instant>>,
+    /// When the flush under way did.
+    flush_began: Cell<Option<Instant>>,
     /// The last that is safe, as all before it, and the last that was written.
     safe: Cell<u64>,
     written: Cell<u64>,
@@ -94,9 +98,19 @@ impl Commit {
             groups: RefCell::default(),
             writing: Cell::new(0),
             last_began: Cell::new(None),
+            flush_began: Cell::new(None),
             written: Cell::new(0),
             awaits_pause: Cell::new(false),
         })
+    }
+
+    /// The age of the oldest write or flush that has not ended; zero without one.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        let groups = self.groups.borrow();
+        let unwritten = behind(&groups, self.written.get()).next();
+        let began = unwritten.map(|group| group.began).into_iter();
+        let oldest = began.chain(self.flush_began.get()).min();
+        oldest.map_or(Duration::ZERO, |began| now() - began)
     }
 
     /// Forms groups and starts their writes, until the logs end.
@@ -246,8 +260,10 @@ impl Commit {
         if group.wants_flush {
             self.wanting_flush.borrow_mut().push_back(group.sequence);
         }
+        let began = now();
         self.groups.borrow_mut().push_back(Group {
             sequence: group.sequence,
+            began,
             is_safe: is_copied,
             is_written: false,
             is_waited_for: group.is_waited_for,
@@ -255,7 +271,7 @@ impl Commit {
             files,
         });
         self.writing.set(self.writing.get() + 1);
-        self.last_began.set(Some(now()));
+        self.last_began.set(Some(began));
         let (commit, sequence, bypassing) = (Rc::clone(self), group.sequence, group.bypassing);
         self.resources.tasks.spawn(async move {
             commit.write(sequence, slot, buffer, bypassing).await;
@@ -351,6 +367,7 @@ impl Commit {
                 continue;
             }
             let started = now();
+            self.flush_began.set(Some(started));
             let flush = self.begin_flush(written);
             if !is_planted(Canary::FlushRemoved)
                 && let Err(failure) = self.sync_through(written).await
@@ -361,6 +378,7 @@ impl Commit {
             if end.has_come() {
                 return;
             }
+            self.flush_began.set(None);
             let took = now() - started;
             flush.end(now());
             self.resources.flush_times.observe(took);
