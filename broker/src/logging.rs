@@ -28,6 +28,10 @@ const LOGGERS: [&str; 9] = [
     "corelog_broker::shard",
 ];
 
+/// openraft tells of every step, and of every call to a node that is down. The quorum says what matters;
+/// `RUST_LOG=info,openraft=info` shows the rest.
+const QUIET: &str = "openraft=off";
+
 static LOGGING: OnceLock<Logging> = OnceLock::new();
 
 struct Logging {
@@ -60,7 +64,7 @@ pub fn start() {
     let builder = tracing_subscriber::fmt()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
-        .with_env_filter(EnvFilter::new(&started_with))
+        .with_env_filter(EnvFilter::new(format!("{QUIET},{started_with}")))
         .with_filter_reloading();
     let handle = builder.reload_handle();
     builder.init();
@@ -119,7 +123,7 @@ pub fn set_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
         ROOT => format!("{level}"),
         logger => format!("{logger}={level}"),
     });
-    let directives: Vec<String> = [logging.started_with.clone()]
+    let directives: Vec<String> = [QUIET.to_owned(), logging.started_with.clone()]
         .into_iter()
         .chain(own)
         .collect();

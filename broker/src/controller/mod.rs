@@ -12,6 +12,7 @@ mod cluster;
 mod command;
 mod decide;
 mod handle;
+mod quorum;
 mod store;
 mod topic_name;
 

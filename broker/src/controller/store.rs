@@ -78,6 +78,10 @@ impl MetadataStore {
         &self.identity.cluster_id
     }
 
+    pub(crate) fn defaults(&self) -> &BrokerDefaults {
+        &self.defaults
+    }
+
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.ledger.vote()
     }

@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use super::super::command::NewTopic;
 use super::super::BrokerStart;
+use super::super::command::NewTopic;
 use super::*;
 use crate::config::{BrokerConfig, ByteSize};
 use crate::metadata::BrokerDefaults;

@@ -1,42 +1,243 @@
-//! The façade; its bodies follow.
+//! The metadata quorum: the nodes agree on one log of entries, by Raft. The only place that names openraft
+//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/quorum.md` tells how it behaves.
+//!
+//! `engine` runs openraft on our `runtime`, `log` and `machine` on the store, `links` and `answers` on `peer`.
+//! `changes` is what a leader writes, `members` decides who votes, `keeper` acts unasked. All of it lives on the
+//! metadata thread.
+//!
+//! Invariants: a term has one leader; an image is shown only when it is committed, and this node's disk says so;
+//! no call waits for a majority that is not there.
+//!
+//! Ignored on purpose: what records mean, addresses, and how a node with an empty folder finds its cluster.
 
+mod answers;
+mod calls;
+mod changes;
+mod disk;
+mod engine;
+mod keeper;
+mod links;
+mod log;
+mod machine;
+mod members;
+mod node;
 mod terms;
+mod types;
 
-pub(crate) use terms::{Description, MemberState, MembersError, ProposeError, Role};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelog_protocol::BrokerId;
+
+use self::node::{LEASE, Node};
+pub(crate) use self::terms::{Description, MemberState, MembersError, ProposeError, Role};
+use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber};
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::peer::{Peers, Reply, Request};
+use crate::runtime::{self, Task};
 
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumOptions {
-    /// This node's `broker.id`.
-    pub(crate) broker: BrokerId,
+    /// So much of the newest entries stays in memory for members that lag. One that lacks more is sent a
+    /// snapshot.
+    pub(crate) kept_bytes: usize,
 }
 
+impl Default for QuorumOptions {
+    fn default() -> Self {
+        Self {
+            kept_bytes: 4 << 20,
+        }
+    }
+}
+
+/// This node's part in the quorum. A clone is the same.
 #[derive(Clone)]
-pub(crate) struct Quorum(Rc<Inner>);
+pub(crate) struct Quorum {
+    node: Rc<Node>,
+    _keeper: Rc<[Task<()>; 2]>,
+}
 
 impl Quorum {
-    /// The only voter leads when this returns.
-    pub(crate) async fn start(store: MetadataStore, peers: Rc<Peers>, options: QuorumOptions) -> Result<Self, MetadataError>;
-    pub(crate) fn node(&self) -> NodeNumber;
-    pub(crate) fn role(&self) -> Role;
-    pub(crate) fn image(&self) -> Arc<MetadataImage>;
+    /// The only voter leads when this returns; if it is the only member too, without a write.
+    pub(crate) async fn start(
+        store: MetadataStore,
+        peers: Rc<Peers>,
+        options: QuorumOptions,
+    ) -> Result<Self, MetadataError> {
+        let node = Rc::new(Node::start(store, peers).await?);
+        let keeper = [
+            runtime::spawn(keeper::watch(Rc::clone(&node), options.kept_bytes)),
+            runtime::spawn(keeper::tend_members(Rc::clone(&node))),
+        ];
+        let is_ready = || {
+            let others_vote = node
+                .report()
+                .membership_config
+                .voter_ids()
+                .any(|it| it != node.number);
+            others_vote
+                || node.machine.shown().members.sole_voter() != Some(node.number)
+                || matches!(node.role(), Role::Leads { .. })
+        };
+        let obstacle = node.until(|| match node.disk.obstacle() {
+            None => is_ready().then_some(None),
+            obstacle => Some(obstacle),
+        });
+        let obstacle = obstacle.await;
+        let quorum = Self {
+            node,
+            _keeper: Rc::new(keeper),
+        };
+        match obstacle {
+            Some(error) => quorum.close().await.and(Err(error)),
+            None => Ok(quorum),
+        }
+    }
+
+    pub(crate) fn node(&self) -> NodeNumber {
+        self.node.number
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.node.role()
+    }
+
+    /// Committed, flushed here, and what a start would find.
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.node.machine.shown().image)
+    }
+
     /// The last entry that the image holds.
-    pub(crate) fn committed(&self) -> Option<EntryId>;
-    /// As of the image; empty on a node that has joined and heard nothing yet.
-    pub(crate) fn members(&self) -> Rc<Members>;
-    /// `watch.changed().await` (cancel safe) returns when role, image or members changed since the last time.
-    pub(crate) fn watch(&self) -> Watch;
-    /// `after`: the offset of the image on which the records were decided. Another term or offset: NotLeader.
-    pub(crate) async fn propose(&self, term: u64, after: i64, records: &[MetadataRecord]) -> Result<Arc<MetadataImage>, ProposeError>;
-    pub(crate) async fn confirm(&self, term: u64) -> Result<(), ProposeError>;
-    pub(crate) fn describe(&self) -> Description;
-    pub(crate) async fn admit(&self, member: Member) -> Result<NodeNumber, MembersError>;
-    pub(crate) async fn set_wants_vote(&self, broker: BrokerId, wants_vote: bool) -> Result<(), MembersError>;
-    /// Ok for a broker that is no member; refused for a voter.
-    pub(crate) async fn expel(&self, broker: BrokerId) -> Result<(), MembersError>;
-    /// Kinds 1 to 19.
-    pub(crate) fn answers(kind: u16) -> bool;
-    pub(crate) async fn answer(&self, request: Request) -> Reply;
-    /// Returns when the quorum has stopped for good on this node, with the cause.
-    pub(crate) async fn failed(&self) -> MetadataError;
-    pub(crate) async fn close(&self) -> Result<(), MetadataError>;
+    pub(crate) fn committed(&self) -> Option<EntryId> {
+        self.node.machine.shown().id
+    }
+
+    /// As of the image; none on a node that has joined and was sent nothing yet.
+    pub(crate) fn members(&self) -> Members {
+        self.node.machine.shown().members.clone()
+    }
+
+    pub(crate) fn describe(&self) -> Description {
+        self.node.describe()
+    }
+
+    /// Has seen role, image and members as they are now.
+    pub(crate) fn watch(&self) -> Watch {
+        Watch {
+            seen: Seen::of(&self.node),
+            node: Rc::clone(&self.node),
+        }
+    }
+
+    /// Commits records as one entry, and returns the image that ends with them. They were decided in `term`, on
+    /// the image at the offset `after`; if either is over, the error is `NotLeader`. Cancel safe.
+    pub(crate) async fn propose(
+        &self,
+        term: u64,
+        after: i64,
+        records: &[MetadataRecord],
+    ) -> Result<Arc<MetadataImage>, ProposeError> {
+        self.node.propose(term, after, records).await
+    }
+
+    /// Asks a majority whether this node still leads `term`.
+    pub(crate) async fn confirm(&self, term: u64) -> Result<(), ProposeError> {
+        self.node.confirm(term).await
+    }
+
+    /// Makes a node with an empty folder a learner. Asked again before that has begun, it gives the same number.
+    pub(crate) async fn admit(&self, member: Member) -> Result<NodeNumber, MembersError> {
+        let admit = |members: &_, sight: &_| members::admit(members, sight, member);
+        self.node.change_members(admit).await
+    }
+
+    /// Returns when the broker votes, or votes no more.
+    pub(crate) async fn set_wants_vote(
+        &self,
+        broker: BrokerId,
+        wants_vote: bool,
+    ) -> Result<(), MembersError> {
+        let set = |members: &_, sight: &_| {
+            Ok((
+                (),
+                members::set_wants_vote(members, sight, broker, wants_vote)?,
+            ))
+        };
+        self.node.change_members(set).await
+    }
+
+    /// Removes a learner for good. A broker that is no member is no error; a voter is refused.
+    pub(crate) async fn expel(&self, broker: BrokerId) -> Result<(), MembersError> {
+        let expel = |members: &_, sight: &_| Ok(((), members::expel(members, sight, broker)?));
+        self.node.change_members(expel).await
+    }
+
+    /// Whether calls of this kind are for [`Quorum::answer`].
+    pub(crate) fn answers(kind: u16) -> bool {
+        (1..20).contains(&kind)
+    }
+
+    /// Must run to its end.
+    pub(crate) async fn answer(&self, request: Request) -> Reply {
+        Box::pin(self.node.answer(request)).await
+    }
+
+    /// Returns when this node has left the quorum because of an error. Its last image is still shown.
+    pub(crate) async fn failed(&self) -> MetadataError {
+        self.node.until(|| self.node.disk.failure()).await
+    }
+
+    /// A leader hands over first, so calls should be answered until this returns.
+    pub(crate) async fn close(&self) -> Result<(), MetadataError> {
+        let node = &self.node;
+        if node.is_closing.replace(true) {
+            return Ok(());
+        }
+        if let Role::Leads { term } = node.role() {
+            let handing_over = async {
+                if node.hand_over(term).await {
+                    let is_followed = || matches!(node.role(), Role::Follows(Some(_)));
+                    node.until(|| is_followed().then_some(())).await;
+                }
+            };
+            // Else the voters elect a leader when they miss this one.
+            let _ = runtime::timeout(LEASE, handing_over).await;
+        }
+        node.disk.begin_closing();
+        let Ok(()) = node.raft.shutdown().await;
+        node.disk.close().await
+    }
+}
+
+/// Tells of changes of role, image or members.
+pub(crate) struct Watch {
+    node: Rc<Node>,
+    seen: Seen,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Seen {
+    role: Role,
+    offset: i64,
+    members_id: Option<EntryId>,
+}
+
+impl Watch {
+    /// Returns when one of them is not as it was when this last returned. Cancel safe.
+    pub(crate) async fn changed(&mut self) {
+        let news = || Some(Seen::of(&self.node)).filter(|now| *now != self.seen);
+        self.seen = self.node.until(news).await;
+    }
+}
+
+impl Seen {
+    fn of(node: &Node) -> Self {
+        let state = node.machine.shown();
+        Self {
+            role: node.role(),
+            offset: state.image.offset,
+            members_id: state.members_id,
+        }
+    }
 }

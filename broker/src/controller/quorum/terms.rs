@@ -22,7 +22,9 @@ pub(crate) enum ProposeError {
     #[error("this node is not the active controller")]
     NotLeader,
     /// The records are in the log. The next leader may commit them, or void them.
-    #[error("the controller lost its majority before the change was committed: it may still take effect")]
+    #[error(
+        "the controller lost its majority or its disk before the change was committed: it may still take effect"
+    )]
     Unknown,
     /// They do not apply to the image, the disk is full, or it has failed.
     #[error(transparent)]
@@ -34,7 +36,9 @@ pub(crate) enum ProposeError {
 pub(crate) enum MembersError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("broker {0} is no member of the quorum: start it with this cluster's `cluster.nodes` first")]
+    #[error(
+        "broker {0} is no member of the quorum: start it with this cluster's `cluster.nodes` first"
+    )]
     NoMember(BrokerId),
     /// The words name the cause and the remedy.
     #[error("{0}")]

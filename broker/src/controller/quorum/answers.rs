@@ -1,0 +1,218 @@
+//! The calls of other nodes, on their way to openraft.
+//!
+//! Invariant: openraft sees only what a member of this cluster has meant for this very node, and only what
+//! fits together: it takes anything else for a bug of its own, and panics.
+
+use std::rc::Rc;
+
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
+};
+use openraft::rt::Mutex;
+
+use super::calls::{
+    Answer, Append, Appended, AskVote, Envelope, HandOver, Refusal, SnapshotPiece, Voted,
+};
+use super::engine::Lock;
+use super::node::Node;
+use super::{members, types};
+use crate::controller::store::{EntryId, EntryKind, State, Vote};
+use crate::metadata::BrokerDefaults;
+use crate::peer::{Call, Reply, Request};
+use crate::runtime;
+
+/// The largest snapshot that is received.
+const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
+
+/// No log comes near it, and counting on from it cannot overflow.
+const COUNT_MAX: u64 = u64::MAX / 2;
+
+pub(super) struct Inbox {
+    defaults: BrokerDefaults,
+    /// A leader's calls are taken one at a time. While a snapshot waits behind an earlier call's writes,
+    /// openraft would try to apply the entries that it replaces.
+    arriving: Lock<Option<Arriving>>,
+}
+
+/// A snapshot, as far as it has come.
+struct Arriving {
+    checksum: u32,
+    bytes: Vec<u8>,
+}
+
+impl Inbox {
+    pub(super) fn new(defaults: BrokerDefaults) -> Self {
+        let arriving = Lock::new(None);
+        Self { defaults, arriving }
+    }
+}
+
+impl Node {
+    pub(super) async fn answer(&self, request: Request) -> Reply {
+        match request.kind {
+            Append::KIND => {
+                request
+                    .answer::<Append>(async |it| self.append(it).await)
+                    .await
+            }
+            AskVote::KIND => {
+                request
+                    .answer::<AskVote>(async |it| self.vote(it).await)
+                    .await
+            }
+            SnapshotPiece::KIND => {
+                let take = async |it| self.take_piece(it).await;
+                request.answer::<SnapshotPiece>(take).await
+            }
+            HandOver::KIND => {
+                request
+                    .answer::<HandOver>(async |it| self.take_over(it).await)
+                    .await
+            }
+            _ => request.unknown(),
+        }
+    }
+
+    async fn append(&self, call: Append) -> Answer<Appended> {
+        self.check_leader(&call.envelope, call.vote)?;
+        let mut last = call.after;
+        check_id(last, call.vote)?;
+        for entry in &call.entries {
+            check_id(Some(entry.id), call.vote)?;
+            let follows = entry.id.index == last.map_or(0, |id| id.index + 1);
+            require(follows && Some(entry.id) > last, "entries out of order")?;
+            if let EntryKind::Members(members) = &entry.kind {
+                require(members::are_sound(members), "voters that are no members")?;
+            }
+            last = Some(entry.id);
+        }
+        let mut arriving = self.inbox.arriving.lock().await;
+        let has_entries = !call.entries.is_empty();
+        let request = AppendEntriesRequest {
+            vote: call.vote.into(),
+            prev_log_id: call.after.map(Into::into),
+            entries: call.entries.into_iter().map(Into::into).collect(),
+            leader_commit: call.committed.map(Into::into),
+        };
+        let appended = match self.raft.append_entries(request).await {
+            Ok(AppendEntriesResponse::Success) => Appended::Flushed,
+            Ok(AppendEntriesResponse::Conflict) => Appended::Conflict,
+            Ok(AppendEntriesResponse::HigherVote(vote)) => {
+                return Ok(Appended::HigherVote(vote.into()));
+            }
+            Ok(AppendEntriesResponse::PartialSuccess(_)) => unreachable!("only a network says so"),
+            Err(_) => return Err(Refusal::Stopped),
+        };
+        if has_entries && appended == Appended::Flushed {
+            // What a leader that is gone has left of its snapshot.
+            *arriving = None;
+        }
+        self.leader_heard.set(Some(runtime::now()));
+        Ok(appended)
+    }
+
+    async fn vote(&self, call: AskVote) -> Answer<Voted> {
+        self.check_sender(&call.envelope, call.vote)?;
+        require(!call.vote.is_committed, "a leader that asks for votes")?;
+        let request = VoteRequest {
+            vote: call.vote.into(),
+            last_log_id: call.last.map(Into::into),
+            leadership_transfer: call.is_hand_over,
+        };
+        let voted = match call.is_trial {
+            true => self.raft.pre_vote(request).await,
+            false => self.raft.vote(request).await,
+        };
+        let voted = voted.map_err(|_| Refusal::Stopped)?;
+        Ok(Voted {
+            vote: voted.vote.into(),
+            is_granted: voted.vote_granted,
+            last: voted.last_log_id.map(Into::into),
+        })
+    }
+
+    async fn take_piece(&self, piece: SnapshotPiece) -> Answer<Option<Vote>> {
+        self.check_leader(&piece.envelope, piece.vote)?;
+        require(piece.length <= SNAPSHOT_BYTES_MAX, "a snapshot above 1 GiB")?;
+        let mut arriving = self.inbox.arriving.lock().await;
+        let own = Vote::from(self.report().vote);
+        if own.term > piece.vote.term {
+            return Ok(Some(own));
+        }
+        let checksum = piece.checksum;
+        if piece.position == 0 {
+            let bytes = Vec::new();
+            *arriving = Some(Arriving { checksum, bytes });
+        }
+        let goes_on =
+            |it: &mut Arriving| (it.checksum, it.bytes.len() as u64) == (checksum, piece.position);
+        let Some(Arriving { mut bytes, .. }) = arriving.take_if(goes_on) else {
+            return Err(Refusal::Malformed("a piece out of order".to_owned()));
+        };
+        bytes.extend_from_slice(&piece.bytes);
+        if (bytes.len() as u64) < piece.length {
+            *arriving = Some(Arriving { checksum, bytes });
+            return Ok(None);
+        }
+        let state = State::decode(&bytes, self.inbox.defaults.clone())
+            .map_err(|error| Refusal::Malformed(error.to_string()))?;
+        drop(bytes);
+        check_id(state.id, piece.vote)?;
+        require(
+            members::are_sound(&state.members),
+            "voters that are no members",
+        )?;
+        require(
+            *state.image.cluster_id == *self.cluster_id,
+            "another cluster's snapshot",
+        )?;
+        let snapshot = types::snapshot(Rc::new(state));
+        let installed = self.raft.install_full_snapshot(piece.vote.into(), snapshot);
+        let installed = installed.await.map_err(|_| Refusal::Stopped)?;
+        Ok(Some(installed.vote.into()))
+    }
+
+    async fn take_over(&self, call: HandOver) -> Answer<()> {
+        self.check_leader(&call.envelope, call.vote)?;
+        let last = call.last.map(Into::into);
+        let request = TransferLeaderRequest::new(call.vote.into(), call.successor, last);
+        // If this node cannot take over, the voters elect a leader when they miss the old one.
+        let taken = self.raft.handle_transfer_leader(request).await;
+        taken.map(drop).map_err(|_| Refusal::Stopped)
+    }
+
+    /// A number that this node has not heard of passes: it may be this node that lags.
+    fn check_sender(&self, envelope: &Envelope, vote: Vote) -> Answer<()> {
+        if envelope.cluster_id != self.cluster_id {
+            return Err(Refusal::OtherCluster(self.cluster_id.clone()));
+        }
+        if envelope.to != self.number {
+            return Err(Refusal::OtherNode(self.number));
+        }
+        if members::is_removed(&self.machine.shown().members, envelope.from) {
+            return Err(Refusal::Removed);
+        }
+        let is_own = vote.node == envelope.from && vote.node != self.number;
+        require(
+            is_own && vote.term < COUNT_MAX,
+            "a vote that is not the caller's",
+        )
+    }
+
+    fn check_leader(&self, envelope: &Envelope, vote: Vote) -> Answer<()> {
+        self.check_sender(envelope, vote)?;
+        require(vote.is_committed, "a candidate that acts as leader")
+    }
+}
+
+fn check_id(id: Option<EntryId>, vote: Vote) -> Answer<()> {
+    let fits = |id: EntryId| (id.term, id.leader) <= (vote.term, vote.node) && id.index < COUNT_MAX;
+    require(id.is_none_or(fits), "an entry of a later leader")
+}
+
+fn require(holds: bool, otherwise: &str) -> Answer<()> {
+    match holds {
+        true => Ok(()),
+        false => Err(Refusal::Malformed(otherwise.to_owned())),
+    }
+}

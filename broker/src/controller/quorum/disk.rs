@@ -1,0 +1,180 @@
+//! The store, shared by openraft's log and its state machine: one change at a time, in the order of asking.
+//!
+//! Invariant: a write that returns is flushed. openraft takes every error for final, so a write that finds
+//! the disk full waits for room; to the other members that is a node that is slow.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use openraft::rt::Mutex;
+
+use super::engine::{Held, Lock};
+use crate::controller::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
+use crate::metadata::MetadataRecord;
+use crate::runtime::{self, Instant, Notify};
+
+const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(250);
+
+/// A leader whose disk takes so long for one change lets another node lead.
+const STALL: Duration = Duration::from_secs(2);
+
+pub(super) struct Disk {
+    /// `None` once it is closed.
+    store: Lock<Option<MetadataStore>>,
+    busy_since: Cell<Option<Instant>>,
+    waits_for_room: Cell<bool>,
+    is_closing: Cell<bool>,
+    failure: RefCell<Option<String>>,
+    stirred: Rc<Notify>,
+}
+
+/// The store, for one change.
+struct Busy<'a> {
+    store: Held<'a, Option<MetadataStore>>,
+    disk: &'a Disk,
+}
+
+impl Disk {
+    /// `stirred` is notified when it fails, or begins to wait for room.
+    pub(super) fn new(store: MetadataStore, stirred: Rc<Notify>) -> Self {
+        Self {
+            store: Lock::new(Some(store)),
+            busy_since: Cell::new(None),
+            waits_for_room: Cell::new(false),
+            is_closing: Cell::new(false),
+            failure: RefCell::new(None),
+            stirred,
+        }
+    }
+
+    pub(super) async fn write(
+        &self,
+        vote: Option<Vote>,
+        entries: &[Entry],
+        committed: Option<EntryId>,
+    ) -> io::Result<()> {
+        let mut busy = self.take().await;
+        loop {
+            match busy.store()?.write(vote, entries, committed).await {
+                Err(error) if error.is_full() => self.wait_for_room(error).await?,
+                written => return self.check(written),
+            }
+        }
+    }
+
+    pub(super) async fn truncate(&self, after: Option<EntryId>) -> io::Result<()> {
+        self.check(self.take().await.store()?.truncate(after))
+    }
+
+    /// Takes a snapshot of `state` if one is due.
+    pub(super) async fn note_applied(&self, state: State) -> io::Result<()> {
+        let mut busy = self.take().await;
+        let store = busy.store()?;
+        store.note_applied(state);
+        if !store.wants_snapshot() {
+            return Ok(());
+        }
+        match store.take_snapshot().await {
+            Err(error) if error.is_full() => {
+                tracing::error!(%error, "could not take a snapshot of the metadata");
+                Ok(())
+            }
+            taken => self.check(taken),
+        }
+    }
+
+    pub(super) async fn install(&self, state: &State) -> io::Result<()> {
+        let bytes = state.encode();
+        let mut busy = self.take().await;
+        loop {
+            match busy.store()?.install_snapshot(&bytes).await {
+                Err(error) if error.is_full() => self.wait_for_room(error).await?,
+                installed => return self.check(installed.map(drop)),
+            }
+        }
+    }
+
+    pub(super) async fn check_room(&self, records: &[MetadataRecord]) -> Result<(), MetadataError> {
+        self.take().await.store()?.check_room(records).await
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        (self.busy_since.get()).is_some_and(|since| since.elapsed() >= STALL)
+    }
+
+    /// Why nothing can be written now, if that is so.
+    pub(super) fn obstacle(&self) -> Option<MetadataError> {
+        let full = || {
+            io::Error::new(
+                io::ErrorKind::StorageFull,
+                "no space left on the broker's disk",
+            )
+        };
+        (self.failure()).or_else(|| self.waits_for_room.get().then(|| full().into()))
+    }
+
+    pub(super) fn failure(&self) -> Option<MetadataError> {
+        let cause = self.failure.borrow().clone()?;
+        Some(MetadataError::Stopped { cause })
+    }
+
+    /// Stops the quorum on this node. The first cause is kept.
+    pub(super) fn fail(&self, cause: &dyn std::error::Error) {
+        if self.failure.borrow().is_none() && !self.is_closing.get() {
+            tracing::error!(%cause, "this node keeps no more metadata until it is started again");
+            self.failure.replace(Some(cause.to_string()));
+            self.stirred.notify_waiters();
+        }
+    }
+
+    pub(super) fn check<T>(&self, result: Result<T, MetadataError>) -> io::Result<T> {
+        result
+            .inspect_err(|error| self.fail(error))
+            .map_err(io::Error::other)
+    }
+
+    /// From now on nothing waits for room, and nothing counts as a failure.
+    pub(super) fn begin_closing(&self) {
+        self.is_closing.set(true);
+    }
+
+    pub(super) async fn close(&self) -> Result<(), MetadataError> {
+        match self.take().await.store.take() {
+            Some(store) => store.close().await,
+            None => Ok(()),
+        }
+    }
+
+    async fn take(&self) -> Busy<'_> {
+        let store = self.store.lock().await;
+        self.busy_since.set(Some(runtime::now()));
+        Busy { store, disk: self }
+    }
+
+    async fn wait_for_room(&self, error: MetadataError) -> io::Result<()> {
+        if self.is_closing.get() {
+            return Err(io::Error::other(error));
+        }
+        if !self.waits_for_room.replace(true) {
+            tracing::error!(%error, "the metadata stands still on this node until its disk has room");
+            self.stirred.notify_waiters();
+        }
+        runtime::sleep(LOOK_FOR_ROOM_EVERY).await;
+        Ok(())
+    }
+}
+
+impl Busy<'_> {
+    fn store(&mut self) -> io::Result<&mut MetadataStore> {
+        (self.store.as_mut()).ok_or_else(|| io::Error::other("the metadata is closed"))
+    }
+}
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.disk.busy_since.set(None);
+        self.disk.waits_for_room.set(false);
+    }
+}

@@ -1,0 +1,243 @@
+//! openraft on our `runtime`: its clock, tasks, random numbers and channels.
+//!
+//! Invariant: openraft learns the time and draws its time-outs nowhere else, and every channel wakes its
+//! waiters in a fixed order, so that a seed replays a run. Nothing here reserves memory in advance.
+
+mod mpsc;
+mod watch;
+
+use std::cell::{RefCell, RefMut};
+use std::convert::Infallible;
+use std::ops::{Add, AddAssign, Deref, DerefMut, Sub, SubAssign};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use openraft::rt;
+
+use crate::runtime::{self, Closed, Elapsed, Instant, Permit, Semaphore, Task, oneshot};
+
+/// The executor of the calling thread, real or simulated.
+#[derive(Debug)]
+pub(super) struct Engine;
+
+impl rt::AsyncRuntime for Engine {
+    /// A task that panics ends the process.
+    type JoinError = Infallible;
+    type JoinHandle<T: 'static> = Joining<T>;
+    type Sleep = LocalBoxFuture<'static, ()>;
+    type Instant = Time;
+    type TimeoutError = Elapsed;
+    type Timeout<R, F: Future<Output = R>> = Timeout<F>;
+    type ThreadLocalRng = Dice;
+    type Mpsc = Self;
+    type Watch = Self;
+    type Oneshot = Self;
+    type Mutex<T: 'static> = Lock<T>;
+
+    fn spawn<F: Future<Output: 'static> + 'static>(future: F) -> Joining<F::Output> {
+        // Boxed, so that the executors are compiled once for each output, not for each future.
+        let future: LocalBoxFuture<'static, F::Output> = Box::pin(future);
+        Joining(Some(runtime::spawn(future)))
+    }
+
+    fn sleep(duration: Duration) -> Self::Sleep {
+        Self::sleep_until(Time(runtime::now() + duration))
+    }
+
+    fn sleep_until(deadline: Time) -> Self::Sleep {
+        Box::pin(runtime::sleep_until(deadline.0))
+    }
+
+    fn timeout<R, F: Future<Output = R>>(duration: Duration, future: F) -> Timeout<F> {
+        Self::timeout_at(Time(runtime::now() + duration), future)
+    }
+
+    fn timeout_at<R, F: Future<Output = R>>(deadline: Time, future: F) -> Timeout<F> {
+        Timeout {
+            future: Box::pin(future),
+            timer: Self::sleep_until(deadline),
+        }
+    }
+
+    fn is_panic(never: &Infallible) -> bool {
+        match *never {}
+    }
+
+    fn thread_rng() -> Dice {
+        Dice
+    }
+
+    fn new(_threads: usize) -> Self {
+        Self
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, _future: F) -> T {
+        unreachable!("only openraft's own tests start an executor through it")
+    }
+}
+
+/// A task that runs on when this is dropped, as openraft expects.
+pub(super) struct Joining<T: 'static>(Option<Task<T>>);
+
+impl<T> Future for Joining<T> {
+    type Output = Result<T, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let task = self.0.as_mut().expect("the task is taken only by drop");
+        Pin::new(task).poll(context).map(Ok)
+    }
+}
+
+impl<T> Drop for Joining<T> {
+    fn drop(&mut self) {
+        if let Some(task) = self.0.take() {
+            task.detach();
+        }
+    }
+}
+
+/// When both are due at once the future wins.
+pub(super) struct Timeout<F> {
+    future: Pin<Box<F>>,
+    timer: LocalBoxFuture<'static, ()>,
+}
+
+impl<F: Future> Future for Timeout<F> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Poll::Ready(output) = self.future.as_mut().poll(context) {
+            return Poll::Ready(Ok(output));
+        }
+        self.timer.as_mut().poll(context).map(|()| Err(Elapsed))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Time(pub(super) Instant);
+
+impl rt::Instant for Time {
+    fn now() -> Self {
+        Self(runtime::now())
+    }
+}
+
+impl Add<Duration> for Time {
+    type Output = Self;
+
+    fn add(self, duration: Duration) -> Self {
+        Self(self.0 + duration)
+    }
+}
+
+impl AddAssign<Duration> for Time {
+    fn add_assign(&mut self, duration: Duration) {
+        *self = *self + duration;
+    }
+}
+
+impl Sub<Duration> for Time {
+    type Output = Self;
+
+    fn sub(self, duration: Duration) -> Self {
+        Self(self.0 - duration)
+    }
+}
+
+impl SubAssign<Duration> for Time {
+    fn sub_assign(&mut self, duration: Duration) {
+        *self = *self - duration;
+    }
+}
+
+impl Sub for Time {
+    type Output = Duration;
+
+    fn sub(self, earlier: Self) -> Duration {
+        self.0 - earlier.0
+    }
+}
+
+pub(super) struct Dice;
+
+impl rand_core::TryRng for Dice {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok((runtime::random_u64() >> 32) as u32)
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(runtime::random_u64())
+    }
+
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+        for word in bytes.chunks_mut(8) {
+            word.copy_from_slice(&runtime::random_u64().to_le_bytes()[..word.len()]);
+        }
+        Ok(())
+    }
+}
+
+impl rt::Oneshot for Engine {
+    type Sender<T> = oneshot::Sender<T>;
+    type Receiver<T> = oneshot::Receiver<T>;
+    type ReceiverError = Closed;
+
+    fn channel<T>() -> (oneshot::Sender<T>, oneshot::Receiver<T>) {
+        oneshot::channel()
+    }
+}
+
+impl<T> rt::OneshotSender<T> for oneshot::Sender<T> {
+    fn send(self, value: T) -> Result<(), T> {
+        oneshot::Sender::send(self, value)
+    }
+}
+
+/// A value that one task at a time holds, also across `.await`. First come, first served.
+pub(super) struct Lock<T> {
+    turn: Semaphore,
+    value: RefCell<T>,
+}
+
+pub(super) struct Held<'a, T> {
+    // Dropped in this order: the next in line finds the value free.
+    value: RefMut<'a, T>,
+    _turn: Permit,
+}
+
+impl<T: 'static> rt::Mutex<T> for Lock<T> {
+    type Guard<'a> = Held<'a, T>;
+
+    fn new(value: T) -> Self {
+        Self {
+            turn: Semaphore::new(1),
+            value: RefCell::new(value),
+        }
+    }
+
+    async fn lock(&self) -> Held<'_, T> {
+        let turn = self.turn.acquire(1).await;
+        Held {
+            value: self.value.borrow_mut(),
+            _turn: turn,
+        }
+    }
+}
+
+impl<T> Deref for Held<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T> DerefMut for Held<'_, T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.value
+    }
+}

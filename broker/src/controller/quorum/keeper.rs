@@ -1,0 +1,186 @@
+//! What the quorum does by itself, in two tasks: one that watches and never waits for the quorum, and one
+//! that changes the members.
+//!
+//! Invariant: while this node is the only member, neither sets a timer, and openraft's clock stands still.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::rt::WatchReceiver;
+
+use super::node::{HEARTBEAT, LEASE, Node};
+use super::{Role, members};
+use crate::runtime::{self, Instant};
+
+/// Once the lease of a leader that is not heard has run out, each voter waits up to so much longer before it
+/// stands for election. openraft alone would wait for a whole election time-out.
+const CAMPAIGN_SPREAD: Duration = Duration::from_millis(300);
+
+/// What the watching task remembers.
+struct Watcher {
+    node: Rc<Node>,
+    kept_bytes: usize,
+    role: Role,
+    /// The last word of a leader, and when to stand for election if no other follows.
+    campaign: Option<(Instant, Option<Instant>)>,
+    /// The indexes up to which openraft was asked to take the state for its snapshot, and to drop entries.
+    snapshot_asked: Option<u64>,
+    purge_asked: Option<u64>,
+}
+
+pub(super) async fn watch(node: Rc<Node>, kept_bytes: usize) {
+    let mut reports = node.raft.metrics();
+    let mut watcher = Watcher {
+        node: Rc::clone(&node),
+        kept_bytes,
+        role: Role::Follows(None),
+        campaign: None,
+        snapshot_asked: None,
+        purge_asked: None,
+    };
+    let mut is_ticking = false;
+    loop {
+        node.stirred.notify_waiters();
+        if let Err(fatal) = &node.report().running_state {
+            return node.disk.fail(fatal);
+        }
+        let is_alone = {
+            let report = node.report();
+            report.state == ServerState::Leader && report.membership_config.nodes().count() == 1
+        };
+        // Without ticks a leader whose disk hangs sends no heartbeats, and none pile up behind the disk.
+        let ticks = !is_alone && !node.disk.is_stalled();
+        if ticks != std::mem::replace(&mut is_ticking, ticks) {
+            node.raft.runtime_config().tick(ticks);
+        }
+        watcher.tell_role(is_alone);
+        watcher.campaign_if_due();
+        watcher.drop_old_entries();
+        let reported = match is_alone {
+            true => Ok(reports.changed().await),
+            false => runtime::timeout(HEARTBEAT, reports.changed()).await,
+        };
+        if let Ok(Err(gone)) = reported {
+            return node.disk.fail(&gone);
+        }
+    }
+}
+
+impl Watcher {
+    fn tell_role(&mut self, is_alone: bool) {
+        let role = self.node.role();
+        let before = std::mem::replace(&mut self.role, role);
+        if role == before || is_alone || self.node.is_closing.get() {
+            return;
+        }
+        match role {
+            Role::Leads { term } => tracing::info!(term, "this node leads the metadata quorum"),
+            Role::Follows(Some(leader)) => {
+                tracing::info!("broker {leader} leads the metadata quorum")
+            }
+            Role::Follows(None) => {
+                tracing::info!("this node knows no leader of the metadata quorum")
+            }
+        }
+    }
+
+    fn campaign_if_due(&mut self) {
+        let Some(heard) = self.node.leader_heard.get() else {
+            return;
+        };
+        let due = match &mut self.campaign {
+            Some((last, due)) if *last == heard => due,
+            campaign => {
+                let spread = runtime::random_u64() % CAMPAIGN_SPREAD.as_micros() as u64;
+                let due = heard + LEASE + Duration::from_micros(spread);
+                &mut campaign.insert((heard, Some(due))).1
+            }
+        };
+        let is_due = due.take_if(|due| *due < runtime::now()).is_some();
+        // One that has voted since, for itself or another, leaves that election alone. A learner is ignored.
+        if is_due && self.node.report().vote.committed {
+            self.ask(async |raft| drop(raft.trigger().elect(true).await));
+        }
+    }
+
+    /// openraft drops only entries that it knows to be in a snapshot.
+    fn drop_old_entries(&mut self) {
+        let (applied, in_snapshot) = {
+            let report = self.node.report();
+            let applied = report.last_applied.map(|id| id.index);
+            (applied, report.snapshot.map(|id| id.index))
+        };
+        let Some(last) = self.node.log.surplus(self.kept_bytes).min(applied) else {
+            return;
+        };
+        if in_snapshot < Some(last) {
+            if self.snapshot_asked <= in_snapshot {
+                self.snapshot_asked = Some(last);
+                self.ask(async |raft| drop(raft.trigger().snapshot().await));
+            }
+        } else if self.purge_asked < Some(last) {
+            self.purge_asked = Some(last);
+            self.ask(async move |raft| drop(raft.trigger().purge_log(last).await));
+        }
+    }
+
+    /// openraft may be held up by the disk. If it has stopped, its next report says so.
+    fn ask(&self, request: impl AsyncFnOnce(super::types::Raft) + 'static) {
+        let raft = self.node.raft.clone();
+        runtime::spawn(async move { request(raft).await }).detach();
+    }
+}
+
+/// On the leader: lets the voters follow what the members want, and hands over if it is no voter any more.
+pub(super) async fn tend_members(node: Rc<Node>) {
+    loop {
+        let has_work = || {
+            let Role::Leads { term } = node.role() else {
+                return None;
+            };
+            let members = &node.machine.shown().members;
+            let is_voter = members::is_voter(members, node.number);
+            (!is_voter || members::next_step(members, &node.sight()).is_some()).then_some(term)
+        };
+        let term = node.until(has_work).await;
+        let is_done = if members::is_voter(&node.machine.shown().members, node.number) {
+            let step =
+                node.change_members(|members, sight| Ok(((), members::next_step(members, sight))));
+            step.await.is_ok()
+        } else {
+            node.hand_over(term).await
+        };
+        if !is_done {
+            runtime::sleep(HEARTBEAT).await;
+        }
+    }
+}
+
+impl Node {
+    /// Asks the voter that has come furthest to lead, if one has caught up. This node then leads no more.
+    pub(super) async fn hand_over(&self, term: u64) -> bool {
+        let Ok(_turn) = self.take_turn(term).await else {
+            return false;
+        };
+        let caught_up = self.sight().caught_up;
+        let others = self.describe().members.into_iter();
+        let successor = others
+            .filter(|it| it.is_voter && it.number != self.number && caught_up.contains(&it.number))
+            .max_by_key(|it| (it.member.wants_vote, it.reached, it.last_heard));
+        let Some(successor) = successor else {
+            return false;
+        };
+        tracing::info!(
+            "asking broker {} to lead the metadata quorum",
+            successor.member.broker
+        );
+        self.handed_over.set(Some(term));
+        self.stirred.notify_waiters();
+        self.raft
+            .trigger()
+            .transfer_leader(successor.number)
+            .await
+            .is_ok()
+    }
+}

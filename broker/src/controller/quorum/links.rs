@@ -1,0 +1,198 @@
+//! The calls that this node makes: openraft's network, on `peer`.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_protocol::BrokerId;
+use futures_util::future::{Either, select};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
+
+use super::calls::{
+    Answer, Append, Appended, AskVote, Envelope, HandOver, PIECE_BYTES, SnapshotPiece,
+};
+use super::types::{RaftSnapshot, RaftVote, Types};
+use crate::controller::store::{NodeNumber, State};
+use crate::peer::{Call, Peers, Seat};
+
+/// For a call with entries or a piece of a snapshot. A member that is merely slow must be able to finish;
+/// heartbeats and votes, which must be quick, have openraft's own time-outs.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After a call has failed the leader waits, twice as long each time.
+const RETRY_FIRST: Duration = Duration::from_millis(10);
+const RETRY_LONGEST: Duration = Duration::from_millis(320);
+
+pub(super) struct Links {
+    pub(super) peers: Rc<Peers>,
+    pub(super) cluster_id: String,
+    pub(super) node: NodeNumber,
+}
+
+/// The way to one member.
+pub(super) struct Link {
+    peers: Rc<Peers>,
+    broker: BrokerId,
+    envelope: Envelope,
+}
+
+impl RaftNetworkFactory<Types> for Links {
+    type Network = Link;
+
+    async fn new_client(&mut self, to: NodeNumber, broker: &BrokerId) -> Link {
+        Link {
+            peers: Rc::clone(&self.peers),
+            broker: *broker,
+            envelope: Envelope {
+                cluster_id: self.cluster_id.clone(),
+                from: self.node,
+                to,
+            },
+        }
+    }
+}
+
+impl Link {
+    async fn call<C, T>(&self, call: C) -> Result<T, Unreachable<Types>>
+    where
+        C: Call<Answer = Answer<T>>,
+    {
+        let answer = (self.peers).call(self.broker, Seat::Metadata, &call, CALL_TIMEOUT);
+        let cause = match answer.await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(refusal)) => refusal.to_string(),
+            Err(error) => error.to_string(),
+        };
+        tracing::debug!(broker = %self.broker, %cause, "a call to a member of the quorum failed");
+        Err(Unreachable::from_string(cause))
+    }
+
+    async fn ask_vote(
+        &self,
+        request: VoteRequest<Types>,
+        is_trial: bool,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let call = AskVote {
+            envelope: self.envelope.clone(),
+            vote: request.vote.into(),
+            last: request.last_log_id.map(Into::into),
+            is_trial,
+            is_hand_over: request.leadership_transfer,
+        };
+        let voted = self.call(call).await?;
+        Ok(VoteResponse {
+            vote: voted.vote.into(),
+            vote_granted: voted.is_granted,
+            last_log_id: voted.last.map(Into::into),
+        })
+    }
+
+    async fn send_pieces(
+        &self,
+        vote: RaftVote,
+        state: &State,
+    ) -> Result<RaftVote, Unreachable<Types>> {
+        let mut rest = Bytes::from(state.encode());
+        let length = rest.len() as u64;
+        let checksum = crc32c::crc32c(&rest);
+        loop {
+            let piece = SnapshotPiece {
+                envelope: self.envelope.clone(),
+                vote: vote.into(),
+                checksum,
+                length,
+                position: length - rest.len() as u64,
+                bytes: rest.split_to(rest.len().min(PIECE_BYTES)),
+            };
+            match self.call(piece).await? {
+                Some(vote) => return Ok(vote.into()),
+                None if rest.is_empty() => {
+                    return Err(Unreachable::from_string("it waits for more pieces"));
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+impl RaftNetworkV2<Types> for Link {
+    type SnapshotData = Rc<State>;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let call = Append {
+            envelope: self.envelope.clone(),
+            vote: request.vote.into(),
+            after: request.prev_log_id.map(Into::into),
+            entries: request.entries.into_iter().map(Into::into).collect(),
+            committed: request.leader_commit.map(Into::into),
+        };
+        match self.call(call).await? {
+            Appended::Flushed => Ok(AppendEntriesResponse::Success),
+            Appended::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            Appended::Conflict if request.prev_log_id.is_some() => {
+                Ok(AppendEntriesResponse::Conflict)
+            }
+            Appended::Conflict => Err(Unreachable::from_string("a conflict with no entry").into()),
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.ask_vote(request, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.ask_vote(request, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: RaftVote,
+        snapshot: RaftSnapshot,
+        cancel: impl Future<Output = ReplicationClosed> + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let sending = Box::pin(self.send_pieces(vote, &snapshot.snapshot));
+        match select(Box::pin(cancel), sending).await {
+            Either::Left((closed, _)) => Err(closed.into()),
+            Either::Right((vote, _)) => Ok(SnapshotResponse::new(vote?)),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let call = HandOver {
+            envelope: self.envelope.clone(),
+            vote: (*request.from_leader()).into(),
+            successor: *request.to_node_id(),
+            last: request.last_log_id().copied().map(Into::into),
+        };
+        Ok(Ok(self.call(call).await?))
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let longer = |wait: &Duration| Some(RETRY_LONGEST.min(*wait * 2));
+        let waits = std::iter::successors(Some(RETRY_FIRST), longer);
+        Some(Backoff::new(waits))
+    }
+}

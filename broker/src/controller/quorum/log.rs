@@ -1,0 +1,204 @@
+//! openraft's log: the newest entries in memory, and every change of them on the disk first.
+//!
+//! Invariant: an entry can be read, and so be sent or applied, only when it is flushed here. That costs a
+//! commit one flush more than sending at once would, and spares every argument about entries that others
+//! hold and their own leader has lost. It also holds openraft up, so a leader whose disk hangs falls silent.
+//!
+//! What is kept in memory has nothing to do with the snapshot on the disk: a member that lacks older
+//! entries is sent the state as it is now.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::rc::Rc;
+
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, RaftLogReader};
+
+use super::calls::PIECE_BYTES;
+use super::disk::Disk;
+use super::types::{RaftEntry, RaftId, RaftVote, Types};
+use crate::controller::store::{Entry, EntryId, EntryKind, MetadataStore, Vote};
+use crate::runtime::BLOCK;
+
+/// A clone is the same log.
+#[derive(Clone)]
+pub(super) struct Log {
+    disk: Rc<Disk>,
+    tail: Rc<Tail>,
+}
+
+pub(super) struct Tail {
+    vote: Cell<Option<Vote>>,
+    /// The entry before the first that is kept.
+    dropped: Cell<Option<EntryId>>,
+    entries: RefCell<VecDeque<Entry>>,
+    bytes: Cell<usize>,
+}
+
+impl Tail {
+    pub(super) fn of(store: &MetadataStore) -> Self {
+        Self {
+            vote: Cell::new(store.vote()),
+            dropped: Cell::new(store.snapshot_id()),
+            entries: RefCell::new(store.entries().iter().cloned().collect()),
+            bytes: Cell::new(store.entries().iter().map(weight).sum()),
+        }
+    }
+}
+
+impl Log {
+    pub(super) fn new(disk: Rc<Disk>, tail: Tail) -> Self {
+        let tail = Rc::new(tail);
+        Self { disk, tail }
+    }
+
+    pub(super) fn last(&self) -> Option<EntryId> {
+        let last = self.tail.entries.borrow().back().map(|entry| entry.id);
+        last.or(self.tail.dropped.get())
+    }
+
+    /// The index up to which entries may go so that `kept_bytes` are left, once a quarter more is there.
+    pub(super) fn surplus(&self, kept_bytes: usize) -> Option<u64> {
+        let mut bytes = self.tail.bytes.get();
+        if bytes <= kept_bytes + kept_bytes / 4 {
+            return None;
+        }
+        let entries = self.tail.entries.borrow();
+        let last = entries.iter().find(|entry| {
+            bytes -= weight(entry);
+            bytes <= kept_bytes
+        });
+        last.map(|entry| entry.id.index)
+    }
+
+    fn first_index(&self) -> u64 {
+        self.tail.dropped.get().map_or(0, |id| id.index + 1)
+    }
+
+    /// Those that are there, as many as `bytes` allow and one at least.
+    fn read(&self, start: u64, end: u64, mut bytes: usize) -> Vec<RaftEntry> {
+        let entries = self.tail.entries.borrow();
+        let first = entries.partition_point(|entry| entry.id.index < start);
+        let mut read = Vec::new();
+        for entry in entries.range(first..) {
+            if entry.id.index >= end || (weight(entry) > bytes && !read.is_empty()) {
+                break;
+            }
+            bytes = bytes.saturating_sub(weight(entry));
+            read.push(entry.clone().into());
+        }
+        read
+    }
+
+    fn retain(&self, is_kept: impl Fn(u64) -> bool) {
+        let mut entries = self.tail.entries.borrow_mut();
+        entries.retain(|entry| is_kept(entry.id.index));
+        self.tail.bytes.set(entries.iter().map(weight).sum());
+    }
+
+    async fn append_flushed(&self, entries: Vec<Entry>) -> io::Result<()> {
+        let next = self.last().map_or(0, |id| id.index + 1);
+        for (index, entry) in (next..).zip(&entries) {
+            assert_eq!(entry.id.index, index, "entries go on where the log ends");
+        }
+        self.disk.write(None, &entries, None).await?;
+        let bytes: usize = entries.iter().map(weight).sum();
+        self.tail.bytes.set(self.tail.bytes.get() + bytes);
+        self.tail.entries.borrow_mut().extend(entries);
+        Ok(())
+    }
+}
+
+/// About what the entry takes on the disk.
+fn weight(entry: &Entry) -> usize {
+    match &entry.kind {
+        EntryKind::Records { bytes, .. } => bytes.len().max(BLOCK),
+        EntryKind::Blank | EntryKind::Members(_) => BLOCK,
+    }
+}
+
+impl RaftLogReader<Types> for Log {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<RaftEntry>> {
+        let start = match range.start_bound() {
+            Bound::Included(start) => *start,
+            Bound::Excluded(before) => before.saturating_add(1),
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(last) => last.saturating_add(1),
+            Bound::Excluded(end) => *end,
+            Bound::Unbounded => u64::MAX,
+        };
+        Ok(self.read(start, end, usize::MAX))
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> io::Result<Vec<RaftEntry>> {
+        // openraft may drop entries that a link it has just closed still reads. Later ones would be sent
+        // as if they followed the entry before `start`; none are sent as a heartbeat.
+        if start < self.first_index() {
+            return Ok(Vec::new());
+        }
+        Ok(self.read(start, end, PIECE_BYTES))
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {
+        Ok(self.tail.vote.get().map(Into::into))
+    }
+}
+
+/// What is committed is the state machine's to write, and at a start it has applied all of that.
+impl RaftLogStorage<Types> for Log {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        Ok(LogState {
+            last_purged_log_id: self.tail.dropped.get().map(Into::into),
+            last_log_id: self.last().map(Into::into),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
+        let vote = Some((*vote).into());
+        self.disk.write(vote, &[], None).await?;
+        self.tail.vote.set(vote);
+        Ok(())
+    }
+
+    async fn append<I: IntoIterator<Item = RaftEntry>>(
+        &mut self,
+        entries: I,
+        flushed: IOFlushed<Types>,
+    ) -> io::Result<()> {
+        let entries = entries.into_iter().map(Into::into).collect();
+        self.append_flushed(entries).await?;
+        flushed.io_completed(Ok(()));
+        Ok(())
+    }
+
+    /// The store refuses to void what is committed.
+    async fn truncate_after(&mut self, last: Option<RaftId>) -> io::Result<()> {
+        self.disk.truncate(last.map(Into::into)).await?;
+        self.retain(|index| last.is_some_and(|last| index <= last.index));
+        Ok(())
+    }
+
+    async fn purge(&mut self, last: RaftId) -> io::Result<()> {
+        self.retain(|index| index > last.index);
+        self.tail.dropped.set(Some(last.into()));
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! openraft's state machine: committed entries become the image that this node shows.
+//!
+//! Invariants: indexes only grow, and what an entry has led to is never taken back. A state is shown only
+//! when a start after a power cut would find it committed: a start asks the metadata which topics exist, and
+//! must not know less than the journals. The only voter needs no write for that.
+
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::{Stream, StreamExt};
+use openraft::RaftSnapshotBuilder;
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::SnapshotMetaOf;
+
+use super::disk::Disk;
+use super::types::{self, RaftId, RaftMembers, RaftSnapshot, Types};
+use crate::controller::canary::{Canary, is_planted};
+use crate::controller::store::{Entry, EntryKind, MetadataError, State};
+use crate::metadata::MetadataImage;
+use crate::runtime::Notify;
+
+/// A clone is the same machine.
+#[derive(Clone)]
+pub(super) struct Machine(Rc<Inner>);
+
+struct Inner {
+    disk: Rc<Disk>,
+    shown: RefCell<Rc<State>>,
+    /// The records that this node has proposed last, and the image that it made to check them.
+    foreseen: RefCell<Option<(EntryKind, Arc<MetadataImage>)>>,
+    stirred: Rc<Notify>,
+}
+
+impl Machine {
+    /// `stirred` is notified when another state is shown.
+    pub(super) fn new(disk: Rc<Disk>, state: State, stirred: Rc<Notify>) -> Self {
+        Self(Rc::new(Inner {
+            disk,
+            shown: RefCell::new(Rc::new(state)),
+            foreseen: RefCell::new(None),
+            stirred,
+        }))
+    }
+
+    pub(super) fn shown(&self) -> Rc<State> {
+        Rc::clone(&self.0.shown.borrow())
+    }
+
+    /// Spares applying `records` again, should they be the next entry.
+    pub(super) fn foresee(&self, records: EntryKind, image: Arc<MetadataImage>) {
+        self.0.foreseen.replace(Some((records, image)));
+    }
+
+    fn step(&self, state: &mut State, entry: &Entry) -> Result<(), MetadataError> {
+        let next = state.id.map_or(0, |id| id.index + 1);
+        assert_eq!(entry.id.index, next, "entries are applied in order, once");
+        assert!(Some(entry.id) > state.id, "terms never fall");
+        match self.0.foreseen.take() {
+            Some((records, image)) if records == entry.kind => {
+                (state.id, state.image) = (Some(entry.id), image);
+                Ok(())
+            }
+            _ => state.apply(entry),
+        }
+    }
+
+    fn show(&self, state: Rc<State>) {
+        let before = self.0.shown.replace(Rc::clone(&state));
+        let index = |state: &State| state.id.map(|id| id.index);
+        assert!(index(&state) > index(&before), "indexes only grow");
+        self.0.stirred.notify_waiters();
+    }
+}
+
+impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Rc<State>;
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<RaftId>, RaftMembers)> {
+        let state = self.shown();
+        Ok((state.id.map(Into::into), types::stored_members(&state)))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin,
+    {
+        let disk = &self.0.disk;
+        let mut state = State::clone(&self.shown());
+        let mut waiting = Vec::new();
+        while let Some(next) = entries.next().await {
+            let (entry, responder) = next?;
+            disk.check(self.step(&mut state, &entry.into()))?;
+            waiting.extend(responder);
+        }
+        if !is_planted(Canary::ImageBeforeFlush) {
+            disk.write(None, &[], state.id).await?;
+        }
+        self.show(Rc::new(state.clone()));
+        for responder in waiting {
+            responder.send(());
+        }
+        disk.note_applied(state).await
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        _: &SnapshotMetaOf<Types>,
+        state: Rc<State>,
+    ) -> io::Result<()> {
+        self.0.foreseen.take();
+        self.0.disk.install(&state).await?;
+        self.show(state);
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
+        let state = self.shown();
+        Ok(state.id.is_some().then(|| types::snapshot(state)))
+    }
+}
+
+/// What is shown is durable and never changes, so it serves as openraft's snapshot as it is.
+impl RaftSnapshotBuilder<Types> for Machine {
+    type SnapshotData = Rc<State>;
+
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
+        Ok(types::snapshot(self.shown()))
+    }
+}

@@ -1,0 +1,256 @@
+//! This node in the quorum: openraft, started on our log, machine and links, and what its reports mean.
+
+use std::cell::{Cell, Ref};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+use futures_util::future::{Either, select};
+use openraft::rt::WatchReceiver;
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Config, RaftMetrics, ServerState, SnapshotPolicy, StepDownPolicy};
+
+use super::answers::Inbox;
+use super::disk::Disk;
+use super::links::Links;
+use super::log::{Log, Tail};
+use super::machine::Machine;
+use super::members::{self, Sight};
+use super::types::{Raft, Types};
+use super::{Description, MemberState, Role};
+use crate::controller::store::{EntryKind, MetadataError, MetadataStore, NodeNumber, Vote};
+use crate::peer::Peers;
+use crate::runtime::{self, Instant, Notify, Semaphore};
+
+/// A heartbeat that is not answered before the next one counts as lost.
+pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// The longest election time-out. For so long after a heartbeat a voter votes for nobody else, and the
+/// leader counts on it.
+pub(super) const LEASE: Duration = Duration::from_secs(1);
+
+/// A member that lacks no more entries than these has caught up.
+const LAG_MAX: u64 = 16;
+
+pub(super) struct Node {
+    pub(super) number: NodeNumber,
+    pub(super) cluster_id: String,
+    pub(super) raft: Raft,
+    reports: WatchReceiverOf<Types, RaftMetrics<Types>>,
+    pub(super) disk: Rc<Disk>,
+    pub(super) log: Log,
+    pub(super) machine: Machine,
+    pub(super) inbox: Inbox,
+    /// Held from the decision about an entry until it is applied or void: one at a time is under way.
+    pub(super) turn: Semaphore,
+    /// Notified whenever something here may have changed.
+    pub(super) stirred: Rc<Notify>,
+    /// When a leader's call was last accepted.
+    pub(super) leader_heard: Cell<Option<Instant>>,
+    /// The term that this node has asked another to end.
+    pub(super) handed_over: Cell<Option<u64>>,
+    pub(super) is_closing: Cell<bool>,
+}
+
+impl Node {
+    pub(super) async fn start(
+        store: MetadataStore,
+        peers: Rc<Peers>,
+    ) -> Result<Self, MetadataError> {
+        let (number, cluster_id) = (store.node(), store.cluster_id().to_owned());
+        let state = store.state().clone();
+        let newest = store.entries().iter().rev().find_map(|it| match &it.kind {
+            EntryKind::Members(members) => Some(members),
+            EntryKind::Records { .. } | EntryKind::Blank => None,
+        });
+        let newest = newest.unwrap_or(&state.members);
+        let is_sole_voter = newest.sole_voter() == Some(number);
+        let config = config(is_sole_voter && newest.nodes.len() == 1);
+
+        let stirred = Rc::new(Notify::new());
+        let (tail, inbox) = (Tail::of(&store), Inbox::new(store.defaults().clone()));
+        let disk = Rc::new(Disk::new(store, Rc::clone(&stirred)));
+        let log = Log::new(Rc::clone(&disk), tail);
+        let machine = Machine::new(Rc::clone(&disk), state, Rc::clone(&stirred));
+        let links = Links {
+            peers,
+            cluster_id: cluster_id.clone(),
+            node: number,
+        };
+        let stopped = |fatal: openraft::errors::Fatal<Types>| MetadataError::Stopped {
+            cause: fatal.to_string(),
+        };
+        let raft = Raft::new(
+            number,
+            Arc::new(config),
+            links,
+            log.clone(),
+            machine.clone(),
+        );
+        let raft = Box::pin(raft).await.map_err(stopped)?;
+        if is_sole_voter {
+            // It changes nothing on a node that leads already.
+            raft.trigger().elect(false).await.map_err(stopped)?;
+        }
+        Ok(Self {
+            number,
+            cluster_id,
+            reports: raft.metrics(),
+            raft,
+            disk,
+            log,
+            machine,
+            inbox,
+            turn: Semaphore::new(1),
+            stirred,
+            leader_heard: Cell::new(None),
+            handed_over: Cell::new(None),
+            is_closing: Cell::new(false),
+        })
+    }
+
+    /// What openraft said of itself last.
+    pub(super) fn report(&self) -> Ref<'_, RaftMetrics<Types>> {
+        self.reports.borrow_watched()
+    }
+
+    /// By the clock as it is now: a leader that wakes from a pause does not take itself for one.
+    pub(super) fn role(&self) -> Role {
+        let report = self.report();
+        let vote = Vote::from(report.vote);
+        let members = report.membership_config.membership();
+        if !vote.is_committed || vote.term != report.current_term {
+            return Role::Follows(None);
+        }
+        if vote.node != self.number {
+            let is_heard = self.leader_heard.get().is_some_and(is_recent);
+            return Role::Follows(members.get_node(&vote.node).copied().filter(|_| is_heard));
+        }
+        let is_sole_voter = members.voter_ids().eq([self.number]);
+        let is_backed = (report.last_quorum_acked).is_some_and(|at| is_recent(at.into_inner().0));
+        let leads = report.state == ServerState::Leader
+            && (is_sole_voter || (is_backed && !self.disk.is_stalled()))
+            && (self.machine.shown().id).is_some_and(|id| id.term == vote.term)
+            && self.handed_over.get() != Some(vote.term);
+        match leads {
+            true => Role::Leads { term: vote.term },
+            false => Role::Follows(None),
+        }
+    }
+
+    pub(super) fn describe(&self) -> Description {
+        let (state, report) = (self.machine.shown(), self.report());
+        let members = state.members.nodes.iter().map(|(&number, &member)| {
+            let (reached, last_heard) = if number == self.number {
+                (self.log.last().map(|id| id.index), Some(runtime::now()))
+            } else {
+                let reached = report.replication.as_ref().and_then(|it| *it.get(&number)?);
+                let heard = report.heartbeat.as_ref().and_then(|it| *it.get(&number)?);
+                (
+                    reached.map(|id| id.index),
+                    heard.map(|at| at.into_inner().0),
+                )
+            };
+            MemberState {
+                number,
+                member,
+                is_voter: members::is_voter(&state.members, number),
+                reached,
+                last_heard,
+            }
+        });
+        Description {
+            term: report.current_term,
+            leader: match self.role() {
+                Role::Leads { .. } => self.broker(),
+                Role::Follows(leader) => leader,
+            },
+            committed: state.id,
+            members: members.collect(),
+        }
+    }
+
+    pub(super) fn sight(&self) -> Sight {
+        let Description {
+            committed, members, ..
+        } = self.describe();
+        let committed = committed.map_or(0, |id| id.index);
+        let has_caught_up = |it: &&MemberState| {
+            it.last_heard.is_some_and(is_recent)
+                && it.reached.is_some_and(|index| index + LAG_MAX >= committed)
+        };
+        let begun = members.iter().filter(|it| it.reached.is_some());
+        Sight {
+            leader: self.number,
+            caught_up: members
+                .iter()
+                .filter(has_caught_up)
+                .map(|it| it.number)
+                .collect(),
+            begun: begun.map(|it| it.number).collect(),
+        }
+    }
+
+    /// Returns what `look` finds, as soon as it finds something.
+    pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
+        loop {
+            match look() {
+                Some(found) => return found,
+                None => self.stirred.notified().await,
+            }
+        }
+    }
+
+    /// Gives `work` up as soon as this node does not lead `term`, or cannot write.
+    pub(super) async fn while_leading<T>(
+        &self,
+        term: u64,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let lost = self.until(|| (!self.can_write(term)).then_some(()));
+        match select(pin!(work), pin!(lost)).await {
+            Either::Left((done, _)) => Some(done),
+            Either::Right(_) => None,
+        }
+    }
+
+    pub(super) fn can_write(&self, term: u64) -> bool {
+        self.role() == (Role::Leads { term }) && self.disk.obstacle().is_none()
+    }
+
+    fn broker(&self) -> Option<BrokerId> {
+        let state = self.machine.shown();
+        state.members.nodes.get(&self.number).map(|it| it.broker)
+    }
+}
+
+fn is_recent(at: Instant) -> bool {
+    at.elapsed() < LEASE
+}
+
+fn config(is_sole_member: bool) -> Config {
+    let millis = |duration: Duration| duration.as_millis() as u64;
+    let config = Config {
+        heartbeat_interval: millis(HEARTBEAT),
+        election_timeout_min: millis(ELECTION_TIMEOUT_MIN),
+        election_timeout_max: millis(LEASE),
+        enable_pre_vote: Some(true),
+        // A leader that is heard but hears nobody keeps silent long enough for an election.
+        quorum_loss_probe_interval: Some(millis(2 * LEASE)),
+        // Going on in the old term costs no flush. With others it is not worth the risk: should the disk
+        // lose its last entry, another would be sent under the same id.
+        enable_leader_restore: Some(is_sole_member),
+        // The keeper sets the clock going, drops entries, and hands over.
+        enable_tick: false,
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        removed_leader_step_down: StepDownPolicy::Never,
+        // The queue of notifications keeps its wide bound: openraft sends to itself through it.
+        api_channel_size: Some(64),
+        state_machine_channel_size: Some(64),
+        ..Config::default()
+    };
+    config.validate().expect("the time-outs fit each other")
+}
