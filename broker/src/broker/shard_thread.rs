@@ -162,6 +162,7 @@ pub(super) async fn run(setup: ShardSetup) {
             id,
             shards,
             broker_id: config.broker_id,
+            incarnation: found.image.brokers[&config.broker_id].incarnation,
             mesh,
             log,
             pool,

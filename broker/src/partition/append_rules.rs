@@ -240,3 +240,6 @@ pub(super) fn refuse_batch(error: BatchError) -> Refusal {
     };
     Refusal::new(code, error.to_string())
 }
+
+#[cfg(test)]
+pub(super) mod tests;

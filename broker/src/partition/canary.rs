@@ -1,4 +1,4 @@
-//! Bugs that the tests of retries, gaps and transactions must catch.
+//! Bugs that the tests of retries, gaps, transactions and following must catch.
 
 use crate::canary::canaries;
 
@@ -11,4 +11,18 @@ canaries! {
     DuplicateAppended,
     /// A transaction's batch is appended without a question to its coordinator.
     EnlistingSkipped,
+    /// What a follower has in its memory counts for the high watermark.
+    CountBeforeDurable,
+    /// A follower counts no more as soon as its removal is proposed.
+    ShrinkNotAwaited,
+    /// A follower is proposed for the in-sync set wherever its log ends.
+    JoinBelowHighWatermark,
+    /// A new follower cuts its log back to its high watermark.
+    TruncationByHighWatermark,
+    /// A follower whose log is short enough agrees, whoever wrote its last record.
+    EpochsNotCompared,
+    /// Produces go on waiting through a change of role.
+    WaitersNotRefused,
+    /// A retry is acknowledged because the log holds it.
+    RetryNotAwaited,
 }

@@ -1,16 +1,18 @@
 //! Moving the start of a partition's log forward because somebody asks for it.
 
+use std::pin::pin;
 use std::rc::Rc;
 
 use corelog_protocol::{ErrorCode, Offset};
+use futures_util::future::{Either, select};
 
 use super::request::{DeleteRecordsCommand, DeleteRecordsOutcome, Outcome, Refusal};
-use super::{Partition, Shared};
+use super::{Partition, Shared, stopping};
 use crate::log::RearrangeError;
-use crate::runtime::{now, oneshot, spawn, timeout};
+use crate::runtime::{Elapsed, now, oneshot, spawn, timeout};
 
 impl Partition {
-    /// Deletes what lies before an offset. Answers when the new start is durable.
+    /// Deletes what lies before an offset. Answers when the new start is durable on every replica in sync.
     pub(crate) async fn delete_records(
         &self,
         command: DeleteRecordsCommand,
@@ -23,35 +25,54 @@ impl Partition {
         let start = match checked {
             Ok(start) if start <= marks.log_start_offset => return Outcome::ok((), marks),
             Ok(start) => start,
-            Err(refusal) => return Outcome::refused(refusal, Some(marks)),
+            Err(refusal) => return self.shared.refused(refusal),
         };
+        let left = command.deadline.duration_since(now());
+        match timeout(left, self.delete_before(start)).await {
+            Ok(Ok(())) => Outcome::ok((), self.marks()),
+            Ok(Err(refusal)) => self.shared.refused(refusal),
+            Err(Elapsed) => self.shared.refused(Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "the deletion is under way and did not become durable in time",
+            )),
+        }
+    }
+
+    async fn delete_before(&self, start: Offset) -> Result<(), Refusal> {
+        let shared = Rc::clone(&self.shared);
+        let tenure = shared.replica.borrow().tenure();
+        let followers_have_it = || shared.propose_log_start(start) >= start;
+        shared.wait_until(tenure, followers_have_it).await?;
         // Once begun, it is carried through, whether or not anybody waits for it any longer.
         let (sender, moved) = oneshot::channel();
-        let shared = Rc::clone(&self.shared);
         spawn(async move {
             let _ = sender.send(shared.move_log_start(start).await);
         })
         .detach();
-        let left = command.deadline.duration_since(now());
-        let result = match timeout(left, moved).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(Refusal::new(
-                ErrorCode::NotLeaderOrFollower,
-                "the broker is stopping",
-            )),
-            Err(_) => Err(Refusal::new(
-                ErrorCode::RequestTimedOut,
-                "the deletion is under way and did not become durable in time",
-            )),
-        };
-        match result {
-            Ok(()) => Outcome::ok((), self.marks()),
-            Err(refusal) => Outcome::refused(refusal, Some(self.marks())),
+        match select(moved, pin!(self.shared.wait_until(tenure, || false))).await {
+            Either::Left((moved, _)) => moved.unwrap_or_else(|_| Err(stopping())),
+            Either::Right((ended, _)) => ended,
         }
     }
 }
 
 impl Shared {
+    /// Asks the followers to start their logs at `wanted`, and returns where this one may start by now. The
+    /// leader goes last, so that nothing which readers saw deleted comes back with another leader.
+    pub(super) fn propose_log_start(&self, wanted: Offset) -> Offset {
+        let mut replica = self.replica.borrow_mut();
+        if replica.is_alone() {
+            return wanted;
+        }
+        let Some(in_sync) = replica.in_sync_mut() else {
+            return Offset::ZERO;
+        };
+        if in_sync.ask_for_log_start(wanted) {
+            self.news.notify_waiters();
+        }
+        in_sync.confirmed_log_start()
+    }
+
     /// Makes `start` the log's start, durably, and readers go by it.
     pub(super) async fn move_log_start(&self, start: Offset) -> Result<(), Refusal> {
         let moved = self.log.advance_log_start(start).await;
@@ -61,7 +82,7 @@ impl Shared {
     }
 }
 
-fn refuse_rearrangement(error: &RearrangeError) -> Refusal {
+pub(super) fn refuse_rearrangement(error: &RearrangeError) -> Refusal {
     let code = match error {
         RearrangeError::Stopped(_) | RearrangeError::Read(_) => ErrorCode::KafkaStorageError,
         RearrangeError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,

@@ -91,9 +91,10 @@ impl Partition {
     }
 
     /// The open transactions whose producers have not written since then, each with its first offset.
+    /// Only a leader has any to end.
     pub(crate) fn transactions_idle_since(&self, before_ms: i64) -> Vec<(Identity, Offset)> {
         let log = &self.shared.log;
-        if log.first_unstable_offset().is_none() {
+        if log.first_unstable_offset().is_none() || self.leads_in().is_none() {
             return Vec::new();
         }
         log.with_producers(|producers| {
@@ -108,14 +109,15 @@ impl Partition {
     /// coordinator's refusal.
     pub(crate) async fn enlist(&self, producer: Identity, claim: &Claim) -> Result<(), Refusal> {
         let shared = &self.shared;
+        let tenure = shared.replica.borrow().tenure();
+        shared.replica.borrow().check_leads()?;
         while !shared.is_enlisted(producer) {
-            if shared.closing.get() {
-                return Err(stopping());
-            }
+            shared.check_takes_more()?;
             let (caller, answer) = oneshot::channel();
             ask(shared, producer, claim, Some(caller));
-            // Without an answer, a marker has voided the question.
+            // Without an answer, a marker or a change of role has voided the question.
             answer.await.unwrap_or(Ok(()))?;
+            shared.replica.borrow().check_tenure(tenure)?;
         }
         shared.check_opening(producer)
     }

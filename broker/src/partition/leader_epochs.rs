@@ -10,9 +10,9 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaderEpochs<'a> {
-    /// The epochs that wrote records, in order, each with the offset of its first.
+    /// The epochs in order, each with the offset at which it begins. The last may have no record yet.
     pub(super) written: &'a [(LeaderEpoch, Offset)],
-    /// That of the leader.
+    /// That of the partition's leader.
     pub(super) current: LeaderEpoch,
     pub(super) log_start: Offset,
     pub(super) log_end: Offset,
@@ -52,6 +52,21 @@ impl LeaderEpochs<'_> {
     /// Who writes the next record.
     pub(super) fn of_the_next_record(self) -> Option<LeaderEpoch> {
         (!self.is_foreign()).then_some(self.current)
+    }
+
+    /// Who wrote the last record, if that is known.
+    pub(super) fn of_the_last_record(self) -> Option<LeaderEpoch> {
+        let with_records = self
+            .written
+            .iter()
+            .rfind(|(_, first)| *first < self.log_end);
+        with_records.map(|(epoch, _)| *epoch)
+    }
+
+    /// Where the records end that are older than all epochs.
+    pub(super) fn end_of_none(self) -> Offset {
+        let first = self.written.first();
+        first.map_or(self.log_end, |(_, first)| (*first).max(self.log_start))
     }
 
     fn latest_written(self) -> Option<LeaderEpoch> {

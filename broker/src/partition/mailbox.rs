@@ -8,6 +8,8 @@
 //! Batches whose producer is being enlisted stand aside, in their order. They count for the bounds and
 //! have their deadlines as all others do, and come back to the head of the line.
 //!
+//! A follower has no produces, but the steps that its leader asks of it, in their order too.
+//!
 //! An idle mailbox keeps no memory.
 
 use std::cell::{Cell, RefCell};
@@ -15,10 +17,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::batches::Batches;
 use super::enlisting::Claim;
+use super::replication::{Position, Step};
 use super::reply::ProduceReply;
-use super::request::ProduceCommand;
+use super::request::{ProduceCommand, Refusal};
 use super::transaction_request::{Identity, Marker};
-use crate::runtime::{Instant, Notify};
+use crate::runtime::{Instant, Notify, oneshot};
 
 /// Bytes of batches a mailbox takes before it says that it is full: a few large requests are as
 /// much work as many small ones.
@@ -31,6 +34,11 @@ pub(crate) struct QueuedProduce {
     pub(crate) command: ProduceCommand<Batches>,
     pub(crate) reply: ProduceReply,
     pub(crate) origin: Origin,
+}
+
+pub(crate) struct QueuedStep {
+    pub(crate) step: Step,
+    pub(crate) reply: oneshot::Sender<Result<Position, Refusal>>,
 }
 
 /// Who brought batches.
@@ -49,6 +57,7 @@ pub(crate) struct Mailbox {
     capacity: usize,
     produces: RefCell<VecDeque<QueuedProduce>>,
     aside: RefCell<BTreeMap<Identity, Vec<QueuedProduce>>>,
+    steps: RefCell<VecDeque<QueuedStep>>,
     /// Produces in line and aside, and their bytes.
     count: Cell<usize>,
     bytes: Cell<usize>,
@@ -63,6 +72,7 @@ impl Mailbox {
             capacity,
             produces: RefCell::default(),
             aside: RefCell::default(),
+            steps: RefCell::default(),
             count: Cell::new(0),
             bytes: Cell::new(0),
             earliest_deadline: Cell::new(None),
@@ -84,6 +94,25 @@ impl Mailbox {
         drop(produces);
         self.count_out(&produce);
         Some(produce)
+    }
+
+    /// False if as many wait as may. Their bytes are bounded by the credit that the leader was given.
+    pub(crate) fn push_step(&self, step: QueuedStep) -> bool {
+        let mut steps = self.steps.borrow_mut();
+        let has_room = steps.len() < self.capacity;
+        if has_room {
+            steps.push_back(step);
+        }
+        has_room
+    }
+
+    pub(crate) fn pop_step(&self) -> Option<QueuedStep> {
+        let mut steps = self.steps.borrow_mut();
+        let step = steps.pop_front()?;
+        if steps.is_empty() {
+            steps.shrink_to(KEPT_COMMANDS);
+        }
+        Some(step)
     }
 
     /// Keeps a produce until its producer is enlisted.

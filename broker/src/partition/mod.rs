@@ -6,40 +6,53 @@
 //! that line: they ask the replica how far they may read and read the log themselves, so a
 //! produce that waits for room, or a log that refuses appends, holds no reader up.
 //!
+//! A partition is here because this broker is one of its replicas. Whether it leads or follows is a
+//! role that changes (`roles`). A leader gives its log to followers (`feeding`) and keeps track of
+//! them (`in_sync`); what a follower is sent goes through the same mailbox and task (`following`),
+//! by the rules of `follower`. Whoever carries these messages (`replication`) is outside.
+//!
 //! A partition that nobody uses is a parked task: no buffer, no timer, an empty mailbox.
 //!
 //! No borrow of the replica is held across an `.await`.
 
 mod append_rules;
+mod appending;
+mod assignment;
 mod batch_end;
 mod batches;
 pub(crate) mod canary;
 mod delete_records;
 mod enlisting;
+mod follower;
+mod in_sync;
 mod leader_epochs;
 mod mailbox;
 mod producers;
+mod reading;
 mod replica;
 mod replica_config;
-#[cfg(test)]
-mod replica_tests;
+mod replication;
 mod reply;
 mod request;
 mod retention;
 mod rewriting;
+mod roles;
 mod submitted;
 mod task;
 #[cfg(test)]
 mod tests;
 mod transaction_request;
 mod transactions;
-mod unflushed;
 mod waiting_fetch;
 
+pub(crate) use assignment::not_leader;
+pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::{batch_end, next_offset};
 pub(crate) use batches::Batches;
 pub(crate) use enlisting::{Claim, Question, Questions};
 pub(crate) use mailbox::Origin;
+pub(crate) use reading::has_more;
+pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
 pub(crate) use reply::ProduceReply;
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
@@ -55,30 +68,23 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::OffsetQuery;
-use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::EndMarker;
-use corelog_protocol::{
-    Acks, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp,
-};
+use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex, Timestamp};
 
 use crate::config::TopicConfig;
-use crate::log::{
-    Berth, LogConfig, LogFailure, PartitionLog, Portion, Producer, Producers, ReadBatches,
-    ReadError, RetentionRules, ShardLog,
-};
+use crate::log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
 use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
-use crate::runtime::{Event, Task, now, oneshot, spawn, unix_millis};
+use crate::runtime::{Event, Notify, Task, now, oneshot, spawn, unix_millis};
 use leader_epochs::LeaderEpochs;
 use mailbox::{Mailbox, QueuedProduce};
-use replica::{Answers, LogMarks, ReadDecision, ReadRequest, Replica, ReplicaConfig};
+use replica::{Answers, LogMarks, Replica, ReplicaConfig};
 use task::TaskWaker;
 use transactions::Enlistings;
 
 type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
 type PartitionAnswers = Answers<ProduceReply, oneshot::Sender<()>>;
 
-/// A partition led by this broker, on its owning core.
+/// This broker's replica of a partition, on its owning core.
 pub struct Partition {
     shared: Rc<Shared>,
     /// Dropping it stops the partition where it stands.
@@ -95,6 +101,12 @@ struct Shared {
     enlistings: RefCell<Enlistings<enlisting::Caller>>,
     /// Bytes of the produce that has left the mailbox and is not in the log yet.
     appending: Cell<usize>,
+    /// The task is at a produce, or at a follower's step.
+    is_writing: Cell<bool>,
+    /// A leader's epoch begins when the task is done with that.
+    epoch_waits: Cell<bool>,
+    /// The log, a mark or the role has changed.
+    news: Notify,
     waker: TaskWaker,
     /// Nothing new is taken; the task ends when all it took is answered.
     closing: Cell<bool>,
@@ -115,9 +127,29 @@ struct Traffic {
 }
 
 impl Partition {
-    /// Leads a partition whose log is open, and starts its task.
+    /// Leads a partition whose log is open and has no other replica, and starts its task.
     pub fn lead(
         leader_epoch: LeaderEpoch,
+        config: &TopicConfig,
+        log: Rc<PartitionLog>,
+        shard_log: ShardLog,
+        metrics: Rc<ShardMetrics>,
+        mailbox_commands: usize,
+    ) -> Self {
+        let assignment = Assignment::alone(leader_epoch);
+        Self::open(
+            &assignment,
+            config,
+            log,
+            shard_log,
+            metrics,
+            mailbox_commands,
+        )
+    }
+
+    /// Starts the task of a partition whose log is open, in the role that `assignment` gives it.
+    pub fn open(
+        assignment: &Assignment<'_>,
         config: &TopicConfig,
         log: Rc<PartitionLog>,
         shard_log: ShardLog,
@@ -127,14 +159,18 @@ impl Partition {
         let retention = RetentionRules::from(config);
         let config = ReplicaConfig::from(config);
         let marks = log_marks(&log, config.durability);
+        let replica = Replica::new(assignment, config, marks, marks.log_start_offset);
         let shared = Rc::new(Shared {
-            replica: RefCell::new(Replica::new(leader_epoch, config, marks)),
+            replica: RefCell::new(replica),
             log,
             shard_log,
             retention: Cell::new(retention),
             mailbox: Mailbox::new(mailbox_commands),
             enlistings: RefCell::default(),
             appending: Cell::new(0),
+            is_writing: Cell::new(false),
+            epoch_waits: Cell::new(false),
+            news: Notify::new(),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
@@ -142,6 +178,7 @@ impl Partition {
             traffic: Traffic::default(),
             metrics,
         });
+        shared.begin_epoch();
         Self {
             _task: spawn(task::run(Rc::clone(&shared))),
             shared,
@@ -181,6 +218,9 @@ impl Partition {
     /// Memory in which to receive `length` bytes for the produce that is put in line next.
     pub(crate) fn berth(&self, length: usize) -> Option<Berth> {
         let shared = &self.shared;
+        if !shared.replica.borrow().leads() {
+            return None;
+        }
         let ahead = shared.appending.get() + shared.mailbox.bytes();
         shared.log.berth(ahead, length)
     }
@@ -206,11 +246,8 @@ impl Partition {
         origin: Origin,
         reply: ProduceReply,
     ) {
-        if self.shared.closing.get() {
-            let replica = self.shared.replica.borrow();
-            let refusal = replica.closed().cloned().unwrap_or_else(stopping);
-            reply.send(Outcome::refused(refusal, Some(replica.marks())));
-            return;
+        if let Err(refusal) = self.shared.check_takes_more() {
+            return self.shared.refuse(reply, refusal);
         }
         let command = command.map(Into::into);
         self.shared.metrics.produce_requests.add(1);
@@ -222,112 +259,10 @@ impl Partition {
         self.shared.waker.wake();
     }
 
-    /// Reads whole batches, waiting for `min_bytes` until the deadline.
-    pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
-        let shared = &self.shared;
-        shared.metrics.fetch_requests.add(1);
-        let mut waited = false;
-        loop {
-            let (decision, marks) = {
-                let replica = shared.replica.borrow();
-                let request = ReadRequest {
-                    leader_epoch: command.leader_epoch,
-                    last_fetched_epoch: command.last_fetched_epoch,
-                    fetch_offset: command.fetch_offset,
-                    isolation: command.isolation,
-                };
-                let decision = replica.check_read(request, |epoch| {
-                    shared.with_leader_epochs(|epochs| epochs.end_of(epoch))
-                });
-                (decision, replica.marks())
-            };
-            let (until, more) = match decision {
-                Err(refusal) => return Outcome::refused(refusal, Some(marks)),
-                Ok(ReadDecision::Diverged { epoch, end }) => {
-                    let fetched = Fetched {
-                        diverging_epoch: Some((epoch, end)),
-                        ..Fetched::default()
-                    };
-                    return Outcome::ok(fetched, marks);
-                }
-                Ok(ReadDecision::Read { until, more }) => (until, more),
-            };
-            let (read, aborted) = match shared.read(&command, until).await {
-                Ok(read) => read,
-                Err(refusal) => return Outcome::refused(refusal, Some(marks)),
-            };
-            // A wait that ended, for whatever reason, ends the fetch: what there is now is the
-            // answer.
-            let bytes = read.as_ref().map_or(0, |read| read.bytes);
-            let data = read.map_or(FetchedData::Empty, FetchedData::Local);
-            let enough = bytes >= command.min_bytes.min(command.max_bytes);
-            if enough || waited || now() >= command.deadline || has_more(&data, until) {
-                return Outcome::ok(
-                    Fetched {
-                        data,
-                        diverging_epoch: None,
-                        aborted,
-                    },
-                    marks,
-                );
-            }
-            drop(data);
-            let missing = command.min_bytes.saturating_sub(bytes) as u64;
-            waiting_fetch::wait(shared, more.bytes(missing), command.deadline).await;
-            waited = true;
-        }
-    }
-
-    pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
-        let shared = &self.shared;
-        let marks = self.marks();
-        let until = {
-            let replica = shared.replica.borrow();
-            replica.check_query(command.leader_epoch, command.isolation)
-        };
-        let until = match until {
-            Ok(until) => until,
-            Err(refusal) => return Outcome::refused(refusal, Some(marks)),
-        };
-        let at = |offset, leader_epoch| ListedOffset {
-            offset: Some(offset),
-            timestamp: None,
-            leader_epoch,
-        };
-        let listed = match command.query {
-            OffsetQuestion::Listed(OffsetQuery::Earliest) => {
-                let start = marks.log_start_offset;
-                at(start, shared.with_leader_epochs(|epochs| epochs.at(start)))
-            }
-            OffsetQuestion::Listed(OffsetQuery::Latest) => at(
-                until,
-                shared.with_leader_epochs(|epochs| epochs.of_the_next_record()),
-            ),
-            OffsetQuestion::EpochEnd(epoch) => {
-                let found = shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
-                ListedOffset {
-                    offset: found.map(|(_, end)| end),
-                    timestamp: None,
-                    leader_epoch: found.map(|(epoch, _)| epoch),
-                }
-            }
-            OffsetQuestion::Listed(OffsetQuery::Timestamp(timestamp)) => {
-                match shared.found(shared.log.find_timestamp(timestamp, until).await) {
-                    Ok(found) => found,
-                    Err(refusal) => return Outcome::refused(refusal, Some(marks)),
-                }
-            }
-            OffsetQuestion::LargestTimestamp => {
-                match shared.found(shared.log.find_largest_timestamp(until).await) {
-                    Ok(found) => found,
-                    Err(refusal) => return Outcome::refused(refusal, Some(marks)),
-                }
-            }
-        };
-        Outcome::ok(listed, marks)
-    }
-
     pub(crate) fn describe(&self) -> DescribeOutcome {
+        if let Some(refusal) = self.shared.replica.borrow().not_leading() {
+            return self.shared.refused(refusal);
+        }
         let size = PartitionSize {
             log_end_offset: self.shared.log.log_end_offset(),
             size_bytes: self.shared.log.size_bytes(),
@@ -363,6 +298,9 @@ impl Partition {
     }
 
     pub(crate) fn describe_producers(&self) -> DescribeProducersOutcome {
+        if let Some(refusal) = self.shared.replica.borrow().not_leading() {
+            return self.shared.refused(refusal);
+        }
         let describe = |producer: &Producer| ProducerDescription {
             id: producer.id(),
             epoch: producer.epoch(),
@@ -375,22 +313,13 @@ impl Partition {
         Outcome::ok(self.shared.log.with_producers(described), self.marks())
     }
 
-    /// Takes a changed leader epoch and configuration. They count at once: a produce that waits
-    /// is answered at the new durability, one still in the mailbox is checked by the new rules.
-    pub(crate) fn update(&self, leader_epoch: LeaderEpoch, config: &TopicConfig) {
-        self.shared.log.set_config(LogConfig::from(config));
-        self.shared.retention.set(RetentionRules::from(config));
-        {
-            let mut replica = self.shared.replica.borrow_mut();
-            replica.lead(leader_epoch);
-            replica.configure(ReplicaConfig::from(config));
-        }
-        self.shared.advance();
-    }
-
     /// Takes nothing new, and returns when everything taken before is answered.
     pub(crate) async fn close(&self) {
         self.shared.closing.set(true);
+        if !self.shared.replica.borrow().is_alone() {
+            // The others may never answer.
+            self.shared.refuse_everything(stopping());
+        }
         self.shared.waker.wake();
         self.shared.finished.wait().await;
         self.shared.refuse_everything(stopping());
@@ -427,49 +356,16 @@ impl Shared {
         })
     }
 
-    /// What a search in the log found.
-    fn found(
-        &self,
-        searched: Result<Option<(Timestamp, Offset)>, ReadError>,
-    ) -> Result<ListedOffset, Refusal> {
-        let found = searched.map_err(|error| refuse_read(&error))?;
-        let Some((timestamp, offset)) = found else {
-            return Ok(ListedOffset::default());
-        };
-        Ok(ListedOffset {
-            offset: Some(offset),
-            timestamp: Some(timestamp),
-            leader_epoch: self.with_leader_epochs(|epochs| epochs.at(offset)),
-        })
+    fn refused<T>(&self, refusal: Refusal) -> Outcome<T> {
+        self.replica.borrow().refused(refusal)
     }
 
-    async fn read(
-        &self,
-        command: &FetchCommand,
-        until: Offset,
-    ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), Refusal> {
-        if command.fetch_offset == until || command.max_bytes == 0 {
-            return Ok((None, Vec::new()));
-        }
-        let portion = Portion {
-            room: command.room,
-            min_bytes: command.min_bytes,
-            max_bytes: command.max_bytes,
-            may_exceed: command.may_exceed,
-        };
-        let from = command.fetch_offset;
-        let read = match command.isolation {
-            IsolationLevel::ReadCommitted => self.log.read_committed(portion, from, until).await,
-            IsolationLevel::ReadUncommitted => {
-                let read = self.log.read_portion(portion, from, until).await;
-                read.map(|read| (read, Vec::new()))
-            }
-        };
-        match read {
-            Ok((read, aborted)) => Ok((Some(read), aborted)),
-            // The log start moved while the read was on its way.
-            Err(ReadError::OutOfRange { .. }) => Err(self.replica.borrow().out_of_range(from)),
-            Err(error) => Err(refuse_read(&error)),
+    /// It leads, and is not closing.
+    fn check_takes_more(&self) -> Result<(), Refusal> {
+        self.replica.borrow().check_leads()?;
+        match self.closing.get() {
+            true => Err(stopping()),
+            false => Ok(()),
         }
     }
 
@@ -483,7 +379,11 @@ impl Shared {
     fn advance_with(&self, answers: &mut PartitionAnswers) {
         let mut replica = self.replica.borrow_mut();
         let marks = log_marks(&self.log, replica.durability());
+        if replica.waits_for_followers() {
+            self.waker.wake();
+        }
         replica.advance(marks, answers);
+        self.news.notify_waiters();
         if let Some(failure) = self.shard_log.failure() {
             replica.refuse_waiting_produces(&refuse_failed(&failure), answers);
         }
@@ -491,24 +391,24 @@ impl Shared {
 
     fn refuse_everything(&self, refusal: Refusal) {
         let mut answers = PartitionAnswers::default();
-        let marks = {
-            let mut replica = self.replica.borrow_mut();
-            replica.close(refusal.clone(), &mut answers);
-            replica.marks()
-        };
+        self.replica
+            .borrow_mut()
+            .close(refusal.clone(), &mut answers);
         send(&mut answers);
-        for produce in self.mailbox.take_all() {
-            produce
-                .reply
-                .send(Outcome::refused(refusal.clone(), Some(marks)));
-        }
+        self.empty_mailbox(&refusal);
     }
-}
 
-/// Whole batches ended before what a reader may have does: the next one did not fit. Waiting would bring
-/// nothing that is not there already.
-pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
-    next_offset(data).is_some_and(|next| next < until)
+    /// Refuses all who wait outside the replica.
+    fn empty_mailbox(&self, refusal: &Refusal) {
+        for produce in self.mailbox.take_all() {
+            self.refuse(produce.reply, refusal.clone());
+        }
+        while let Some(step) = self.mailbox.pop_step() {
+            let _ = step.reply.send(Err(refusal.clone()));
+        }
+        self.enlistings.borrow_mut().clear();
+        self.news.notify_waiters();
+    }
 }
 
 fn wake_readers(answers: &mut PartitionAnswers) {
@@ -544,13 +444,4 @@ fn refuse_failed(failure: &LogFailure) -> Refusal {
         ErrorCode::KafkaStorageError,
         format!("the log takes no more writes: {failure}"),
     )
-}
-
-fn refuse_read(error: &ReadError) -> Refusal {
-    let code = match error {
-        ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        ReadError::Corrupt { .. } => ErrorCode::CorruptMessage,
-        ReadError::Io { .. } => ErrorCode::KafkaStorageError,
-    };
-    Refusal::new(code, error.to_string())
 }

@@ -13,11 +13,25 @@ impl Partition {
     }
 
     /// Closes an active segment whose time is up, and moves the log's start over the segments that
-    /// the topic's retention lets go. Says whether files wait for a checkpoint to let them go.
+    /// the topic's retention lets go. A follower's start follows its leader's instead. Says whether files
+    /// wait for a checkpoint to let them go.
     pub(crate) async fn enforce_retention(&self) -> Result<bool, Refusal> {
         let shared = &self.shared;
         let log = &shared.log;
         log.roll_if_due().await;
+        if shared.replica.borrow().decides_log_start() {
+            self.delete_old_segments().await?;
+        }
+        let start = log.log_start_offset();
+        let segments = log.segments();
+        Ok(segments
+            .first()
+            .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
+    }
+
+    async fn delete_old_segments(&self) -> Result<(), Refusal> {
+        let shared = &self.shared;
+        let log = &shared.log;
         // Ending a transaction takes room, so on a full disk an open one must not keep retention from making some.
         let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
         let segments = log.segments();
@@ -50,13 +64,11 @@ impl Partition {
                 log_start = active.map_or(log_start, |base| base.max(extent.log_start));
             }
         }
+        // What the followers have not deleted yet goes in the next round.
+        let log_start = shared.propose_log_start(log_start);
         if log_start > extent.log_start {
             shared.move_log_start(log_start).await?;
         }
-        let start = log.log_start_offset();
-        let segments = log.segments();
-        Ok(segments
-            .first()
-            .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
+        Ok(())
     }
 }

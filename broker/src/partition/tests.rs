@@ -14,7 +14,7 @@ use corelog_protocol::{
 };
 
 use super::mailbox::MAILBOX_BYTES;
-use super::{FetchCommand, FetchOutcome, Partition, ProduceCommand};
+use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
 use crate::config::TopicConfig;
 use crate::log::{
     JournalOptions, KnownTopics, LogConfig, LogOptions, Room, ShardLog, TopicPartition, recover,
@@ -95,6 +95,13 @@ impl Rig {
         let task = spawn(async move { partition.fetch(fetch(offset, wait)).await });
         yield_now().await;
         task
+    }
+}
+
+impl Partition {
+    /// Another epoch or configuration for a partition's only replica.
+    fn update(&self, leader_epoch: LeaderEpoch, config: &TopicConfig) {
+        self.assign(&Assignment::alone(leader_epoch), config);
     }
 }
 

@@ -6,7 +6,7 @@
 //! transaction. A marker voids the question if it is still under way: the answer may be from
 //! before the marker (KAFKA-18575).
 //!
-//! Nothing here outlives the process: after a start the coordinator is asked again.
+//! Nothing here outlives a role: after a start, or a change of leader, the coordinator is asked again.
 
 use std::collections::BTreeMap;
 
@@ -99,6 +99,12 @@ impl<W> Enlistings<W> {
             false => self.producers.remove(&producer),
         };
         Some(waiting)
+    }
+
+    /// Voids every question and every enlisting: another leader may get the markers.
+    pub(super) fn clear(&mut self) {
+        self.producers.clear();
+        self.newcomers.clear();
     }
 
     /// A marker passes that ends the transaction of `ended`. Those whose questions it voids come

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
 
-use super::ownership::OwnedPartition;
 use super::state::ShardState;
 use crate::controller::{Command, ControllerError};
-use crate::log::PartitionLog;
+use crate::log::TopicPartition;
+use crate::partition::Partition;
 use crate::runtime::{sleep, spawn};
 
 /// No leader in good faith gets near the last epoch, and each start of the broker needs another one.
@@ -30,20 +30,25 @@ type ByTopic = BTreeMap<TopicId, Vec<(PartitionIndex, LeaderEpoch)>>;
 pub(super) struct ForeignEpochs(RefCell<ByTopic>);
 
 impl ForeignEpochs {
-    /// Takes note of a log that was just opened, if its records are ahead.
-    pub(super) fn note(&self, owned: &OwnedPartition, log: &PartitionLog) {
-        let last = log.with_epochs(|epochs| epochs.last().map(|(epoch, _)| *epoch));
-        if let Some(last) = last.filter(|last| *last > owned.leader_epoch) {
+    /// Takes note of a partition that has just taken a role, if it leads and its records are ahead.
+    pub(super) fn note(&self, id: TopicPartition, partition: &Partition) {
+        let Some(leader_epoch) = partition.leads_in() else {
+            return;
+        };
+        if let Some(last) = partition
+            .latest_epoch_in_log()
+            .filter(|last| *last > leader_epoch)
+        {
             if last.get() >= EPOCHS_END {
                 tracing::warn!(
-                    partition = %owned.id, epoch = %last,
+                    partition = %id, epoch = %last,
                     "the last records have an epoch that no leader can go on from: clients that read them may wait for ever"
                 );
                 return;
             }
             let mut topics = self.0.borrow_mut();
-            let partitions = topics.entry(owned.id.topic_id).or_default();
-            partitions.push((owned.id.partition, last));
+            let partitions = topics.entry(id.topic_id).or_default();
+            partitions.push((id.partition, last));
         }
     }
 }

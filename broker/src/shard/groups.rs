@@ -10,7 +10,6 @@ use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
 use super::coordinator::GroupCoordinator;
 use super::ledger::{CoordinatorPlace, Spread, compacted_topic};
 use super::message::ShardMessage;
-use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
 use crate::config::BrokerConfig;
@@ -102,7 +101,7 @@ impl Groups {
         })
     }
 
-    /// Ends the coordinator of a partition that is not this shard's any more.
+    /// Ends the coordinator of a partition whose epoch is over, or that is not this shard's any more.
     pub(super) async fn end(&self, id: TopicPartition) {
         let coordinator = self.coordinators.borrow_mut().remove(&id);
         if let Some(coordinator) = coordinator {
@@ -119,7 +118,7 @@ impl Groups {
 }
 
 impl ShardState {
-    /// Starts the coordinators of those partitions of the offsets' topic that are open here.
+    /// Starts the coordinators of those partitions of the offsets' topic that are led here.
     pub(super) fn start_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(OFFSETS_TOPIC);
@@ -132,13 +131,13 @@ impl ShardState {
                 topic_id: topic.id,
                 partition,
             };
-            let Some(Slot::Open(opened)) = self.partitions.get(id) else {
+            let Some((led, epoch)) = self.partitions.led(id) else {
                 continue;
             };
             let mut coordinators = self.groups.coordinators.borrow_mut();
             coordinators.entry(id).or_insert_with(|| {
                 let config = self.groups.config.clone();
-                Rc::new(GroupCoordinator::start(self, id, opened, config))
+                Rc::new(GroupCoordinator::start(self, id, epoch, led, config))
             });
         }
     }

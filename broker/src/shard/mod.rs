@@ -8,8 +8,8 @@
 //! Listeners hold a [`Router`]. Which shard owns a partition is computed from its id and the
 //! number of shards ([`crate::metadata::shard_of`]); it is stored nowhere.
 //!
-//! The shard follows the metadata: for each image it deletes, updates and opens its partitions
-//! (`ownership`), and only then acknowledges the image, so that whoever created a topic finds it
+//! The shard follows the metadata: for each image it gives its partitions their roles (`roles`), deletes
+//! and opens some (`ownership`), and only then acknowledges the image, so that whoever created a topic finds it
 //! on every shard.
 
 mod cluster;
@@ -35,6 +35,7 @@ mod partitions;
 mod pending_produce;
 mod postponed;
 mod producer_ids;
+mod roles;
 mod router;
 mod sent;
 mod serve;
@@ -82,7 +83,7 @@ impl Shard {
     }
 
     /// Opens the partitions that `image` gives to this shard, as the start found them, and tells
-    /// `progress` of each.
+    /// `progress` of each. It leads none of them before an image holds the registration of this start.
     pub(crate) async fn open_partitions(
         &self,
         image: Arc<MetadataImage>,

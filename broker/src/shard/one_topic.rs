@@ -7,9 +7,13 @@ use std::collections::BTreeMap;
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 
 use crate::log::{KnownTopics, TopicPartition};
-use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage, is_internal};
+use crate::metadata::{
+    BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
+    is_internal,
+};
 
 pub(crate) const BROKER: BrokerId = BrokerId::new(1);
+pub(crate) const INCARNATION: Incarnation = Incarnation::new(7);
 
 pub(crate) struct OneTopic {
     pub(crate) id: TopicId,
@@ -51,6 +55,10 @@ impl OneTopic {
             partitions: (0..self.partitions).map(|_| partition.clone()).collect(),
         };
         let empty = MetadataImage::empty(BrokerDefaults::default());
-        empty.apply(&[created]).unwrap()
+        let registered = MetadataRecord::BrokerRegistered(BrokerRegistration {
+            incarnation: INCARNATION,
+            ..BrokerRegistration::new(BROKER, "simulated", 1, 1)
+        });
+        empty.apply(&[registered, created]).unwrap()
     }
 }

@@ -1,25 +1,32 @@
 //! What a new metadata image changes for one shard.
+//!
+//! A partition is on a shard because its broker is one of the replicas. Who leads has no say in that: the
+//! files of a partition go only with its topic, or when this broker is no replica any more.
 
 use std::sync::Arc;
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId};
+use corelog_protocol::{BrokerId, PartitionIndex, RouteHint, ShardId};
 
 use crate::log::TopicPartition;
-use crate::metadata::{MetadataImage, TopicImage, shard_of};
+use crate::metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
+use crate::partition::{Assignment, Leader};
 
-/// Which partitions are a shard's: those its broker leads and that are placed on it.
+/// Which partitions are a shard's: those of which its broker is a replica, and that are placed on it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Owner {
     pub(super) broker: BrokerId,
+    /// This start of the broker.
+    pub(super) incarnation: Incarnation,
     pub(super) shard: ShardId,
     pub(super) shards: u16,
 }
 
-/// The steps from one image to the next. Deletions come first: a topic that was deleted and
+/// The steps from one image to a later one. Deletions come before openings: a topic that was deleted and
 /// created again has the folders of its predecessor.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) deleted: Vec<TopicPartition>,
+    /// Their role or their configuration may be another. They tell that themselves.
     pub(super) updated: Vec<OwnedPartition>,
     pub(super) opened: Vec<OwnedPartition>,
 }
@@ -27,7 +34,6 @@ pub(super) struct Changes {
 #[derive(Clone, Debug)]
 pub(super) struct OwnedPartition {
     pub(super) id: TopicPartition,
-    pub(super) leader_epoch: LeaderEpoch,
     pub(super) topic: Arc<TopicImage>,
 }
 
@@ -36,41 +42,39 @@ impl OwnedPartition {
     pub(super) fn folder(&self) -> String {
         self.topic.partition_folder(self.id.partition)
     }
+
+    pub(super) fn state(&self) -> &PartitionImage {
+        let state = self.topic.partition(self.id.partition);
+        state.expect("it was found in this topic")
+    }
 }
 
 impl Owner {
     /// Topics that did not change are the same `Arc` in both images and cost one comparison.
     pub(super) fn changes(self, old: &MetadataImage, new: &MetadataImage) -> Changes {
         let mut changes = Changes::default();
+        let is_in = |topic: Option<&Arc<TopicImage>>, id: TopicPartition| {
+            topic.is_some_and(|topic| self.holds(topic, id.partition))
+        };
         for topic in old.topics() {
-            let survives = |id: &TopicPartition| {
-                new.topic_by_id(topic.id)
-                    .is_some_and(|topic| self.owned(topic, id.partition).is_some())
-            };
-            if new
-                .topic_by_id(topic.id)
-                .is_some_and(|new_topic| Arc::ptr_eq(new_topic, topic))
-            {
-                continue;
+            let new_topic = new.topic_by_id(topic.id);
+            if new_topic.is_none_or(|new_topic| !Arc::ptr_eq(new_topic, topic)) {
+                let ids = self.partitions(topic).map(|owned| owned.id);
+                changes
+                    .deleted
+                    .extend(ids.filter(|id| !is_in(new_topic, *id)));
             }
-            let gone = self
-                .partitions(topic)
-                .map(|owned| owned.id)
-                .filter(|id| !survives(id));
-            changes.deleted.extend(gone);
         }
+        let may_lead_as_before = self.is_registered(old) == self.is_registered(new);
         for topic in new.topics() {
             let old_topic = old.topic_by_id(topic.id);
-            if old_topic.is_some_and(|old_topic| Arc::ptr_eq(old_topic, topic)) {
+            if may_lead_as_before && old_topic.is_some_and(|old| Arc::ptr_eq(old, topic)) {
                 continue;
             }
             for owned in self.partitions(topic) {
-                let known = old_topic
-                    .is_some_and(|old_topic| self.owned(old_topic, owned.id.partition).is_some());
-                if known {
-                    changes.updated.push(owned);
-                } else {
-                    changes.opened.push(owned);
+                match is_in(old_topic, owned.id) {
+                    true => changes.updated.push(owned),
+                    false => changes.opened.push(owned),
                 }
             }
         }
@@ -93,16 +97,66 @@ impl Owner {
         topic: &Arc<TopicImage>,
         index: PartitionIndex,
     ) -> Option<OwnedPartition> {
-        let partition = topic.partition(index)?;
-        let is_here = partition.leader == Some(self.broker)
-            && shard_of(topic.id, index, self.shards) == self.shard;
-        is_here.then(|| OwnedPartition {
+        self.holds(topic, index).then(|| OwnedPartition {
             id: TopicPartition {
                 topic_id: topic.id,
                 partition: index,
             },
-            leader_epoch: partition.leader_epoch,
             topic: Arc::clone(topic),
         })
     }
+
+    /// What `image`, in which the partition was found, means to its replica here.
+    pub(super) fn assignment<'a>(
+        self,
+        image: &MetadataImage,
+        owned: &'a OwnedPartition,
+    ) -> Assignment<'a> {
+        let state = owned.state();
+        Assignment {
+            broker: self.broker,
+            leader: self.leader(image, owned.id, state),
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            replicas: &state.replicas,
+            in_sync_replicas: &state.in_sync_replicas,
+            // The controller elects only replicas that are in sync.
+            is_recovering: false,
+        }
+    }
+
+    /// Who leads a partition. What an earlier start of this broker led, this one does not: the cluster may have
+    /// gone on without it, and nothing is appended under an epoch that another start has used.
+    pub(super) fn leader(
+        self,
+        image: &MetadataImage,
+        id: TopicPartition,
+        state: &PartitionImage,
+    ) -> Leader {
+        match state.leader {
+            Some(leader) if leader != self.broker => {
+                route_to(image, leader, id).map_or(Leader::Nobody, Leader::Other)
+            }
+            Some(_) if self.is_registered(image) => Leader::This,
+            Some(_) | None => Leader::Nobody,
+        }
+    }
+
+    fn holds(self, topic: &TopicImage, index: PartitionIndex) -> bool {
+        let is_replica = |state: &PartitionImage| state.replicas.contains(&self.broker);
+        topic.partition(index).is_some_and(is_replica)
+            && shard_of(topic.id, index, self.shards) == self.shard
+    }
+
+    fn is_registered(self, image: &MetadataImage) -> bool {
+        let registration = image.brokers.get(&self.broker);
+        registration.is_some_and(|it| it.incarnation == self.incarnation)
+    }
+}
+
+/// Where a broker has its replica of a partition, by the number of shards that it has registered.
+fn route_to(image: &MetadataImage, broker: BrokerId, id: TopicPartition) -> Option<RouteHint> {
+    let shards = image.brokers.get(&broker)?.shards;
+    let shard = shard_of(id.topic_id, id.partition, shards);
+    Some(RouteHint { broker, shard })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId, TopicId};
 
+use super::one_topic::INCARNATION;
 use super::ownership::{OwnedPartition, Owner};
 use crate::metadata::{
     BrokerDefaults, BrokerRegistration, MetadataImage, MetadataRecord, PartitionImage,
@@ -15,6 +16,7 @@ const ELSEWHERE: BrokerId = BrokerId::new(2);
 fn owner(shard: u16, shards: u16) -> Owner {
     Owner {
         broker: HERE,
+        incarnation: INCARNATION,
         shard: ShardId::new(shard),
         shards,
     }
@@ -135,6 +137,6 @@ fn a_new_registration_updates_the_leader_epoch() {
     let new = old.apply(&[registered]).unwrap();
     let changes = owner(0, 1).changes(&old, &new);
     assert!(changes.opened.is_empty());
-    assert_eq!(changes.updated[0].leader_epoch, LeaderEpoch::new(1));
+    assert_eq!(changes.updated[0].state().leader_epoch, LeaderEpoch::new(1));
     assert_eq!(changes.updated[0].id.partition, PartitionIndex::new(0));
 }

@@ -4,6 +4,8 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
+use corelog_protocol::LeaderEpoch;
+
 use crate::log::TopicPartition;
 use crate::partition::{Partition, Refusal};
 
@@ -23,6 +25,14 @@ pub(super) struct Partitions {
 impl Partitions {
     pub(super) fn get(&self, id: TopicPartition) -> Option<Slot> {
         self.slots.borrow().get(&id).cloned()
+    }
+
+    /// The partition if it is open and leads, with the epoch in which it does.
+    pub(super) fn led(&self, id: TopicPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
+        match self.get(id)? {
+            Slot::Open(partition) => partition.leads_in().map(|epoch| (partition, epoch)),
+            Slot::Unusable(_) => None,
+        }
     }
 
     pub(super) fn insert(&self, id: TopicPartition, slot: Slot) {

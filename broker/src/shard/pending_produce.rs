@@ -17,7 +17,7 @@ use crate::partition::{CrowdedPartition, Outcome, ProduceOutcome, Refusal, Submi
 pub(crate) struct PendingProduce(State);
 
 enum State {
-    Refused(Option<Refusal>),
+    Answered(Option<Box<ProduceOutcome>>),
     Here(SubmittedProduce),
     Forwarded {
         answer: Forwarded<ProduceOutcome>,
@@ -27,7 +27,11 @@ enum State {
 
 impl PendingProduce {
     pub(super) fn refused(refusal: Refusal) -> Self {
-        Self(State::Refused(Some(refusal)))
+        Self::answered(Outcome::refused(refusal, None))
+    }
+
+    pub(super) fn answered(outcome: ProduceOutcome) -> Self {
+        Self(State::Answered(Some(Box::new(outcome))))
     }
 
     pub(super) fn here(produce: SubmittedProduce) -> Self {
@@ -47,7 +51,7 @@ impl PendingProduce {
             State::Forwarded { answer, .. } if answer.forwarder().is_full() => {
                 Some(Crowded(Full::Forwarder(Rc::clone(answer.forwarder()))))
             }
-            State::Refused(_) | State::Forwarded { .. } => None,
+            State::Answered(_) | State::Forwarded { .. } => None,
         }
     }
 }
@@ -75,9 +79,8 @@ impl Future for PendingProduce {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceOutcome> {
         match &mut self.0 {
-            State::Refused(refusal) => {
-                let refusal = refusal.take().expect("polled after it was done");
-                Poll::Ready(Outcome::refused(refusal, None))
+            State::Answered(outcome) => {
+                Poll::Ready(*outcome.take().expect("polled after it was done"))
             }
             State::Here(produce) => Pin::new(produce).poll(context),
             State::Forwarded { answer, hint } => {
@@ -93,7 +96,10 @@ impl Future for PendingProduce {
 /// A forwarded answer, with the advice where to ask next time.
 pub(super) fn hinted<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome<T> {
     let mut outcome = outcome.unwrap_or_else(|| Outcome::refused(shard_gone(), None));
-    outcome.hint = Some(hint);
+    // A shard that does not lead has said where the leader is, if there is one.
+    if outcome.error_code() != ErrorCode::NotLeaderOrFollower {
+        outcome.hint = Some(hint);
+    }
     outcome
 }
 

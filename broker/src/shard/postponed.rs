@@ -55,9 +55,8 @@ impl ShardState {
             })
             .collect();
         let tried = to_open.len();
-        self.open(to_open).await;
-        self.start_coordinators();
-        self.start_transaction_coordinators();
+        self.open(&image, to_open).await;
+        self.start_all_coordinators();
         self.raise_leader_epochs();
         let opened = tried.saturating_sub(self.postponed.partitions.borrow().len());
         if opened > 0 {

@@ -17,15 +17,17 @@ use crate::metadata::{MetadataImage, shard_of};
 use crate::metrics::ShardMetrics;
 use crate::partition::{
     Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
-    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
-    ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
+    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
+    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
+    not_leader,
 };
 use crate::runtime::{FreeSpace, now};
 
 /// What a listener holds of its shard. Cheap to clone; stays on its core.
 ///
 /// A request for a partition of another shard is forwarded over the mesh and its answer carries a
-/// hint. A request is never refused for having come to the wrong core.
+/// hint. A request is never refused for having come to the wrong core. One that has come to the wrong
+/// broker is, with a hint to the leader.
 #[derive(Clone)]
 pub(crate) struct Router {
     pub(super) shard: Rc<ShardState>,
@@ -33,8 +35,11 @@ pub(crate) struct Router {
 
 /// Where a partition is.
 enum Place {
+    /// Its replica answers for itself, also if it does not lead.
     Here(Rc<Partition>),
     Elsewhere(ShardId),
+    /// Another broker leads it, or nobody.
+    NotLed(Option<RouteHint>),
     Nowhere(Refusal),
 }
 
@@ -109,6 +114,7 @@ impl Router {
                 });
                 PendingProduce::forwarded(answer, self.hint(owner))
             }
+            Place::NotLed(leader) => PendingProduce::answered(not_led(leader)),
             Place::Nowhere(refusal) => PendingProduce::refused(refusal),
         }
     }
@@ -119,6 +125,7 @@ impl Router {
         match self.find(command.topic_partition) {
             Place::Here(partition) => partition.fetch(command).await,
             Place::Elsewhere(owner) => self.fetch_elsewhere(command, owner).await,
+            Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
     }
@@ -174,6 +181,7 @@ impl Router {
                     .await;
                 hinted(answer, self.hint(owner))
             }
+            Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
     }
@@ -196,6 +204,7 @@ impl Router {
                     .await;
                 hinted(answer, self.hint(owner))
             }
+            Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
     }
@@ -215,9 +224,10 @@ impl Router {
                     })
                     .await;
                 let mut outcome = hinted(answer, self.hint(owner));
-                outcome.hint = None;
+                outcome.hint.take_if(|hint| hint.broker == self.broker_id());
                 outcome
             }
+            Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
     }
@@ -240,6 +250,7 @@ impl Router {
                     .await;
                 hinted(answer, self.hint(owner))
             }
+            Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
     }
@@ -286,11 +297,11 @@ impl Router {
     }
 
     fn find(&self, topic_partition: TopicPartition) -> Place {
-        match self.shard.partitions.get(topic_partition) {
+        let unusable = match self.shard.partitions.get(topic_partition) {
             Some(Slot::Open(partition)) => return Place::Here(partition),
-            Some(Slot::Unusable(refusal)) => return Place::Nowhere(refusal),
-            None => {}
-        }
+            Some(Slot::Unusable(refusal)) => Some(refusal),
+            None => None,
+        };
         let shard = &self.shard;
         let image = shard.image();
         let TopicPartition {
@@ -313,14 +324,14 @@ impl Router {
                 ),
             ));
         };
-        if state.leader != Some(shard.broker_id) {
-            return Place::Nowhere(Refusal::new(
-                ErrorCode::NotLeaderOrFollower,
-                match state.leader {
-                    Some(leader) => format!("broker {leader} leads the partition"),
-                    None => "the partition has no leader".to_owned(),
-                },
-            ));
+        match (
+            shard.owner().leader(&image, topic_partition, state),
+            unusable,
+        ) {
+            (Leader::Other(leader), _) => return Place::NotLed(Some(leader)),
+            (_, Some(refusal)) => return Place::Nowhere(refusal),
+            (Leader::Nobody, None) => return Place::NotLed(None),
+            (Leader::This, None) => {}
         }
         let owner = shard_of(topic_id, partition, shard.shards);
         if owner == shard.id {
@@ -331,5 +342,12 @@ impl Router {
             ));
         }
         Place::Elsewhere(owner)
+    }
+}
+
+fn not_led<T>(leader: Option<RouteHint>) -> Outcome<T> {
+    Outcome {
+        hint: leader,
+        ..Outcome::refused(not_leader(leader), None)
     }
 }

@@ -26,12 +26,12 @@ use super::transactions::Transactions;
 use crate::controller::{self, ControllerError, ControllerHandle};
 use crate::group::coordinator::CoordinatorConfig;
 use crate::log::{
-    CreatedLogs, LogConfig, LogError, NewPartition, PartitionLog, PartitionStart, Recovered,
-    ShardLog, TopicPartition,
+    CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, Recovered, ShardLog,
+    TopicPartition,
 };
-use crate::metadata::{BrokerDefaults, MetadataImage};
+use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
-use crate::partition::{Partition, Questions, Refusal};
+use crate::partition::{Questions, Refusal};
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{BufferPool, MeshPort, Progress, Semaphore, ShutdownSignal, Task, spawn};
 use crate::transaction::TransactionConfig;
@@ -59,6 +59,7 @@ pub(crate) struct ShardState {
     pub(super) id: ShardId,
     pub(super) shards: u16,
     pub(super) broker_id: BrokerId,
+    incarnation: Incarnation,
     pub(super) mesh: Rc<MeshPort<ShardMessage>>,
     request_forwarders: Vec<Rc<Forwarder>>,
     fetch_forwarders: Vec<Rc<Forwarder>>,
@@ -77,7 +78,7 @@ pub(crate) struct ShardState {
     data_dir: PathBuf,
     pub(super) metrics: Rc<ShardMetrics>,
     pub(super) sent_elsewhere: SentElsewhere,
-    mailbox_commands: usize,
+    pub(super) mailbox_commands: usize,
     /// On shard 0 only.
     controller: OnceCell<ControllerHandle>,
     pub(super) hand_offs: HandOffs,
@@ -93,6 +94,8 @@ pub(crate) struct ShardParts {
     pub(crate) id: ShardId,
     pub(crate) shards: u16,
     pub(crate) broker_id: BrokerId,
+    /// This start of the broker: the shard leads only by an image in which it is registered.
+    pub(crate) incarnation: Incarnation,
     pub(crate) mesh: MeshPort<ShardMessage>,
     pub(crate) log: ShardLog,
     pub(crate) pool: BufferPool,
@@ -120,6 +123,7 @@ impl ShardState {
             id: parts.id,
             shards: parts.shards,
             broker_id: parts.broker_id,
+            incarnation: parts.incarnation,
             request_forwarders: forwarders(parts.mesh_messages),
             fetch_forwarders: forwarders(parts.mesh_messages * FETCHES_PER_REQUEST),
             waiting_forwarders: forwarders(usize::MAX),
@@ -219,19 +223,15 @@ impl ShardState {
         }
     }
 
-    /// Brings the shard from the image it has to `new`: deletes, updates and opens partitions.
+    /// Brings the shard from the image it has to `new`: changes roles, deletes and opens partitions.
     /// Requests see `new` when this returns.
     pub(super) async fn apply(self: &Rc<Self>, new: Arc<MetadataImage>, start: Option<Start<'_>>) {
         let _turn = self.changing.acquire(1).await;
         let changes = self.owner().changes(&self.image(), &new);
+        self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
             .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(id))
             .await;
-        for owned in changes.updated {
-            if let Some(Slot::Open(partition)) = self.partitions.get(owned.id) {
-                partition.update(owned.leader_epoch, &owned.topic.config);
-            }
-        }
         let suspects: HashMap<TopicPartition, &str> = start
             .iter()
             .flat_map(|start| &start.recovered.suspects)
@@ -253,7 +253,7 @@ impl ShardState {
                     let reason = format!("it does not hold what was acknowledged: {reason}");
                     self.unusable(&owned, &format!("{reason}; {}", self.mend(&owned)))
                 }
-                (None, Some(Ok(log))) => self.lead(&owned, Rc::clone(log)),
+                (None, Some(Ok(log))) => self.take_first_role(&new, &owned, Rc::clone(log)),
                 (None, Some(Err(error))) => self.not_opened(&owned, None, error),
                 (None, None) => {
                     to_open.push(owned);
@@ -269,19 +269,19 @@ impl ShardState {
             let some = some.map(|owned| (found(owned.id).cloned(), owned));
             let some: Vec<_> = some.collect();
             let count = some.len();
-            self.open(some).await;
+            self.open(&new, some).await;
             tell(count);
         }
         self.metrics.partitions.set(self.partitions.len() as u64);
         self.image.replace(Arc::clone(&new));
-        self.start_coordinators();
-        self.start_transaction_coordinators();
+        self.start_all_coordinators();
         self.look_after_postponed();
     }
 
     pub(super) fn owner(&self) -> Owner {
         Owner {
             broker: self.broker_id,
+            incarnation: self.incarnation,
             shard: self.id,
             shards: self.shards,
         }
@@ -312,8 +312,12 @@ impl ShardState {
         )
     }
 
-    /// Opens partitions, each from what the start found of it.
-    pub(super) async fn open(&self, partitions: Vec<(Option<PartitionStart>, OwnedPartition)>) {
+    /// Opens partitions of `image`, each from what the start found of it.
+    pub(super) async fn open(
+        &self,
+        image: &MetadataImage,
+        partitions: Vec<(Option<PartitionStart>, OwnedPartition)>,
+    ) {
         let folders = partitions.iter();
         let folders = folders.map(|(found, owned)| (owned.folder(), found.as_ref()));
         let views = self.log.look_into(folders.collect()).await;
@@ -324,7 +328,7 @@ impl ShardState {
                 let start = found.clone();
                 let opened = self.log.open_viewed(owned.id, &folder, config, start, view);
                 let slot = match opened.await {
-                    Ok(log) => self.lead(&owned, log),
+                    Ok(log) => self.take_first_role(image, &owned, log),
                     Err(error) => self.not_opened(&owned, found, &error),
                 };
                 self.partitions.insert(owned.id, slot);
@@ -369,25 +373,12 @@ impl ShardState {
         ))
     }
 
-    fn lead(&self, owned: &OwnedPartition, log: Rc<PartitionLog>) -> Slot {
-        self.foreign_epochs.note(owned, &log);
-        Slot::Open(Rc::new(Partition::lead(
-            owned.leader_epoch,
-            &owned.topic.config,
-            log,
-            self.log.clone(),
-            Rc::clone(&self.metrics),
-            self.mailbox_commands,
-        )))
-    }
-
     /// From the first line on nobody finds the partition any more, and those who wait are told.
     async fn delete(&self, id: TopicPartition) {
         let Some(slot) = self.partitions.remove(id) else {
             return;
         };
-        self.transactions.end(id).await;
-        self.groups.end(id).await;
+        self.end_coordinator(id).await;
         let deleted = match slot {
             Slot::Open(partition) => {
                 partition.forget_deleted();

@@ -72,6 +72,7 @@ impl Broker {
                 id,
                 shards: SHARDS,
                 broker_id: BROKER,
+                incarnation: image.brokers[&BROKER].incarnation,
                 mesh,
                 log: log.await.ok()?,
                 pool,

@@ -1,4 +1,4 @@
-//! The coordinator of one partition of `__consumer_offsets`, on the core that owns the partition.
+//! The coordinator of one partition of `__consumer_offsets`, on the core that leads the partition, for one epoch.
 //!
 //! One task decides about the groups of the partition, command by command, with the pure machine of
 //! [`crate::group::coordinator`]. The partition is its [ledger](super::ledger), which says when answers leave
@@ -28,6 +28,8 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_protocol::LeaderEpoch;
+
 pub(super) use counts::Present;
 
 use super::ledger::Line;
@@ -51,6 +53,8 @@ struct Environment {
     /// The task is the shard's, not the other way round.
     shard: Weak<ShardState>,
     id: TopicPartition,
+    /// The one in which the partition is led here. Nothing is written in another.
+    epoch: LeaderEpoch,
     partition: Rc<Partition>,
     config: CoordinatorConfig,
     metrics: Rc<ShardMetrics>,
@@ -63,6 +67,7 @@ impl GroupCoordinator {
     pub(super) fn start(
         shard: &Rc<ShardState>,
         id: TopicPartition,
+        epoch: LeaderEpoch,
         partition: Rc<Partition>,
         config: CoordinatorConfig,
     ) -> Self {
@@ -70,6 +75,7 @@ impl GroupCoordinator {
         let environment = Environment {
             shard: Rc::downgrade(shard),
             id,
+            epoch,
             partition,
             connections: RefCell::new(NewestConnections::new(config.connections_max_idle)),
             config,

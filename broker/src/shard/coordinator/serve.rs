@@ -57,7 +57,11 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
         let serving = Serving {
             environment,
             machine,
-            ledger: Ledger::new(environment.id, Rc::clone(&environment.partition)),
+            ledger: Ledger::new(
+                environment.id,
+                environment.epoch,
+                Rc::clone(&environment.partition),
+            ),
             last: VecDeque::new(),
             transactions: Transactions::new(),
             parked: Parked::default(),

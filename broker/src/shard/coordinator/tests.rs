@@ -26,7 +26,7 @@ use crate::metrics::ShardMetrics;
 use crate::partition::Refusal;
 use crate::runtime::sim::{Fault, Operation, seeds};
 use crate::runtime::{BufferPool, Mesh, Progress, Simulator, Storage, now, sleep};
-use crate::shard::one_topic::{BROKER, OneTopic};
+use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
 
 const OFFSETS: TopicId = TopicId::from_bytes([7; 16]);
@@ -59,6 +59,7 @@ impl Broker {
             id: SHARD,
             shards: 1,
             broker_id: BROKER,
+            incarnation: INCARNATION,
             mesh: Mesh::new(1, 16).pop().unwrap(),
             log,
             pool,

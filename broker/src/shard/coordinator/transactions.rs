@@ -112,7 +112,8 @@ impl Transactions {
         let steps = self.steps.drain(..).map(|step| {
             let append = match &step {
                 Step::Offsets(batch, _) => {
-                    partition.produce_as_coordinator(append_of(environment.id, batch.clone()))
+                    let append = append_of(environment.id, Some(environment.epoch), batch.clone());
+                    partition.produce_as_coordinator(append)
                 }
                 Step::Marker(marker, _) => partition.end_transaction(*marker),
             };

@@ -8,6 +8,8 @@
 //! When a batch could not be appended, the machine knows more than the log. Then everybody who waits is sent
 //! away to try again, and the machine is built anew from the log.
 //!
+//! A coordinator belongs to one leader epoch of its partition, and writes in no other.
+//!
 //! Nothing here knows what the records mean.
 //!
 //! | file | holds |
@@ -27,7 +29,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_protocol::{Acks, ErrorCode};
+use corelog_protocol::{Acks, ErrorCode, LeaderEpoch};
 
 pub(super) use batch::Batch;
 pub(super) use line::{End, Line, Requests};
@@ -54,15 +56,17 @@ pub(super) trait HeldAnswer: Refusable {
 /// The records and the answers of the present turn.
 pub(super) struct Ledger<H> {
     id: TopicPartition,
+    epoch: LeaderEpoch,
     partition: Rc<Partition>,
     batch: Batch,
     held: Vec<H>,
 }
 
 impl<H: HeldAnswer> Ledger<H> {
-    pub(super) fn new(id: TopicPartition, partition: Rc<Partition>) -> Self {
+    pub(super) fn new(id: TopicPartition, epoch: LeaderEpoch, partition: Rc<Partition>) -> Self {
         Self {
             id,
+            epoch,
             partition,
             batch: Batch::new(),
             held: Vec::new(),
@@ -90,7 +94,8 @@ impl<H: HeldAnswer> Ledger<H> {
     pub(super) fn submit(&mut self) -> impl Future<Output = Result<(), Refusal>> + use<H> {
         let held = std::mem::take(&mut self.held);
         let batch = self.batch.take();
-        let append = batch.map(|batch| self.partition.produce(append_of(self.id, batch)));
+        let append = batch.map(|batch| append_of(self.id, Some(self.epoch), batch));
+        let append = append.map(|append| self.partition.produce(append));
         async move {
             if let Some(append) = append
                 && let Err(refusal) = append.await.result
@@ -117,11 +122,15 @@ impl<H: HeldAnswer> Ledger<H> {
     }
 }
 
-/// The append of a coordinator's batch.
-pub(super) fn append_of(id: TopicPartition, batches: Bytes) -> ProduceCommand {
+/// The append of a coordinator's batch, which was decided in that epoch.
+pub(super) fn append_of(
+    id: TopicPartition,
+    leader_epoch: Option<LeaderEpoch>,
+    batches: Bytes,
+) -> ProduceCommand {
     ProduceCommand {
         topic_partition: id,
-        leader_epoch: None,
+        leader_epoch,
         acks: Acks::All,
         batches,
         // An append that is given up on may yet reach the log, and then the log would know more than the

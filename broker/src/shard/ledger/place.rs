@@ -1,12 +1,12 @@
 //! Which partition of an internal topic a key has, and so where its coordinator is.
 
-use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId};
+use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, RouteHint, ShardId};
 
 use super::unavailable;
 use crate::controller::{self, NewTopic};
 use crate::log::TopicPartition;
 use crate::metadata::shard_of;
-use crate::partition::Refusal;
+use crate::partition::{Leader, Refusal};
 use crate::shard::Router;
 use crate::shard::partitions::Slot;
 use crate::shard::state::ShardState;
@@ -66,17 +66,24 @@ impl ShardState {
             return Err(unavailable(&format!("topic {name} is not there yet")));
         };
         let partition = partition_of(key, topic.partitions.len(), spread);
-        let leader = topic.partition(partition).and_then(|found| found.leader);
-        let Some(broker) = leader else {
-            return Err(unavailable(&format!("{name}-{partition} has no leader")));
+        let id = TopicPartition {
+            topic_id: topic.id,
+            partition,
+        };
+        let leader = topic
+            .partition(partition)
+            .map(|state| self.owner().leader(&image, id, state));
+        let (broker, shard) = match leader {
+            Some(Leader::This) => (self.broker_id, shard_of(topic.id, partition, self.shards)),
+            Some(Leader::Other(RouteHint { broker, shard })) => (broker, shard),
+            Some(Leader::Nobody) | None => {
+                return Err(unavailable(&format!("{name}-{partition} has no leader")));
+            }
         };
         Ok(CoordinatorPlace {
             broker,
-            shard: shard_of(topic.id, partition, self.shards),
-            partition: TopicPartition {
-                topic_id: topic.id,
-                partition,
-            },
+            shard,
+            partition: id,
         })
     }
 

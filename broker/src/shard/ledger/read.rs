@@ -1,6 +1,10 @@
-//! Reads a ledger back, from its start to the high watermark.
+//! Reads a ledger back, from its start to its end, once that is committed.
+//!
+//! The high watermark of a new leader may be below what the one before has acknowledged. A coordinator that
+//! stopped there would have forgotten it.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use corelog_protocol::record::{
     BatchError, BatchView, EndMarker, ReadBatchError, RecordError, split_batches,
@@ -9,12 +13,14 @@ use corelog_protocol::{IsolationLevel, Offset};
 
 use crate::log::{Room, TopicPartition};
 use crate::partition::{FetchCommand, FetchedData, Identity, Partition, Refusal};
-use crate::runtime::{now, yield_now};
+use crate::runtime::{Elapsed, now, timeout, yield_now};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
 /// What one batch may hold once it is decompressed: ours are not compressed, another's may be.
 const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
+/// So long requests wait for the end of the log to be committed. Then they are told to come again.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What a ledger holds, in the order of its offsets.
 pub(in crate::shard) enum Entry<'a> {
@@ -32,6 +38,8 @@ pub(in crate::shard) enum Entry<'a> {
 pub(in crate::shard) enum LoadError {
     #[error("{}", .0.message)]
     Read(Refusal),
+    #[error("the end of the log is not committed yet: its disk is slow, or replicas are missing")]
+    Uncommitted,
     #[error("the batch after offset {offset} is damaged: {error}")]
     Batch { offset: Offset, error: BatchError },
     #[error("the batch at offset {offset} cannot be read: {error}")]
@@ -51,6 +59,10 @@ pub(in crate::shard) async fn read_back<E: Display>(
     partition: &Partition,
     mut apply: impl FnMut(Entry<'_>) -> Result<(), E>,
 ) -> Result<u64, LoadError> {
+    let committed = timeout(COMMIT_PATIENCE, partition.all_committed()).await;
+    committed
+        .map_err(|Elapsed| LoadError::Uncommitted)?
+        .map_err(LoadError::Read)?;
     let mut offset = partition.marks().log_start_offset;
     let mut entries = 0;
     loop {

@@ -26,12 +26,9 @@ pub(super) async fn load(environment: &Environment, is_reload: bool) -> Result<M
     let shard = environment.shard.upgrade();
     let shard = shard.ok_or_else(|| LoadError::Read(gone()))?;
     let image = shard.image();
-    let topic = image.topic_by_id(id.topic_id);
-    let partition = topic.and_then(|topic| topic.partition(id.partition));
-    let partition = partition.ok_or_else(|| LoadError::Read(gone()))?;
     let load = Load {
         config: shard.transactions.config.clone(),
-        epoch: partition.leader_epoch,
+        epoch: environment.epoch,
         values,
         is_reload,
     };

@@ -28,14 +28,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
-use corelog_protocol::{RouteHint, TopicId};
+use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
 
 pub(super) use enlist::answer_questions;
 pub(super) use list::Listing;
 
 use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, unavailable};
 use super::message::ShardMessage;
-use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
 use crate::controller::NewTopic;
@@ -52,6 +51,7 @@ pub(super) struct Transactions {
     /// The topic where the coordinators write, once it is there.
     topic: Cell<Option<TopicId>>,
     coordinators: RefCell<BTreeMap<TopicPartition, Rc<TransactionCoordinator>>>,
+    has_ended_one: Cell<bool>,
     /// A listing copies the ids of whole shards, so those who ask on this one take turns.
     listing: Semaphore,
 }
@@ -84,6 +84,10 @@ struct Environment {
     /// The task is the shard's, not the other way round.
     shard: Weak<ShardState>,
     id: TopicPartition,
+    /// The one in which the partition is led here. Nothing is written in another.
+    epoch: LeaderEpoch,
+    /// An earlier coordinator of this start may have been sent commands that are still on their way.
+    follows_another: bool,
     partition: Rc<Partition>,
     present: Rc<Cell<Present>>,
 }
@@ -94,6 +98,7 @@ impl Transactions {
             config,
             topic: Cell::new(None),
             coordinators: RefCell::default(),
+            has_ended_one: Cell::new(false),
             listing: Semaphore::new(1),
         }
     }
@@ -113,10 +118,11 @@ impl Transactions {
         })
     }
 
-    /// Ends the coordinator of a partition that is not this shard's any more.
+    /// Ends the coordinator of a partition whose epoch is over, or that is not this shard's any more.
     pub(super) async fn end(&self, id: TopicPartition) {
         let coordinator = self.coordinators.borrow_mut().remove(&id);
         if let Some(coordinator) = coordinator {
+            self.has_ended_one.set(true);
             coordinator.line.close().await;
         }
     }
@@ -141,13 +147,13 @@ impl Transactions {
 }
 
 impl ShardState {
-    /// Starts the coordinators of those partitions of their topic that are open here.
+    /// Starts the coordinators of those partitions of their topic that are led here.
     pub(super) fn start_transaction_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
         self.transactions.topic.set(topic.map(|topic| topic.id));
         for id in self.transaction_ledgers(&image) {
-            let Some(Slot::Open(partition)) = self.partitions.get(id) else {
+            let Some((partition, epoch)) = self.partitions.led(id) else {
                 continue;
             };
             let mut coordinators = self.transactions.coordinators.borrow_mut();
@@ -156,6 +162,8 @@ impl ShardState {
                 let environment = Environment {
                     shard: Rc::downgrade(self),
                     id,
+                    epoch,
+                    follows_another: self.transactions.has_ended_one.get(),
                     partition,
                     present: Rc::clone(&present),
                 };
@@ -177,11 +185,12 @@ impl ShardState {
         coordinator.line.ask(request).await
     }
 
-    /// This shard's partitions of the coordinators' topic, whether they are served or not.
+    /// This shard's partitions of the coordinators' topic, whether they are served or not, unless another broker leads them.
     fn transaction_ledgers(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
         let owned = topic.into_iter().flat_map(|it| self.owner().partitions(it));
-        owned.map(|owned| owned.id).collect()
+        let here = owned.filter(|it| it.state().leader.is_none_or(|it| it == self.broker_id));
+        here.map(|owned| owned.id).collect()
     }
 
     fn transaction_coordinator(

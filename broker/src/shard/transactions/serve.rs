@@ -64,14 +64,18 @@ struct Serving<'a> {
 
 /// Runs until the coordinator is closed.
 pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
-    let has_served = std::cell::Cell::new(false);
+    let has_served = std::cell::Cell::new(environment.follows_another);
     let load = async || load(&environment, has_served.get()).await;
     let serve = async |machine, requests: &mut Requests<Request>| {
         has_served.set(true);
         let serving = Serving {
             environment: &environment,
             machine,
-            ledger: Ledger::new(environment.id, Rc::clone(&environment.partition)),
+            ledger: Ledger::new(
+                environment.id,
+                environment.epoch,
+                Rc::clone(&environment.partition),
+            ),
             markers: Markers::default(),
             asking_for_id: None,
             alarm: Alarm::default(),

@@ -33,7 +33,7 @@ use crate::runtime::{
     BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
 };
 use crate::shard::ledger::{Entry, append_of, read_back};
-use crate::shard::one_topic::{BROKER, OneTopic};
+use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::shard::serve::local;
 use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
 use crate::transaction::canary::{Canary, plant};
@@ -107,6 +107,7 @@ impl Broker {
             id,
             shards: 1,
             broker_id: BROKER,
+            incarnation: INCARNATION,
             mesh: Mesh::new(1, 16).pop().unwrap(),
             log: log.await.unwrap(),
             pool,
@@ -170,7 +171,7 @@ impl Broker {
                 protocol: Protocol::V2,
                 connected: now(),
             };
-            let command = append_of(partition, batch_of(key, Some(producer)));
+            let command = append_of(partition, None, batch_of(key, Some(producer)));
             self.router.produce(command, Some(sender))
         });
         for outcome in join_all(produces).await {
@@ -495,7 +496,7 @@ fn only_coordinators_write_to_their_topic() {
         let broker = Broker::start(&disk, 0).await;
         let produced = broker
             .router
-            .produce(append_of(LEDGER, batch_of("a", None)), None);
+            .produce(append_of(LEDGER, None, batch_of("a", None)), None);
         let refused = produced.await.result.unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidTopicException);
     });
@@ -519,7 +520,7 @@ fn a_clients_topic_of_the_same_name_is_left_to_the_client() {
         broker.shard.0.apply(Arc::new(image), None).await;
         let refused = broker.init("a").await.unwrap_err();
         assert!(refused.message.contains("delete that topic"), "{refused:?}");
-        let produce = append_of(partition_of(&clients, 0), batch_of("a", None));
+        let produce = append_of(partition_of(&clients, 0), None, batch_of("a", None));
         broker.router.produce(produce, None).await.result.unwrap();
     });
 }

@@ -15,7 +15,7 @@ use crate::log::{JournalOptions, LogOptions, ShardLog, recover};
 use crate::metadata::BrokerDefaults;
 use crate::metrics::ShardMetrics;
 use crate::runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, spawn, timeout};
-use crate::shard::one_topic::{BROKER, OneTopic};
+use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::shard::{ConnectionLimit, OffsetsTopicOptions, Shard, ShardParts};
 
 pub(super) const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
@@ -61,6 +61,7 @@ impl Broker {
             id: SHARD,
             shards: 1,
             broker_id: BROKER,
+            incarnation: INCARNATION,
             mesh,
             log: log.clone(),
             pool: pool.clone(),

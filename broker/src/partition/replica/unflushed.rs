@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use corelog_protocol::Offset;
 
-use super::request::Produced;
+use crate::partition::request::Produced;
 use crate::runtime::Instant;
 
 /// Room that an empty line keeps.

@@ -1,0 +1,297 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use corelog_protocol::record::{
+    BATCH_HEADER_BYTES, BatchBuilder, ProducerStamp, patch_max_timestamp, split_batches,
+};
+use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+
+use super::{AppendRules, Writer};
+use crate::partition::request::Refusal;
+use crate::partition::rewriting::{Codec, Rewriting};
+
+pub(crate) const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
+
+pub(crate) fn rules() -> AppendRules {
+    AppendRules {
+        max_batch_bytes: 1000,
+        timestamp_type: TimestampType::CreateTime,
+        timestamp_before_max_ms: i64::MAX,
+        timestamp_after_max_ms: 3_600_000,
+        compacted: false,
+        codec: None,
+        max_decompressed_bytes: 1 << 20,
+    }
+}
+
+fn batch_at(timestamp: Timestamp, key: Option<&[u8]>) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None, 256);
+    builder.append(timestamp, key, Some(b"value"), &[]).unwrap();
+    builder.append(timestamp, key, Some(b"other"), &[]).unwrap();
+    builder.finish(None).to_vec()
+}
+
+pub(crate) fn batch() -> Vec<u8> {
+    batch_at(NOW, Some(b"key"))
+}
+
+fn refused(rules: &AppendRules, batches: &[u8]) -> ErrorCode {
+    rules.check(Writer::Client, batches, NOW).unwrap_err().code
+}
+
+#[test]
+fn good_batches_are_counted_and_keep_their_timestamps() {
+    let two = [batch(), batch()].concat();
+    let checked = rules().check(Writer::Client, &two, NOW).unwrap();
+    assert_eq!(checked.records, 4);
+    assert_eq!(checked.append_time, None);
+    let stamping = AppendRules {
+        timestamp_type: TimestampType::LogAppendTime,
+        ..rules()
+    };
+    let future = batch_at(NOW.saturating_add(i64::MAX / 2), Some(b"key"));
+    let checked = stamping.check(Writer::Client, &future, NOW).unwrap();
+    assert_eq!(checked.append_time, Some(NOW));
+}
+
+#[test]
+fn bad_batches_are_refused_for_what_they_are() {
+    let rules = rules();
+    assert_eq!(refused(&rules, &[]), ErrorCode::InvalidRecord);
+    let mut flipped = batch();
+    *flipped.last_mut().unwrap() ^= 1;
+    assert_eq!(refused(&rules, &flipped), ErrorCode::CorruptMessage);
+    let cut = &batch()[..80];
+    assert_eq!(refused(&rules, cut), ErrorCode::CorruptMessage);
+    let second_bad = [batch(), flipped].concat();
+    assert_eq!(refused(&rules, &second_bad), ErrorCode::CorruptMessage);
+    let small = AppendRules {
+        max_batch_bytes: batch().len() - 1,
+        ..rules.clone()
+    };
+    assert_eq!(refused(&small, &batch()), ErrorCode::MessageTooLarge);
+    let exact = AppendRules {
+        max_batch_bytes: batch().len(),
+        ..rules
+    };
+    assert!(exact.check(Writer::Client, &batch(), NOW).is_ok());
+}
+
+#[test]
+fn transactions_and_sequences_are_told_of() {
+    let stamped = |transactional| {
+        let mut builder = BatchBuilder::new(Compression::None, 256);
+        builder.append(NOW, None, Some(b"value"), &[]).unwrap();
+        let stamp = ProducerStamp {
+            id: corelog_protocol::ProducerId::new(7),
+            epoch: corelog_protocol::ProducerEpoch::new(0),
+            base_sequence: corelog_protocol::Sequence::new(0),
+            transactional,
+        };
+        builder.finish(Some(stamp)).to_vec()
+    };
+    let checked = rules().check(Writer::Client, &stamped(true), NOW).unwrap();
+    assert!(checked.has_transactional);
+    let checked = rules().check(Writer::Client, &stamped(false), NOW).unwrap();
+    assert!(checked.has_sequences);
+    assert!(
+        !rules()
+            .check(Writer::Client, &batch(), NOW)
+            .unwrap()
+            .has_sequences
+    );
+}
+
+#[test]
+fn timestamps_outside_the_topics_range_are_refused() {
+    let rules = AppendRules {
+        timestamp_before_max_ms: 1000,
+        timestamp_after_max_ms: 2000,
+        ..rules()
+    };
+    let at = |milliseconds| batch_at(NOW.saturating_add(milliseconds), Some(b"key"));
+    assert!(rules.check(Writer::Client, &at(-1000), NOW).is_ok());
+    assert!(rules.check(Writer::Client, &at(2000), NOW).is_ok());
+    assert_eq!(refused(&rules, &at(-1001)), ErrorCode::InvalidTimestamp);
+    assert_eq!(refused(&rules, &at(2001)), ErrorCode::InvalidTimestamp);
+    let without = batch_at(Timestamp::NONE, Some(b"key"));
+    assert!(rules.check(Writer::Client, &without, NOW).is_ok());
+}
+
+/// A batch's header holds its first and its largest timestamp: an old record between two young ones
+/// shows in neither.
+#[test]
+fn the_timestamp_of_every_record_counts() {
+    let rules = AppendRules {
+        timestamp_before_max_ms: 1000,
+        ..rules()
+    };
+    for compression in [Compression::None, Compression::Zstd] {
+        let batch = |timestamps: &[i64]| {
+            let mut builder = BatchBuilder::new(compression, 256);
+            for timestamp in timestamps {
+                let timestamp = Timestamp::new(*timestamp);
+                builder
+                    .append(timestamp, None, Some(b"value"), &[])
+                    .unwrap();
+            }
+            builder.finish(None).to_vec()
+        };
+        let now = NOW.get();
+        assert!(
+            rules
+                .check(Writer::Client, &batch(&[now, now - 1000, now]), NOW)
+                .is_ok()
+        );
+        let without_time = [now, Timestamp::NONE.get(), now];
+        assert!(
+            rules
+                .check(Writer::Client, &batch(&without_time), NOW)
+                .is_ok()
+        );
+        let old = batch(&[now, now - 1001, now]);
+        let refusal = rules.check(Writer::Client, &old, NOW).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::InvalidTimestamp);
+        assert_eq!(
+            refusal.message,
+            format!(
+                "record 1: timestamp {} is more than message.timestamp.before.max.ms=1000 before \
+                 the broker's {now}",
+                now - 1001
+            )
+        );
+    }
+}
+
+#[test]
+fn a_compacted_topic_wants_a_key_on_every_record() {
+    let compacted = AppendRules {
+        compacted: true,
+        ..rules()
+    };
+    assert!(compacted.check(Writer::Client, &batch(), NOW).is_ok());
+    let keyless = batch_at(NOW, None);
+    let refusal = compacted.check(Writer::Client, &keyless, NOW).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::InvalidRecord);
+    assert_eq!(refusal.records.unwrap()[0].index, 0);
+    assert!(rules().check(Writer::Client, &keyless, NOW).is_ok());
+}
+
+/// Whoever reads the partition would stop there for good.
+#[test]
+fn records_that_do_not_fill_their_batch_are_refused_under_a_right_crc() {
+    const FIRST_LENGTH: usize = BATCH_HEADER_BYTES;
+    let right = batch();
+    for length in [right[FIRST_LENGTH] + 2, right[FIRST_LENGTH] - 2, 1, 0xff] {
+        let mut wrong = right.clone();
+        wrong[FIRST_LENGTH] = length;
+        patch_max_timestamp(&mut wrong, NOW);
+        let refusal = rules().check(Writer::Client, &wrong, NOW).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::InvalidRecord);
+        let blamed = refusal.records.unwrap();
+        assert!(blamed[0].index <= 2, "{blamed:?}");
+        assert!(blamed[0].reason.starts_with("it cannot be read: "));
+    }
+}
+
+/// The batches as a topic with these rules stores them.
+fn stored(rules: &AppendRules, batches: &[u8]) -> Result<Vec<u8>, Refusal> {
+    let mut out = Vec::new();
+    for batch in split_batches(batches) {
+        rules.rewrite(&batch.unwrap(), NOW, &mut out)?;
+    }
+    Ok(out)
+}
+
+/// Records are found by it, so the leader looks for what the producer left out.
+#[test]
+fn a_batch_without_its_largest_timestamp_gets_it() {
+    for compression in [Compression::None, Compression::Lz4] {
+        let mut builder = BatchBuilder::new(compression, 256);
+        for age in [2000, 0, 1000] {
+            let timestamp = NOW.saturating_add(-age);
+            builder
+                .append(timestamp, None, Some(b"value"), &[])
+                .unwrap();
+        }
+        let right = builder.finish(None).to_vec();
+        let mut wrong = right.clone();
+        patch_max_timestamp(&mut wrong, Timestamp::NONE);
+        let both = [right.clone(), wrong.clone()].concat();
+        assert_eq!(
+            stored(&rules(), &both),
+            Ok([right.clone(), right.clone()].concat())
+        );
+        let rewriting = |batches: &[u8]| {
+            rules()
+                .check(Writer::Client, batches, NOW)
+                .unwrap()
+                .rewriting
+        };
+        assert_eq!(rewriting(&right), Rewriting::None);
+        let is_open = compression == Compression::None;
+        let expected = if is_open {
+            Rewriting::Quick
+        } else {
+            Rewriting::Slow
+        };
+        assert_eq!(rewriting(&both), expected);
+        // It counts as if it had been there.
+        let strict = AppendRules {
+            timestamp_after_max_ms: -1,
+            timestamp_before_max_ms: 5000,
+            ..rules()
+        };
+        let refused = stored(&strict, &wrong).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::InvalidTimestamp);
+        let stamping = AppendRules {
+            timestamp_type: TimestampType::LogAppendTime,
+            ..rules()
+        };
+        assert_eq!(
+            stamping
+                .check(Writer::Client, &wrong, NOW)
+                .unwrap()
+                .rewriting,
+            Rewriting::None
+        );
+    }
+}
+
+#[test]
+fn a_topic_with_a_codec_stores_every_batch_in_it() {
+    let of = |compression| {
+        let mut builder = BatchBuilder::new(compression, 256);
+        builder.append(NOW, None, Some(&[7; 500]), &[]).unwrap();
+        builder.finish(None).to_vec()
+    };
+    for &compression in Compression::ALL {
+        let level = None;
+        let rules = AppendRules {
+            codec: Some(Codec { compression, level }),
+            ..rules()
+        };
+        let same = of(compression);
+        assert_eq!(
+            rules.check(Writer::Client, &same, NOW).unwrap().rewriting,
+            Rewriting::None
+        );
+        for &other in Compression::ALL {
+            let both = [of(other), of(compression)].concat();
+            let checked = rules.check(Writer::Client, &both, NOW).unwrap();
+            assert_eq!(checked.rewriting == Rewriting::None, other == compression);
+            for batch in split_batches(&stored(&rules, &both).unwrap()) {
+                let batch = batch.unwrap();
+                batch.validate().unwrap();
+                assert_eq!(batch.compression(), Some(compression));
+            }
+        }
+        // What was small enough as it came may be too large as it is stored.
+        let small = AppendRules {
+            max_batch_bytes: 400,
+            ..rules
+        };
+        let is_too_large = compression == Compression::None;
+        let stored = stored(&small, &of(Compression::Zstd));
+        assert_eq!(stored.is_err(), is_too_large);
+    }
+}

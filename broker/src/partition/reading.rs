@@ -1,0 +1,193 @@
+//! What readers ask of a partition. They take no place in its line: the replica says how far they may
+//! read, and they read the log themselves.
+
+use corelog_protocol::native::AbortedTransaction;
+use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
+
+use super::replica::{ReadDecision, ReadRequest};
+use super::request::{
+    FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
+    ListedOffset, OffsetQuestion, Outcome, Refusal,
+};
+use super::{Partition, Shared, next_offset, waiting_fetch};
+use crate::log::{Portion, ReadBatches, ReadError};
+use crate::runtime::now;
+
+impl Partition {
+    /// Reads whole batches, waiting for `min_bytes` until the deadline.
+    pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
+        let shared = &self.shared;
+        shared.metrics.fetch_requests.add(1);
+        let mut waited = false;
+        loop {
+            let (decision, marks, tenure) = {
+                let replica = shared.replica.borrow();
+                let request = ReadRequest {
+                    leader_epoch: command.leader_epoch,
+                    last_fetched_epoch: command.last_fetched_epoch,
+                    fetch_offset: command.fetch_offset,
+                    isolation: command.isolation,
+                };
+                let decision = replica.check_read(request, |epoch| {
+                    shared.with_leader_epochs(|epochs| epochs.end_of(epoch))
+                });
+                (decision, replica.marks(), replica.tenure())
+            };
+            let (until, more) = match decision {
+                Err(refusal) => return shared.refused(refusal),
+                Ok(ReadDecision::Diverged { epoch, end }) => {
+                    let fetched = Fetched {
+                        diverging_epoch: Some((epoch, end)),
+                        ..Fetched::default()
+                    };
+                    return Outcome::ok(fetched, marks);
+                }
+                Ok(ReadDecision::Read { until, more }) => (until, more),
+            };
+            let read = shared.read(&command, until).await;
+            // A follower's log may have been cut under the read.
+            let still_leads = shared.replica.borrow().check_tenure(tenure);
+            let (read, aborted) = match still_leads.and(read) {
+                Ok(read) => read,
+                Err(refusal) => return shared.refused(refusal),
+            };
+            // A wait that ended, for whatever reason, ends the fetch: what there is now is the
+            // answer.
+            let bytes = read.as_ref().map_or(0, |read| read.bytes);
+            let data = read.map_or(FetchedData::Empty, FetchedData::Local);
+            let enough = bytes >= command.min_bytes.min(command.max_bytes);
+            if enough || waited || now() >= command.deadline || has_more(&data, until) {
+                return Outcome::ok(
+                    Fetched {
+                        data,
+                        diverging_epoch: None,
+                        aborted,
+                    },
+                    marks,
+                );
+            }
+            drop(data);
+            let missing = command.min_bytes.saturating_sub(bytes) as u64;
+            waiting_fetch::wait(shared, more.bytes(missing), command.deadline).await;
+            waited = true;
+        }
+    }
+
+    pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
+        let shared = &self.shared;
+        let marks = self.marks();
+        let until = {
+            let replica = shared.replica.borrow();
+            let until = replica.check_query(command.leader_epoch, command.isolation);
+            until.and_then(|until| match command.query {
+                OffsetQuestion::Listed(OffsetQuery::Earliest) | OffsetQuestion::EpochEnd(_) => {
+                    Ok(until)
+                }
+                _ => replica.check_end_is_known().map(|()| until),
+            })
+        };
+        let until = match until {
+            Ok(until) => until,
+            Err(refusal) => return shared.refused(refusal),
+        };
+        let at = |offset, leader_epoch| ListedOffset {
+            offset: Some(offset),
+            timestamp: None,
+            leader_epoch,
+        };
+        let listed = match command.query {
+            OffsetQuestion::Listed(OffsetQuery::Earliest) => {
+                let start = marks.log_start_offset;
+                at(start, shared.with_leader_epochs(|epochs| epochs.at(start)))
+            }
+            OffsetQuestion::Listed(OffsetQuery::Latest) => at(
+                until,
+                shared.with_leader_epochs(|epochs| epochs.of_the_next_record()),
+            ),
+            OffsetQuestion::EpochEnd(epoch) => {
+                let found = shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
+                ListedOffset {
+                    offset: found.map(|(_, end)| end),
+                    timestamp: None,
+                    leader_epoch: found.map(|(epoch, _)| epoch),
+                }
+            }
+            OffsetQuestion::Listed(OffsetQuery::Timestamp(timestamp)) => {
+                match shared.found(shared.log.find_timestamp(timestamp, until).await) {
+                    Ok(found) => found,
+                    Err(refusal) => return shared.refused(refusal),
+                }
+            }
+            OffsetQuestion::LargestTimestamp => {
+                match shared.found(shared.log.find_largest_timestamp(until).await) {
+                    Ok(found) => found,
+                    Err(refusal) => return shared.refused(refusal),
+                }
+            }
+        };
+        Outcome::ok(listed, marks)
+    }
+}
+
+impl Shared {
+    /// What a search in the log found.
+    fn found(
+        &self,
+        searched: Result<Option<(Timestamp, Offset)>, ReadError>,
+    ) -> Result<ListedOffset, Refusal> {
+        let found = searched.map_err(|error| refuse_read(&error))?;
+        let Some((timestamp, offset)) = found else {
+            return Ok(ListedOffset::default());
+        };
+        Ok(ListedOffset {
+            offset: Some(offset),
+            timestamp: Some(timestamp),
+            leader_epoch: self.with_leader_epochs(|epochs| epochs.at(offset)),
+        })
+    }
+
+    async fn read(
+        &self,
+        command: &FetchCommand,
+        until: Offset,
+    ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), Refusal> {
+        if command.fetch_offset == until || command.max_bytes == 0 {
+            return Ok((None, Vec::new()));
+        }
+        let portion = Portion {
+            room: command.room,
+            min_bytes: command.min_bytes,
+            max_bytes: command.max_bytes,
+            may_exceed: command.may_exceed,
+        };
+        let from = command.fetch_offset;
+        let read = match command.isolation {
+            IsolationLevel::ReadCommitted => self.log.read_committed(portion, from, until).await,
+            IsolationLevel::ReadUncommitted => {
+                let read = self.log.read_portion(portion, from, until).await;
+                read.map(|read| (read, Vec::new()))
+            }
+        };
+        match read {
+            Ok((read, aborted)) => Ok((Some(read), aborted)),
+            // The log start moved while the read was on its way.
+            Err(ReadError::OutOfRange { .. }) => Err(self.replica.borrow().out_of_range(from)),
+            Err(error) => Err(refuse_read(&error)),
+        }
+    }
+}
+
+/// Whole batches ended before what a reader may have does: the next one did not fit. Waiting would bring
+/// nothing that is not there already.
+pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
+    next_offset(data).is_some_and(|next| next < until)
+}
+
+pub(super) fn refuse_read(error: &ReadError) -> Refusal {
+    let code = match error {
+        ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+        ReadError::Corrupt { .. } => ErrorCode::CorruptMessage,
+        ReadError::Io { .. } => ErrorCode::KafkaStorageError,
+    };
+    Refusal::new(code, error.to_string())
+}

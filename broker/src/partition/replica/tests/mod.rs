@@ -1,0 +1,165 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod produces;
+mod reads;
+mod roles;
+
+use std::time::Duration;
+
+use corelog_protocol::{Acks, DeleteUntil, IsolationLevel};
+
+use super::produces::MAX_WAITING_RETRIES;
+use super::reads::MAX_WAITING_FETCHES;
+use super::*;
+use crate::partition::append_rules::Writer;
+use crate::partition::append_rules::tests::{NOW, batch, rules};
+use crate::runtime::now;
+
+const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
+
+/// A replica over a log that only exists as marks. Whoever waits is known by a number.
+struct Bench {
+    replica: Replica<u32, u32>,
+    log_end: i64,
+    written: i64,
+    synced: i64,
+    first_unstable: Option<i64>,
+    clock: Instant,
+}
+
+impl Bench {
+    /// The only replica, which leads.
+    fn new(durability: Durability) -> Self {
+        Self::open(&Assignment::alone(EPOCH), durability, 0)
+    }
+
+    /// The log holds offsets 10 to 100, and this high watermark was kept of it.
+    fn open(assignment: &Assignment<'_>, durability: Durability, high_watermark: i64) -> Self {
+        let config = config(durability);
+        let marks = LogMarks {
+            log_start_offset: Offset::new(10),
+            log_end_offset: Offset::new(100),
+            durable_end_offset: Offset::new(100),
+            flushed_end_offset: Offset::new(100),
+            first_unstable_offset: None,
+        };
+        let mut bench = Self {
+            replica: Replica::new(assignment, config, marks, Offset::new(high_watermark)),
+            log_end: 100,
+            written: 100,
+            synced: 100,
+            first_unstable: None,
+            clock: now(),
+        };
+        bench.replica.begin_epoch(marks);
+        bench.advance();
+        bench
+    }
+
+    /// Gives the replica its role, as a partition does between two appends.
+    fn assign(&mut self, assignment: &Assignment<'_>) -> Answers<u32, u32> {
+        let mut answers = Answers::default();
+        self.replica.assign(assignment, &mut answers);
+        self.replica.begin_epoch(self.log());
+        self.replica.advance(self.log(), &mut answers);
+        answers
+    }
+
+    fn after(&self, milliseconds: u64) -> Instant {
+        self.clock + Duration::from_millis(milliseconds)
+    }
+
+    /// Appends `records` of 100 bytes each; `who` waits for a second.
+    fn append(&mut self, who: u32, records: i64, acks: Acks) -> Answers<u32, u32> {
+        let base = self.log_end;
+        self.log_end += records;
+        let appended = Appended {
+            produced: Produced {
+                base_offset: Offset::new(base),
+                last_offset: Offset::new(self.log_end - 1),
+                log_append_time: None,
+            },
+            bytes: records as u64 * 100,
+            is_transactional: false,
+        };
+        let mut answers = Answers::default();
+        let deadline = self.after(1000);
+        self.replica
+            .appended(appended, acks, deadline, who, &mut answers);
+        answers
+    }
+
+    fn log(&self) -> LogMarks {
+        let durable = match self.replica.durability() {
+            Durability::Memory => self.log_end,
+            Durability::Written => self.written,
+            Durability::Sync => self.synced,
+        };
+        LogMarks {
+            log_start_offset: Offset::new(10),
+            log_end_offset: Offset::new(self.log_end),
+            durable_end_offset: Offset::new(durable),
+            flushed_end_offset: Offset::new(self.synced),
+            first_unstable_offset: self.first_unstable.map(Offset::new),
+        }
+    }
+
+    /// Tells the replica of the log as it is.
+    fn advance(&mut self) -> Answers<u32, u32> {
+        let mut answers = Answers::default();
+        self.replica.advance(self.log(), &mut answers);
+        answers
+    }
+
+    fn synced_to(&mut self, offset: i64) -> Answers<u32, u32> {
+        self.written = self.written.max(offset);
+        self.synced = offset;
+        self.advance()
+    }
+
+    fn read(&self, offset: i64) -> Result<ReadDecision, Refusal> {
+        self.replica.check_read(read_at(offset), |_| None)
+    }
+
+    /// What a reader at offset 100 waits for.
+    fn more(&self) -> More {
+        match self.read(100).unwrap() {
+            ReadDecision::Read { more, .. } => more,
+            ReadDecision::Diverged { .. } => panic!("nothing diverged"),
+        }
+    }
+
+    /// Where a read from 50 must stop.
+    fn readable_end(&self) -> i64 {
+        match self.read(50).unwrap() {
+            ReadDecision::Read { until, .. } => until.get(),
+            ReadDecision::Diverged { .. } => panic!("nothing diverged"),
+        }
+    }
+}
+
+fn config(durability: Durability) -> ReplicaConfig {
+    ReplicaConfig {
+        deletes: true,
+        min_in_sync: 1,
+        durability,
+        rules: rules(),
+    }
+}
+
+fn read_at(offset: i64) -> ReadRequest {
+    ReadRequest {
+        leader_epoch: None,
+        last_fetched_epoch: None,
+        fetch_offset: Offset::new(offset),
+        isolation: IsolationLevel::ReadUncommitted,
+    }
+}
+
+fn answered(answers: &Answers<u32, u32>) -> Vec<(u32, ErrorCode)> {
+    answers
+        .produces
+        .iter()
+        .map(|(who, outcome)| (*who, outcome.error_code()))
+        .collect()
+}

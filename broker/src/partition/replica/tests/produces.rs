@@ -1,0 +1,294 @@
+//! When produces are answered by a partition's only replica.
+
+use super::*;
+
+#[test]
+fn a_produce_is_answered_when_the_topics_durability_is_reached() {
+    let mut bench = Bench::new(Durability::Sync);
+    assert_eq!(answered(&bench.append(1, 10, Acks::All)), []);
+    bench.written = 110;
+    assert_eq!(answered(&bench.advance()), [], "written is not synced");
+    assert_eq!(answered(&bench.synced_to(109)), [], "one record is missing");
+    let answers = bench.synced_to(110);
+    assert_eq!(answered(&answers), [(1, ErrorCode::None)]);
+    let outcome = &answers.produces[0].1;
+    let produced = outcome.result.as_ref().unwrap();
+    assert_eq!(produced.base_offset.get(), 100);
+    assert_eq!(produced.last_offset.get(), 109);
+    assert_eq!(outcome.marks.unwrap().high_watermark.get(), 110);
+    assert_eq!(outcome.marks.unwrap().durability, Durability::Sync);
+}
+
+#[test]
+fn one_advance_answers_all_that_it_satisfies_in_order() {
+    let mut bench = Bench::new(Durability::Sync);
+    for who in 1..=4 {
+        assert_eq!(answered(&bench.append(who, 5, Acks::Leader)), []);
+    }
+    assert_eq!(
+        answered(&bench.synced_to(115)),
+        [
+            (1, ErrorCode::None),
+            (2, ErrorCode::None),
+            (3, ErrorCode::None)
+        ]
+    );
+    assert_eq!(answered(&bench.synced_to(120)), [(4, ErrorCode::None)]);
+}
+
+#[test]
+fn without_acks_the_append_is_the_answer() {
+    let mut bench = Bench::new(Durability::Sync);
+    assert_eq!(
+        answered(&bench.append(1, 5, Acks::None)),
+        [(1, ErrorCode::None)]
+    );
+    assert_eq!(answered(&bench.synced_to(105)), []);
+}
+
+#[test]
+fn raising_the_durability_holds_back_answers_but_takes_nothing_from_readers() {
+    let mut bench = Bench::new(Durability::Written);
+    bench.append(1, 10, Acks::All);
+    bench.written = 110;
+    assert_eq!(answered(&bench.advance()), [(1, ErrorCode::None)]);
+    bench.append(2, 10, Acks::All);
+    bench.replica.configure(config(Durability::Sync));
+    bench.written = 120;
+    assert_eq!(answered(&bench.advance()), [], "2 waits for the sync now");
+    assert_eq!(bench.readable_end(), 110, "what was shown stays readable");
+    assert_eq!(
+        answered(&bench.synced_to(110)),
+        [],
+        "all before 2 is synced, 2 is not"
+    );
+    let answers = bench.synced_to(120);
+    assert_eq!(answered(&answers), [(2, ErrorCode::None)]);
+    assert_eq!(
+        answers.produces[0].1.marks.unwrap().durability,
+        Durability::Sync
+    );
+}
+
+#[test]
+fn lowering_the_durability_answers_those_who_have_that_much() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 10, Acks::All);
+    bench.append(2, 10, Acks::All);
+    bench.written = 110;
+    assert_eq!(answered(&bench.advance()), []);
+    bench.replica.configure(config(Durability::Written));
+    assert_eq!(answered(&bench.advance()), [(1, ErrorCode::None)]);
+}
+
+#[test]
+fn produces_and_fetches_of_another_epoch_are_fenced() {
+    let mut bench = Bench::new(Durability::Sync);
+    let produce = |bench: &Bench, epoch| {
+        let epoch = Some(LeaderEpoch::new(epoch));
+        bench
+            .replica
+            .check_append(epoch, Writer::Client, Acks::All, &batch(), NOW)
+    };
+    let fetch = |bench: &Bench, epoch| {
+        let request = ReadRequest {
+            leader_epoch: Some(LeaderEpoch::new(epoch)),
+            ..read_at(50)
+        };
+        bench.replica.check_read(request, |_| None)
+    };
+    assert_eq!(
+        produce(&bench, 4).unwrap_err().code,
+        ErrorCode::FencedLeaderEpoch
+    );
+    assert_eq!(
+        produce(&bench, 6).unwrap_err().code,
+        ErrorCode::UnknownLeaderEpoch
+    );
+    assert_eq!(
+        fetch(&bench, 4).unwrap_err().code,
+        ErrorCode::FencedLeaderEpoch
+    );
+    assert_eq!(
+        fetch(&bench, 6).unwrap_err().code,
+        ErrorCode::UnknownLeaderEpoch
+    );
+    assert!(produce(&bench, 5).is_ok());
+    bench.assign(&Assignment::alone(LeaderEpoch::new(6)));
+    assert!(produce(&bench, 6).is_ok());
+    assert!(fetch(&bench, 6).is_ok());
+    assert_eq!(
+        produce(&bench, 5).unwrap_err().code,
+        ErrorCode::FencedLeaderEpoch
+    );
+}
+
+#[test]
+fn waits_end_at_their_deadlines() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 10, Acks::All);
+    bench
+        .replica
+        .wait_for(bench.more().bytes(1), bench.after(500), 7)
+        .unwrap();
+    assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(500)));
+    let expire = |bench: &mut Bench, milliseconds| {
+        let mut answers = Answers::default();
+        let time = bench.after(milliseconds);
+        bench.replica.expire(time, &mut answers);
+        answers
+    };
+    let answers = expire(&mut bench, 499);
+    assert!(answers.fetches.is_empty() && answers.produces.is_empty());
+    assert_eq!(expire(&mut bench, 500).fetches, [7]);
+    assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(1000)));
+    assert_eq!(
+        answered(&expire(&mut bench, 1000)),
+        [(1, ErrorCode::RequestTimedOut)]
+    );
+    assert_eq!(bench.replica.earliest_deadline(), None);
+    // The records are in the log all the same.
+    assert_eq!(answered(&bench.synced_to(110)), []);
+    assert_eq!(bench.readable_end(), 110);
+}
+
+#[test]
+fn a_failed_log_refuses_waiting_produces_and_leaves_readers_alone() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 10, Acks::All);
+    bench
+        .replica
+        .wait_for(bench.more().bytes(1), bench.after(500), 7)
+        .unwrap();
+    let mut answers = Answers::default();
+    let refusal = Refusal::new(ErrorCode::KafkaStorageError, "sync failed");
+    bench
+        .replica
+        .refuse_waiting_produces(&refusal, &mut answers);
+    assert_eq!(answered(&answers), [(1, ErrorCode::KafkaStorageError)]);
+    assert!(answers.fetches.is_empty());
+    assert_eq!(bench.readable_end(), 100);
+}
+
+#[test]
+fn deletion_refuses_all_who_wait_and_all_who_come() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 10, Acks::All);
+    bench
+        .replica
+        .wait_for(bench.more().bytes(1), bench.after(500), 7)
+        .unwrap();
+    let mut answers = Answers::default();
+    let refusal = Refusal::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
+    bench.replica.close(refusal, &mut answers);
+    assert_eq!(
+        answered(&answers),
+        [(1, ErrorCode::UnknownTopicOrPartition)]
+    );
+    assert_eq!(answers.fetches, [7]);
+    assert_eq!(
+        bench.read(50).unwrap_err().code,
+        ErrorCode::UnknownTopicOrPartition
+    );
+    let produce = bench
+        .replica
+        .check_append(None, Writer::Client, Acks::All, &batch(), NOW);
+    assert_eq!(
+        produce.unwrap_err().code,
+        ErrorCode::UnknownTopicOrPartition
+    );
+    // An append that was on its way into the log when the topic was deleted.
+    assert_eq!(
+        answered(&bench.append(2, 1, Acks::All)),
+        [(2, ErrorCode::UnknownTopicOrPartition)]
+    );
+}
+
+pub(super) fn retry_of(
+    base: i64,
+    last: i64,
+    durable_end: i64,
+    acks: Acks,
+    deadline: Instant,
+) -> Retry {
+    Retry {
+        held: Produced {
+            base_offset: Offset::new(base),
+            last_offset: Offset::new(last),
+            log_append_time: None,
+        },
+        durable_end: Offset::new(durable_end),
+        acks,
+        deadline,
+    }
+}
+
+#[test]
+fn retries_are_answered_when_what_they_repeat_is_durable() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 5, Acks::All);
+    bench.append(2, 5, Acks::All);
+    let deadline = bench.after(1000);
+    let mut answers = Answers::default();
+    for (who, base) in [(11, 100), (12, 105), (13, 100)] {
+        let retry = retry_of(base, base + 4, 100, Acks::All, deadline);
+        bench.replica.retried(retry, who, &mut answers);
+    }
+    assert_eq!(answered(&answers), []);
+    assert!(bench.replica.has_waiting_produces());
+    let first = bench.synced_to(105);
+    let codes = [
+        (1, ErrorCode::None),
+        (11, ErrorCode::None),
+        (13, ErrorCode::None),
+    ];
+    assert_eq!(answered(&first), codes);
+    let offsets: Vec<i64> = first
+        .produces
+        .iter()
+        .map(|(_, outcome)| outcome.result.as_ref().unwrap().base_offset.get())
+        .collect();
+    assert_eq!(offsets, [100; 3]);
+    assert_eq!(
+        answered(&bench.synced_to(110)),
+        [(2, ErrorCode::None), (12, ErrorCode::None)]
+    );
+    assert!(!bench.replica.has_waiting_produces());
+}
+
+#[test]
+fn a_retry_waits_until_its_own_deadline() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 5, Acks::All);
+    let mut answers = Answers::default();
+    let retry = retry_of(100, 104, 100, Acks::All, bench.after(10));
+    bench.replica.retried(retry, 11, &mut answers);
+    assert_eq!(bench.replica.earliest_deadline(), Some(bench.after(10)));
+    bench.replica.expire(bench.after(9), &mut answers);
+    assert_eq!(answered(&answers), []);
+    bench.replica.expire(bench.after(10), &mut answers);
+    assert_eq!(answered(&answers), [(11, ErrorCode::RequestTimedOut)]);
+    assert_eq!(answered(&bench.synced_to(105)), [(1, ErrorCode::None)]);
+}
+
+#[test]
+fn as_many_retries_wait_as_may_and_a_closing_replica_refuses_them() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 5, Acks::All);
+    let retry = retry_of(100, 104, 100, Acks::All, bench.after(1000));
+    let mut answers = Answers::default();
+    for who in 0..MAX_WAITING_RETRIES {
+        let who = u32::try_from(who).unwrap();
+        bench.replica.retried(retry, who, &mut answers);
+    }
+    assert_eq!(answered(&answers), []);
+    bench.replica.retried(retry, 77_777, &mut answers);
+    assert_eq!(answered(&answers), [(77_777, ErrorCode::RequestTimedOut)]);
+    let gone = Refusal::new(ErrorCode::UnknownTopicOrPartition, "gone");
+    let mut refused = Answers::default();
+    bench.replica.close(gone, &mut refused);
+    assert_eq!(refused.produces.len(), 1 + MAX_WAITING_RETRIES);
+    let mut late = Answers::default();
+    bench.replica.retried(retry, 5, &mut late);
+    assert_eq!(answered(&late), [(5, ErrorCode::UnknownTopicOrPartition)]);
+}
