@@ -13,8 +13,8 @@ use crate::output;
 pub(crate) enum BrokerCommand {
     /// Have the cluster forget a broker that does not run any more.
     ///
-    /// It leaves the quorum too, and its id is free again. A broker that has the only replica of some partition is not
-    /// removed, unless that is given up.
+    /// Its id is free again. A broker that has the only replica of some partition is not removed, unless that is given up.
+    /// A voter keeps its place in the quorum, which a new broker under its id takes over.
     Remove {
         /// The broker's id.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
@@ -37,13 +37,26 @@ pub(crate) async fn run(command: &BrokerCommand, global: &Global) -> anyhow::Res
         true => watched(admin.abandon_broker(broker)).await?,
         false => watched(admin.remove_broker(broker)).await.map(|()| 0)?,
     };
-    let removed = serde_json::json!({ "id": id, "abandoned_partitions": abandoned });
-    output::print(global.format, &removed, |out| match abandoned {
-        0 => writeln!(out, "removed broker {id}"),
-        _ => writeln!(
-            out,
-            "removed broker {id}; {abandoned} partitions begin anew, empty"
-        ),
+    let members = admin.cluster_status().await?.members;
+    let votes = members.iter().any(|it| it.id == broker && it.voter);
+    let removed =
+        serde_json::json!({ "id": id, "abandoned_partitions": abandoned, "voter": votes });
+    output::print(global.format, &removed, |out| {
+        match abandoned {
+            0 => writeln!(out, "removed broker {id}")?,
+            _ => writeln!(
+                out,
+                "removed broker {id}; partitions that begin anew, empty: {abandoned}"
+            )?,
+        }
+        if votes {
+            writeln!(
+                out,
+                "It still counts as a voter, and a new broker {id} takes that over. If none is to come, run\n\
+                 `corelog cluster voters remove {id}`, and then `corelog broker remove {id}` once more."
+            )?;
+        }
+        Ok(())
     })?;
     Ok(ExitCode::SUCCESS)
 }
