@@ -1,10 +1,10 @@
-//! The tasks, the clock and the timers of one simulation.
+//! The clock and the timers of one simulation, and which task runs next.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::net::IpAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -14,22 +14,20 @@ use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
 use super::super::backend::{self, Backend};
-use super::super::sync::oneshot;
 use super::super::time::Instant;
 use super::host::{Host, TRUE_RATE};
 use super::network::Network;
 use super::ready::Ready;
 
+mod tasks;
+
+use tasks::Spawned;
+pub(in crate::runtime) use tasks::Task;
+
 /// Virtual time that one poll of a task takes, so that a task that spins still meets its deadlines.
 const STEP: Duration = Duration::from_micros(1);
 
 type Action = Box<dyn FnOnce()>;
-
-struct Spawned {
-    future: Pin<Box<dyn Future<Output = ()>>>,
-    waker: Waker,
-    host: Rc<Host>,
-}
 
 /// When a run stops although its root has not finished.
 #[derive(Clone, Copy)]
@@ -59,6 +57,8 @@ pub(in crate::runtime) struct Core {
     now: Cell<u64>,
     /// The machine whose task runs.
     host: RefCell<Rc<Host>>,
+    /// The thread of that task.
+    thread: Cell<Option<u64>>,
     tasks: RefCell<BTreeMap<u64, Spawned>>,
     ready: Arc<Ready>,
     events: RefCell<BTreeMap<(u64, u64), Event>>,
@@ -76,6 +76,7 @@ impl Core {
             seed,
             random: RefCell::new(StdRng::seed_from_u64(seed)),
             now: Cell::new(0),
+            thread: Cell::new(None),
             tasks: RefCell::default(),
             ready: Arc::default(),
             events: RefCell::default(),
@@ -125,8 +126,10 @@ impl Core {
     /// Does something as that machine.
     pub(super) fn on<T>(&self, host: &Rc<Host>, act: impl FnOnce() -> T) -> T {
         let before = self.host.replace(Rc::clone(host));
+        let thread = self.thread.take();
         let output = act();
         self.host.replace(before);
+        self.thread.set(thread);
         output
     }
 
@@ -193,32 +196,6 @@ impl Core {
             Poll::Pending
         })
         .await;
-    }
-
-    pub(in crate::runtime) fn spawn<T: 'static>(
-        self: &Rc<Self>,
-        future: impl Future<Output = T> + 'static,
-    ) -> Task<T> {
-        let (sender, output) = oneshot::channel();
-        let id = self.fresh_id();
-        let future = Box::pin(async move {
-            // The handle may have been detached.
-            let _ = sender.send(future.await);
-        });
-        let (waker, host) = (self.ready.waker_of(id), self.host());
-        let task = Spawned {
-            future,
-            waker,
-            host,
-        };
-        self.tasks.borrow_mut().insert(id, task);
-        self.ready.insert(id);
-        Task {
-            core: Rc::clone(self),
-            id,
-            output,
-            detached: false,
-        }
     }
 
     /// Runs the root on the first machine, and all tasks beside it. `None`: the limit was reached.
@@ -308,64 +285,6 @@ impl Core {
         self.note(now);
     }
 
-    /// Polls a spawned task once. A task polled is not in the table, so it may spawn and cancel others.
-    fn poll_task(&self, id: u64) {
-        let task = self.tasks.borrow_mut().remove(&id);
-        let Some(mut task) = task else {
-            return; // It finished or was cancelled after it was woken.
-        };
-        let (host, life) = (Rc::clone(&task.host), task.host.life.get());
-        if let Some(held) = &mut *host.held.borrow_mut() {
-            held.push(id);
-            self.tasks.borrow_mut().insert(id, task);
-            return;
-        }
-        self.on(&host, || {
-            let mut context = Context::from_waker(&task.waker);
-            if task.future.as_mut().poll(&mut context).is_pending() && host.life.get() == life {
-                self.tasks.borrow_mut().insert(id, task);
-            } else {
-                drop(task);
-            }
-        });
-        if host.life.get() != life {
-            // It has ended its own machine, and may have spawned since.
-            self.end_tasks_of(&host);
-        }
-    }
-
-    fn cancel(&self, id: u64) {
-        let task = self.tasks.borrow_mut().remove(&id);
-        self.ready.remove(id);
-        if let Some(Spawned { future, host, .. }) = task {
-            self.on(&host, || drop(future));
-        }
-    }
-
-    /// Lets the tasks of a paused machine run again.
-    pub(super) fn resume(&self, host: &Host) {
-        for id in host.held.take().unwrap_or_default() {
-            self.ready.insert(id);
-        }
-    }
-
-    /// Drops the tasks and the sockets of one machine, and the tasks that their destructors spawn.
-    pub(super) fn end_tasks_of(&self, host: &Rc<Host>) {
-        host.life.set(host.life.get() + 1);
-        host.held.take();
-        loop {
-            self.on(host, || self.network.clear_host(host));
-            let tasks = self.tasks.borrow();
-            let its = tasks.iter().filter(|(_, it)| Rc::ptr_eq(&it.host, host));
-            let ids: Vec<u64> = its.map(|(id, _)| *id).collect();
-            drop(tasks);
-            if ids.is_empty() {
-                return;
-            }
-            ids.into_iter().for_each(|id| self.cancel(id));
-        }
-    }
-
     /// Drops every task and every event that has not happened. Destructors may spawn; those tasks go too.
     pub(super) fn clear(self: &Rc<Self>) {
         let _entered = backend::enter(Backend::Simulated(Rc::clone(self)));
@@ -393,43 +312,6 @@ impl Drop for Timer {
         if let Some(key) = self.key {
             let event = self.core.events.borrow_mut().remove(&key);
             drop(event);
-        }
-    }
-}
-
-/// A task of the simulation; see [`crate::runtime::Task`].
-pub(in crate::runtime) struct Task<T> {
-    core: Rc<Core>,
-    id: u64,
-    output: oneshot::Receiver<T>,
-    detached: bool,
-}
-
-impl<T> Task<T> {
-    pub(in crate::runtime) fn detach(mut self) {
-        self.detached = true;
-    }
-
-    pub(in crate::runtime) fn cancel(mut self) -> Option<T> {
-        self.core.cancel(self.id);
-        self.output.try_recv()
-    }
-}
-
-impl<T> Future for Task<T> {
-    type Output = T;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        Pin::new(&mut self.output)
-            .poll(context)
-            .map(|output| output.expect("a task that is awaited was not cancelled"))
-    }
-}
-
-impl<T> Drop for Task<T> {
-    fn drop(&mut self) {
-        if !self.detached {
-            self.core.cancel(self.id);
         }
     }
 }

@@ -174,6 +174,13 @@ impl Machine {
         self.core.on(&self.host, || self.core.spawn(task).detach());
     }
 
+    /// As [`Machine::spawn`], for what a process gives to `launch_shard`: when it finishes, every task ends that
+    /// stems from it.
+    pub fn spawn_thread(&self, root: impl Future<Output = ()> + 'static) {
+        self.power_on();
+        self.core.on(&self.host, || self.core.spawn_thread(root));
+    }
+
     /// As [`Machine::spawn`], and gives the task's output; `None` if the machine has ended it.
     pub fn run<T: 'static, F: Future<Output = T> + 'static>(
         &self,

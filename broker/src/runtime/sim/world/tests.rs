@@ -1,3 +1,5 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::cell::Cell;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -231,6 +233,25 @@ fn a_task_may_end_its_own_machine() {
         });
         assert_eq!(ended.await, None);
         assert_eq!(machine.run(sleep(SECOND)).await, Some(()));
+    });
+}
+
+#[test]
+fn the_end_of_a_thread_is_that_of_its_tasks_and_no_others() {
+    for_seeds(async |world| {
+        let machine = world.add_machine();
+        let other = machine.run(sleep(SECOND * 3));
+        let (sender, heard) = oneshot::channel();
+        machine.spawn_thread(async {
+            let grandchild = async {
+                sleep(SECOND * 2).await;
+                sender.send(()).unwrap();
+            };
+            spawn(async { spawn(grandchild).detach() }).detach();
+            sleep(SECOND).await;
+        });
+        assert!(heard.await.is_err());
+        assert_eq!(other.await, Some(()));
     });
 }
 

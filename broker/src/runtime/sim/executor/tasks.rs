@@ -1,0 +1,165 @@
+//! The life of a task: spawned on a machine, polled, and ended by its handle, its thread or its machine.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use super::super::super::sync::oneshot;
+use super::{Core, Host};
+
+pub(super) struct Spawned {
+    future: Pin<Box<dyn Future<Output = ()>>>,
+    waker: Waker,
+    host: Rc<Host>,
+    /// The task with whose end it ends, if there is one.
+    thread: Option<u64>,
+}
+
+impl Core {
+    pub(in crate::runtime) fn spawn<T: 'static>(
+        self: &Rc<Self>,
+        future: impl Future<Output = T> + 'static,
+    ) -> Task<T> {
+        let (sender, output) = oneshot::channel();
+        let id = self.fresh_id();
+        let future = Box::pin(async move {
+            // The handle may have been detached.
+            let _ = sender.send(future.await);
+        });
+        let (waker, host) = (self.ready.waker_of(id), self.host());
+        let task = Spawned {
+            future,
+            waker,
+            host,
+            thread: self.thread.get(),
+        };
+        self.tasks.borrow_mut().insert(id, task);
+        self.ready.insert(id);
+        Task {
+            core: Rc::clone(self),
+            id,
+            output,
+            detached: false,
+        }
+    }
+
+    /// Spawns a task whose end is that of all tasks that stem from it.
+    pub(in crate::runtime::sim) fn spawn_thread(
+        self: &Rc<Self>,
+        root: impl Future<Output = ()> + 'static,
+    ) {
+        let (core, thread) = (Rc::clone(self), Some(self.fresh_id()));
+        let before = self.thread.replace(thread);
+        let task = self.spawn(async move {
+            root.await;
+            while core.cancel_all(|task| task.thread == thread) {}
+        });
+        task.detach();
+        self.thread.set(before);
+    }
+
+    /// Polls a spawned task once. A task polled is not in the table, so it may spawn and cancel others.
+    pub(super) fn poll_task(&self, id: u64) {
+        let task = self.tasks.borrow_mut().remove(&id);
+        let Some(mut task) = task else {
+            return; // It finished or was cancelled after it was woken.
+        };
+        let (host, life) = (Rc::clone(&task.host), task.host.life.get());
+        if let Some(held) = &mut *host.held.borrow_mut() {
+            held.push(id);
+            self.tasks.borrow_mut().insert(id, task);
+            return;
+        }
+        self.on(&host, || {
+            self.thread.set(task.thread);
+            let mut context = Context::from_waker(&task.waker);
+            if task.future.as_mut().poll(&mut context).is_pending() && host.life.get() == life {
+                self.tasks.borrow_mut().insert(id, task);
+            } else {
+                drop(task);
+            }
+        });
+        if host.life.get() != life {
+            // It has ended its own machine, and may have spawned since.
+            self.end_tasks_of(&host);
+        }
+    }
+
+    fn cancel(&self, id: u64) {
+        let task = self.tasks.borrow_mut().remove(&id);
+        self.ready.remove(id);
+        if let Some(task) = task {
+            self.on(&Rc::clone(&task.host), || {
+                self.thread.set(task.thread);
+                drop(task);
+            });
+        }
+    }
+
+    /// Lets the tasks of a paused machine run again.
+    pub(in crate::runtime::sim) fn resume(&self, host: &Host) {
+        for id in host.held.take().unwrap_or_default() {
+            self.ready.insert(id);
+        }
+    }
+
+    /// Drops the tasks and the sockets of one machine, and the tasks that their destructors spawn.
+    pub(in crate::runtime::sim) fn end_tasks_of(&self, host: &Rc<Host>) {
+        host.life.set(host.life.get() + 1);
+        host.held.take();
+        loop {
+            self.on(host, || self.network.clear_host(host));
+            if !self.cancel_all(|task| Rc::ptr_eq(&task.host, host)) {
+                return;
+            }
+        }
+    }
+
+    /// False if none is chosen.
+    fn cancel_all(&self, is_chosen: impl Fn(&Spawned) -> bool) -> bool {
+        let tasks = self.tasks.borrow();
+        let chosen = tasks.iter().filter(|(_, task)| is_chosen(task));
+        let ids: Vec<u64> = chosen.map(|(id, _)| *id).collect();
+        drop(tasks);
+        ids.iter().for_each(|id| self.cancel(*id));
+        !ids.is_empty()
+    }
+}
+
+/// A task of the simulation; see [`crate::runtime::Task`].
+pub(in crate::runtime) struct Task<T> {
+    core: Rc<Core>,
+    id: u64,
+    output: oneshot::Receiver<T>,
+    detached: bool,
+}
+
+impl<T> Task<T> {
+    pub(in crate::runtime) fn detach(mut self) {
+        self.detached = true;
+    }
+
+    pub(in crate::runtime) fn cancel(mut self) -> Option<T> {
+        self.core.cancel(self.id);
+        self.output.try_recv()
+    }
+}
+
+impl<T> Future for Task<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        Pin::new(&mut self.output)
+            .poll(context)
+            .map(|output| output.expect("a task that is awaited was not cancelled"))
+    }
+}
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        if !self.detached {
+            self.core.cancel(self.id);
+        }
+    }
+}
