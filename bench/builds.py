@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Compares two builds of the broker under the same loads, in turn, and prints a table.
+"""Compares two builds of the broker at their start, idle and under the same loads, in turn, and prints a table.
 
     cargo build --release
     bench/builds.py BEFORE/corelog-broker [target/release/corelog-broker] [--rounds 9] [--seconds 3] [--folder DIR]
+        [--only starts|loads]
 
 Every figure is taken from a broker that has just started on an empty folder inside DIR, which decides what
 disk is measured. The two builds follow each other at once, and take turns to go first. One corelog-bench is
@@ -17,10 +18,15 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from collections import defaultdict
+from contextlib import contextmanager
 from pathlib import Path
 
 RELEASE = Path(__file__).resolve().parent.parent / "target/release"
+
+PARTITIONS = 10_000
+IDLE_SECONDS = 3
 
 # None of them uses transactions. The first is bound by the disk; in the second the broker's own work counts.
 LOADS = {
@@ -38,34 +44,65 @@ def cpu_seconds(process):
     return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
 
+@contextmanager
+def running(binary, folder, cores):
+    """A broker on these cores and its address. It is killed at the end, unless it was stopped before."""
+    log = Path(folder) / "log"
+    ports = [f"--{name}=127.0.0.1:0" for name in ("listen", "kafka-listen", "http-listen")]
+    with log.open("w") as errors:
+        broker = subprocess.Popen(
+            [binary, "--data-dir", Path(folder) / "data", "--cores", str(len(cores)), *ports],
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            text=True,
+            preexec_fn=lambda: os.sched_setaffinity(0, cores),
+        )
+    try:
+        line = broker.stdout.readline()
+        if not line:
+            sys.exit(f"{binary} did not start:\n{log.read_text()}")
+        yield broker, line.split()[1]
+    finally:
+        broker.kill()
+        broker.wait()
+
+
+def measure_starts(chosen, binary):
+    """The figures of three starts on two cores and one folder, and of a broker that nobody uses."""
+    cores, figures = sorted(os.sched_getaffinity(0))[:2], {}
+    with tempfile.TemporaryDirectory(prefix="corelog-builds-", dir=chosen.folder) as folder:
+        for number, what in enumerate(("a new folder", "no topics", f"{PARTITIONS:,} partitions")):
+            os.sync()
+            began = time.monotonic()
+            with running(binary, folder, cores) as (broker, address):
+                figures[f"start, {what}", "ms"] = 1e3 * (time.monotonic() - began)
+                if number:
+                    time.sleep(1)
+                    before = cpu_seconds(broker)
+                    time.sleep(IDLE_SECONDS)
+                    figures[f"idle, {what}", "CPU, µs/s"] = 1e6 * (cpu_seconds(broker) - before) / IDLE_SECONDS
+                    pages = int(Path(f"/proc/{broker.pid}/statm").read_text().split()[1])
+                    figures[f"idle, {what}", "resident, KiB"] = pages * os.sysconf("SC_PAGE_SIZE") / 1024
+                if number == 1:
+                    create = [chosen.bench.with_name("corelog"), "--brokers", address, "topic", "create", "many"]
+                    subprocess.run([*create, "--partitions", str(PARTITIONS)], check=True, stdout=subprocess.DEVNULL)
+                broker.terminate()
+                broker.wait()
+    return figures
+
+
 def measure(chosen, binary, flags):
     """The figures of one load on a new broker, by name and unit."""
     cores = sorted(os.sched_getaffinity(0))
     with tempfile.TemporaryDirectory(prefix="corelog-builds-", dir=chosen.folder) as folder:
-        log = Path(folder) / "log"
-        ports = [f"--{name}=127.0.0.1:0" for name in ("listen", "kafka-listen", "http-listen")]
-        with log.open("w") as errors:
-            broker = subprocess.Popen(
-                [binary, "--data-dir", Path(folder) / "data", "--cores", "1", *ports],
-                stdout=subprocess.PIPE,
-                stderr=errors,
-                text=True,
-                preexec_fn=lambda: os.sched_setaffinity(0, cores[:1]),
-            )
-        try:
-            line = broker.stdout.readline()
-            if not line:
-                sys.exit(f"{binary} did not start:\n{log.read_text()}")
+        with running(binary, folder, cores[:1]) as (broker, address):
             started = cpu_seconds(broker)
-            command = [chosen.bench, "--brokers", line.split()[1], "--client-cores", f"{cores[-1]},"]
+            command = [chosen.bench, "--brokers", address, "--client-cores", f"{cores[-1]},"]
             command += ["--format", "json", "--duration", str(chosen.seconds), *flags.split()]
             run = subprocess.run(command, capture_output=True, text=True)
             if run.returncode:
                 sys.exit(f"corelog-bench {flags} failed against {binary}:\n{run.stderr}{run.stdout}")
             cpu = cpu_seconds(broker) - started
-        finally:
-            broker.kill()
-            broker.wait()
     os.sync()
     report = json.loads(run.stdout)
     short = lambda figure: figure["what"].split(",")[0]
@@ -84,6 +121,7 @@ def main():
     arguments.add_argument("--rounds", type=int, default=9)
     arguments.add_argument("--seconds", type=int, default=3, help="of one load on one build, at least 3")
     arguments.add_argument("--folder", type=Path, default=Path("."))
+    arguments.add_argument("--only", choices=["starts", "loads"])
     chosen = arguments.parse_args()
     for program in (chosen.before, chosen.after, chosen.bench):
         if not (program.is_file() and os.access(program, os.X_OK)):
@@ -94,14 +132,19 @@ def main():
     rows = defaultdict(lambda: ([], []))
     for number in range(chosen.rounds):
         print(f"round {number + 1} of {chosen.rounds}", file=sys.stderr)
-        for load, flags in LOADS.items():
-            for side in (number % 2, 1 - number % 2):
+        sides = (number % 2, 1 - number % 2)
+        for side in sides if chosen.only != "loads" else ():
+            for name, value in measure_starts(chosen, builds[side]).items():
+                rows[name][side].append(value)
+        for load, flags in LOADS.items() if chosen.only != "starts" else ():
+            for side in sides:
                 for (what, unit), value in measure(chosen, builds[side], flags).items():
                     rows[f"{what}, {load}", unit][side].append(value)
     print("| work | unit | before | after | after / before |\n|---|---|---|---|---|")
     for (work, unit), (before, after) in rows.items():
-        ratios = [100 * new / old for old, new in zip(before, after)]
-        ratio = f"{statistics.median(ratios):.1f} ({min(ratios):.0f} to {max(ratios):.0f}) %"
+        # A broker that is idle may take no time at all.
+        ratios = [100 * new / old for old, new in zip(before, after) if old]
+        ratio = f"{statistics.median(ratios):.1f} ({min(ratios):.0f} to {max(ratios):.0f}) %" if ratios else ""
         print(f"| {work} | {unit} | {statistics.median(before):,.0f} | {statistics.median(after):,.0f} | {ratio} |")
 
 

@@ -10,74 +10,66 @@
 //! 3. **The listening sockets are bound,** so that a port in use is an error of the start and the
 //!    metadata can name the port. Nobody is accepted yet.
 //! 4. **The control thread serves** `/metrics` and `/health`, which tells how far the start has come.
-//! 5. **The shards' executors start.** Each opens the folder and makes its buffers.
-//! 6. **Shard 0 reads the metadata** and registers this start durably, which raises the leader
-//!    epoch of every partition the broker leads: a leader's epoch must be on disk before its
-//!    first append.
+//! 5. **The executors start,** the shards' and the metadata thread's. From here on other nodes are
+//!    answered.
+//! 6. **The metadata thread reads the metadata.** An empty folder founds a cluster, or joins one.
 //! 7. **Shard 0 replays all journals,** whatever the number of shards that wrote them. The
 //!    metadata comes first, because it says which topic ids were deleted. What another broker wrote and
 //!    somebody put into `import/` joins the partitions here.
-//! 8. **Every shard starts its log and opens its partitions.**
-//! 9. **When the last shard is ready, the broker serves:** connections, then `ports.json`, whose
-//!    presence means that all of this is done.
+//! 8. **Every shard starts its log and opens its partitions.** It leads none of them yet.
+//! 9. **The broker registers this start,** and is unfenced when its shards have applied that. This
+//!    raises the leader epoch of every partition that it leads: a leader's epoch must be committed before
+//!    its first append. A broker that is alone does this before step 7.
+//! 10. **The broker serves:** clients, then `ports.json`, whose presence means that all of this is done.
+//!
+//! A dedicated controller has no shards, and serves after step 6.
 //!
 //! # Stop
 //! Every shard finishes a step before any begins the next, because a connection on one shard uses
 //! partitions of another.
 //! 1. **Connections.** No more are accepted; those there are told, their requests answered,
-//!    and closed. From here on nobody asks for anything.
+//!    and closed. From here on no client asks for anything.
 //! 2. **Logs.** Partitions are closed, logs written out, synced, cut to their length and
 //!    checkpointed: the next start has nothing to replay.
-//! 3. **The metadata log and the executors.** The controller ends last: until then a shard may
-//!    still follow it.
+//! 3. **The metadata thread,** on which a shard may wait until now, **and the shards' executors.** The
+//!    controller finds this broker gone, and fences it.
 //! 4. **The control thread,** which has shown the stop in `/health` until now, `ports.json`, and
 //!    the lock on the folder.
 
 #[cfg(test)]
 mod exactly_once;
 mod import;
+mod metadata_thread;
+mod node;
+mod pulses;
 mod recovery_time;
 mod resources;
 mod shard_thread;
+mod threads;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::path::Path;
+use std::sync::Arc;
 
 use corelog_protocol::ShardId;
 
 use crate::config::{BrokerConfig, ConfigError, ListenAddress};
 use crate::control::{AskShards, Control};
-use crate::controller::BrokerStart;
 use crate::data_dir::{DataDir, DataDirError, Ports};
 use crate::listener::kafka::Nodes;
-use crate::metadata::{BrokerDefaults, MetadataImage};
-use crate::metrics::{ShardFigures, ShardSnapshot};
+use crate::metadata::Incarnation;
+use crate::metrics::{ClusterSnapshot, ShardFigures, ShardSnapshot};
 use crate::runtime::{
-    ExecutorOptions, Finding, ListeningSocket, Mesh, MeshFull, MeshPort, MeshSender, Progress,
-    Severity, ShardThread, latest, launch_shard, probe_machine, raise_open_files_limit, remote,
+    Finding, ListeningSocket, MeshSender, Progress, Severity, probe_machine,
+    raise_open_files_limit, remote,
 };
-use crate::shard::{ShardMessage, StopPhase, StopReport};
+use crate::shard::{ShardMessage, metadata_seat};
+use node::Parts;
 pub use resources::ResourceError;
-use resources::{Files, Resources};
+use resources::Resources;
 pub use shard_thread::ShardError;
-use shard_thread::{FirstShard, Role, ShardSetup, Started};
-
-/// Messages that all queues of the mesh hold together, for each participant. A queue's memory is
-/// allocated at the start, and there are as many as pairs of participants; what does not fit
-/// waits in the queue of its sender.
-const MESH_MESSAGES_PER_PARTICIPANT: usize = 4096;
-/// The shortest queue that still lets a sender run ahead of its receiver.
-const SHORTEST_MESH_QUEUE: usize = 16;
-
-/// A start that takes longer than this says in the log how far it has come, again and again.
-const START_REPORT_INTERVAL: Duration = Duration::from_secs(3);
-/// A step of the stop that takes longer than this is reported, again and again.
-const STOP_REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// The pause before a step of the stop is handed again to a shard whose queue was full.
-const MESH_RETRY: Duration = Duration::from_millis(1);
+use threads::Threads;
 
 /// A broker that serves. Dropped, it stops cleanly.
 ///
@@ -100,8 +92,7 @@ pub struct Addresses {
 }
 
 struct Running {
-    shards: Vec<ShardThread<()>>,
-    mesh: MeshSender<ShardMessage>,
+    threads: Threads,
     control: Control,
     data_dir: DataDir,
 }
@@ -135,18 +126,34 @@ pub enum StartError {
 pub struct StopError(Vec<String>);
 
 impl Broker {
-    /// Starts a broker and returns when it serves.
-    pub fn start(mut config: BrokerConfig) -> Result<Self, StartError> {
+    /// Starts a broker and returns when it serves. In a cluster that waits for the other nodes, however long
+    /// they take: start each on a thread of its own.
+    pub fn start(config: BrokerConfig) -> Result<Self, StartError> {
+        let started = Self::start_unless(config, || false)?;
+        Ok(started.expect("nobody gave the start up"))
+    }
+
+    /// As [`Broker::start`], but while it waits for other nodes it asks `is_unwanted` now and then. Once that is
+    /// true it stops what it has started, and returns `None`.
+    pub fn start_unless(
+        mut config: BrokerConfig,
+        is_unwanted: impl Fn() -> bool,
+    ) -> Result<Option<Self>, StartError> {
         config.validate()?;
-        let Resources { cpus, files } = Resources::of_this_machine(&mut config)?;
+        let Resources { mut cpus, files } = Resources::of_this_machine(&mut config)?;
+        if !config.is_broker() {
+            cpus.clear();
+        }
         let shards = u16::try_from(cpus.len()).expect("`cores` allows 1024 at most");
         let data_dir = DataDir::open(&config)?;
-        config.journal_file_bytes = data_dir.fit_journals(&config, shards)?;
-        let (journal_files, series_max) = (config.journal_files, config.metrics_series_max);
+        if shards > 0 {
+            config.journal_file_bytes = data_dir.fit_journals(&config, shards)?;
+        }
         probe(data_dir.path())?;
         let native = bind(&config.listen, ListeningSocket::bind)?;
         let kafka = bind_kafka(&config, shards)?;
-        let kafka_ports: Vec<_> = kafka.iter().map(|(_, address)| address.port()).collect();
+        let peer = config.peer_listen.as_ref();
+        let peer = peer.map(|address| bind(address, ListeningSocket::bind));
         let http = bind(&config.http_listen, TcpListener::bind)?;
         let addresses = Addresses {
             native: native.local_addr().map_err(listen_error(&config.listen))?,
@@ -156,64 +163,66 @@ impl Broker {
                 .map_err(listen_error(&config.http_listen))?,
         };
 
-        // The control thread takes part in the mesh behind the shards.
-        let participants = usize::from(shards) + 1;
-        let mut ports = Mesh::new(participants, mesh_queue(participants, &config));
-        let control_port = ports.pop().expect("the control thread has a port");
-        let mesh = control_port.sender();
-        let progress = Progress::default();
+        let (config, progress) = (Arc::new(config), Progress::default());
         progress.begin("starting the shards", 0);
+        let named = Some(data_dir.cluster_id()).filter(|id| !id.is_empty());
         let parts = Parts {
-            start: BrokerStart {
-                id: config.broker_id,
-                host: config.advertised_host().to_owned(),
-                port: config.advertised_port(addresses.native.port()),
-                shards,
-            },
-            kafka: Kafka {
-                nodes: Arc::new(Nodes::new(&config, &kafka_ports)),
-                sockets: kafka.into_iter().map(|(socket, _)| socket).collect(),
-            },
-            config: Arc::new(config),
+            config: Arc::clone(&config),
+            shards,
             files,
-            cluster_id: data_dir.cluster_id().to_owned(),
-            path: data_dir.path().to_owned(),
+            data_dir: data_dir.path().to_owned(),
+            directory: data_dir.directory(),
+            cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),
+            incarnation: Incarnation::draw(),
             native,
-            ports,
+            kafka: kafka.into_iter().map(|(socket, _)| socket).collect(),
+            peer: peer.transpose()?,
             progress: progress.clone(),
         };
-        let ask = ByMesh(mesh.clone());
+        let node = parts.assemble().map_err(listen_error(&config.listen))?;
+        let ask = ByMesh {
+            mesh: node.conductor.mesh(),
+            metadata_seat: metadata_seat(shards),
+        };
+        let series_max = config.metrics_series_max;
         let control = Control::start(http, shards.into(), series_max, progress.clone(), ask);
         let control = control.map_err(StartError::Control)?;
         tracing::info!(
             "starting: http://{}/health tells how far it is",
             addresses.http
         );
-        let (shards, serve) = start_shards(parts, cpus, &mesh)?;
-        let running = Running {
-            shards,
-            mesh,
+        let mut running = Running {
+            threads: Threads::launch(node, &config, data_dir.path(), cpus)?,
             control,
             data_dir,
         };
-        let shards = running.shards.len();
-        if let Err(error) = running.data_dir.remove_unused(shards, journal_files) {
+        match running.threads.start(&progress, is_unwanted) {
+            Ok(true) => {}
+            not_started => {
+                running.abandon();
+                return not_started.map(|_| None);
+            }
+        }
+        let data_dir = &running.data_dir;
+        if shards > 0
+            && let Err(error) = data_dir.remove_unused(shards.into(), config.journal_files)
+        {
             tracing::warn!("files of shards that are not used any more stay: {error}");
         }
         progress.end();
-        let _ = serve.send(());
         let ports = Ports {
             native: addresses.native,
             kafka: addresses.kafka,
             http: addresses.http,
         };
-        if let Err(error) = running.data_dir.write_ports(&ports) {
-            return Err(running.abandon(StartError::DataDir(error)));
+        if let Err(error) = data_dir.write_ports(&ports) {
+            running.abandon();
+            return Err(error.into());
         }
-        Ok(Self {
+        Ok(Some(Self {
             addresses,
             running: Some(running),
-        })
+        }))
     }
 
     /// The settings that a start on this machine would take: those that nobody set may be lower where
@@ -249,24 +258,27 @@ impl Drop for Broker {
     }
 }
 
-/// How the control thread reaches the shards.
-struct ByMesh(MeshSender<ShardMessage>);
+/// How the control thread reaches the others.
+struct ByMesh {
+    mesh: MeshSender<ShardMessage>,
+    metadata_seat: usize,
+}
 
 impl ByMesh {
     fn ask<T: Send>(
         &self,
-        shard: ShardId,
+        seat: usize,
         question: impl FnOnce(remote::ReplySender<T>) -> ShardMessage,
     ) -> Option<remote::ReplyReceiver<T>> {
         let (reply, answer) = remote::channel();
-        let asked = self.0.try_send(shard.get().into(), question(reply));
+        let asked = self.mesh.try_send(seat, question(reply));
         asked.is_ok().then_some(answer)
     }
 }
 
 impl AskShards for ByMesh {
     fn snapshot(&self, shard: ShardId) -> Option<remote::ReplyReceiver<ShardSnapshot>> {
-        self.ask(shard, |reply| ShardMessage::Snapshot { reply })
+        self.ask(shard.get().into(), |reply| ShardMessage::Snapshot { reply })
     }
 
     fn figures(
@@ -274,127 +286,19 @@ impl AskShards for ByMesh {
         shard: ShardId,
         offsets_max: usize,
     ) -> Option<remote::ReplyReceiver<ShardFigures>> {
-        self.ask(shard, |reply| ShardMessage::Figures { offsets_max, reply })
+        let question = |reply| ShardMessage::Figures { offsets_max, reply };
+        self.ask(shard.get().into(), question)
     }
-}
 
-/// A serving shard's thread.
-type Threads = Vec<ShardThread<()>>;
-
-/// What the shards are made of.
-struct Parts {
-    config: Arc<BrokerConfig>,
-    files: Files,
-    cluster_id: String,
-    path: PathBuf,
-    start: BrokerStart,
-    native: ListeningSocket,
-    kafka: Kafka,
-    /// One for each shard.
-    ports: Vec<MeshPort<ShardMessage>>,
-    progress: Progress,
-}
-
-/// What is to speak Kafka's protocol.
-struct Kafka {
-    nodes: Arc<Nodes>,
-    /// One for each of this broker's nodes; none if the protocol is not served.
-    sockets: Vec<ListeningSocket>,
-}
-
-/// Starts every shard and waits until all are ready. The sender lets shard 0 accept connections.
-fn start_shards(
-    parts: Parts,
-    cpus: Vec<Option<usize>>,
-    mesh: &MeshSender<ShardMessage>,
-) -> Result<(Threads, remote::ReplySender<()>), StartError> {
-    let shards = parts.start.shards;
-    let defaults = BrokerDefaults::from(&*parts.config);
-    let (publisher, images) = latest::channel(Arc::new(MetadataImage::empty(defaults)));
-    let (serve, may_serve) = remote::channel();
-    let (others, mut founds): (Vec<_>, Vec<_>) = (1..shards).map(|_| remote::channel()).unzip();
-    let mut first = Some(FirstShard {
-        cluster_id: parts.cluster_id,
-        start: parts.start,
-        publisher,
-        others,
-        native: parts.native,
-        kafka: parts.kafka.sockets,
-        serve: may_serve,
-    });
-    let (started, starts) = mpsc::channel();
-    let mut begins = Vec::new();
-    let mut threads = Vec::new();
-    for ((mesh, cpu), id) in parts.ports.into_iter().zip(cpus).zip(0..) {
-        let id = ShardId::new(id);
-        let role = match first.take() {
-            Some(first) => Role::First(Box::new(first)),
-            None => Role::Other(founds.pop().expect("one for each other shard")),
-        };
-        let (begin, may_begin) = remote::channel();
-        let setup = ShardSetup {
-            id,
-            shards,
-            config: Arc::clone(&parts.config),
-            files: parts.files,
-            data_dir: parts.path.clone(),
-            mesh,
-            images: images.clone(),
-            kafka_nodes: Arc::clone(&parts.kafka.nodes),
-            progress: parts.progress.clone(),
-            role,
-            begin: may_begin,
-            started: started.clone(),
-        };
-        // When this fails, the shards before it find that nobody lets them begin, and end.
-        let thread = launch_shard(executor_options(&parts.config, id, cpu), move || {
-            shard_thread::run(setup)
-        })
-        .map_err(|source| StartError::Executor { shard: id, source })?;
-        threads.push(thread);
-        begins.push(begin);
-    }
-    drop(started);
-    for begin in begins {
-        let _ = begin.send(());
-    }
-    // Every shard sends one message, then drops its sender; so does one that panics.
-    let mut ready = Vec::new();
-    let mut failed = None;
-    loop {
-        let Started { shard, result } = match starts.recv_timeout(START_REPORT_INTERVAL) {
-            Ok(started) => started,
-            Err(mpsc::RecvTimeoutError::Timeout) => {
-                tracing::info!("still starting: {}", parts.progress);
-                continue;
-            }
-            Err(mpsc::RecvTimeoutError::Disconnected) => break,
-        };
-        match result {
-            Ok(()) => ready.push(shard),
-            // The others' failures follow from the first one's.
-            Err(ShardError::FirstShardFailed) => {}
-            Err(source) => {
-                failed.get_or_insert(StartError::Shard { shard, source });
-            }
-        }
-    }
-    if failed.is_none() && ready.len() < usize::from(shards) {
-        failed = Some(StartError::ShardEnded);
-    }
-    match failed {
-        None => Ok((threads, serve)),
-        Some(error) => {
-            drop(stop_shards(threads, &ready, mesh));
-            Err(error)
-        }
+    fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {
+        let question = |reply| ShardMessage::ClusterSnapshot { reply };
+        self.ask(self.metadata_seat, question)
     }
 }
 
 impl Running {
     fn stop(self) -> Result<(), StopError> {
-        let ready: Vec<ShardId> = (0..).map(ShardId::new).take(self.shards.len()).collect();
-        let mut errors = stop_shards(self.shards, &ready, &self.mesh);
+        let mut errors = self.threads.stop();
         self.control.stop();
         if let Err(error) = self.data_dir.close() {
             errors.push(error.to_string());
@@ -406,66 +310,12 @@ impl Running {
         }
     }
 
-    /// Stops what had started before `error`, which is the one to tell.
-    fn abandon(self, error: StartError) -> StartError {
+    /// Stops what has started of a start that comes to nothing. Why it does is the error to tell, not this one.
+    fn abandon(self) {
         if let Err(stop) = self.stop() {
             tracing::error!("{stop}");
         }
-        error
     }
-}
-
-/// Takes the shards that are `ready` through every step, then waits for all threads to end.
-/// Returns what went wrong.
-fn stop_shards(
-    threads: Threads,
-    ready: &[ShardId],
-    mesh: &MeshSender<ShardMessage>,
-) -> Vec<String> {
-    let mut errors = Vec::new();
-    for phase in [StopPhase::Connections, StopPhase::Logs, StopPhase::Exit] {
-        let (done, reports) = mpsc::channel();
-        for shard in ready {
-            let done = done.clone();
-            let mut stop = ShardMessage::Stop { phase, done };
-            // The queue is full only for as long as the shard has not come to it.
-            while let Err(MeshFull(back)) = mesh.try_send(usize::from(shard.get()), stop) {
-                stop = back;
-                std::thread::sleep(MESH_RETRY);
-            }
-        }
-        drop(done);
-        errors.extend(finish_phase(phase, ready.len(), &reports));
-    }
-    for thread in threads {
-        if let Err(error) = thread.join() {
-            errors.push(error.to_string());
-        }
-    }
-    errors
-}
-
-/// Waits until every shard has reported, or has ended without.
-fn finish_phase(
-    phase: StopPhase,
-    shards: usize,
-    reports: &mpsc::Receiver<StopReport>,
-) -> Vec<String> {
-    let mut errors = Vec::new();
-    let mut waiting = shards;
-    while waiting > 0 {
-        match reports.recv_timeout(STOP_REPORT_INTERVAL) {
-            Ok(StopReport { shard, error }) => {
-                waiting -= 1;
-                errors.extend(error.map(|error| format!("shard {shard}: {error}")));
-            }
-            Err(mpsc::RecvTimeoutError::Timeout) => {
-                tracing::warn!(?phase, waiting, "shards are still stopping");
-            }
-            Err(mpsc::RecvTimeoutError::Disconnected) => break,
-        }
-    }
-    errors
 }
 
 fn probe(data_dir: &Path) -> Result<(), StartError> {
@@ -505,7 +355,7 @@ fn bind_kafka(
     config: &BrokerConfig,
     shards: u16,
 ) -> Result<Vec<(ListeningSocket, SocketAddr)>, StartError> {
-    let Some(first) = &config.kafka_listen else {
+    let Some(first) = config.kafka_listen.as_ref().filter(|_| shards > 0) else {
         return Ok(Vec::new());
     };
     let nth = |port: u16, number: u16| {
@@ -533,20 +383,4 @@ fn bind_kafka(
 fn listen_error(address: &ListenAddress) -> impl FnOnce(io::Error) -> StartError {
     let address = address.to_string();
     |source| StartError::Listen { address, source }
-}
-
-fn mesh_queue(participants: usize, config: &BrokerConfig) -> usize {
-    (MESH_MESSAGES_PER_PARTICIPANT / participants)
-        .max(SHORTEST_MESH_QUEUE)
-        .min(config.shard_mesh_messages)
-}
-
-fn executor_options(config: &BrokerConfig, id: ShardId, cpu: Option<usize>) -> ExecutorOptions {
-    ExecutorOptions {
-        name: format!("shard-{id}"),
-        cpu,
-        io_memory: config.shard_io_memory_bytes.as_usize(),
-        spin_before_park: config.shard_spin,
-        ring_depth: config.shard_ring_entries,
-    }
 }

@@ -52,7 +52,10 @@ fn run(config: BrokerConfig) -> Result<()> {
 
     // Before the start, so that a signal that arrives during it is not lost.
     let stop = listen_for_signals()?;
-    let broker = Broker::start(config)?;
+    let Some(broker) = Broker::start_unless(config, || stop.try_recv().is_ok())? else {
+        tracing::info!("stopped before the cluster was there");
+        return Ok(());
+    };
     let addresses = broker.addresses();
     let kafka = addresses.kafka.map(|kafka| format!("kafka {kafka}\n"));
     // A reader that is gone is no reason to stop.

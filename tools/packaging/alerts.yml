@@ -22,6 +22,16 @@ groups:
         for: 5m
         annotations:
           summary: The files of a partition cannot be trusted or opened. The broker's log names the command that helps.
+      - alert: CorelogNoController
+        expr: sum by (job) (corelog_controller_active) == 0
+        for: 1m
+        annotations:
+          summary: Most voters do not run or do not reach each other, so the cluster cannot change. /health names them.
+      - alert: CorelogPartitionsOffline
+        expr: max by (job) (corelog_offline_partitions) > 0
+        for: 1m
+        annotations:
+          summary: Partitions have no leader. `corelog cluster describe` names the brokers that hold them.
       - alert: CorelogDiskFull
         expr: max by (instance) (corelog_disk_full) > 0
         annotations:

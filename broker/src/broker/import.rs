@@ -20,16 +20,14 @@ use corelog_protocol::{PartitionIndex, TopicId};
 
 use self::kafka_metadata::{KafkaMetadata, METADATA};
 use self::leftovers::{is_kafkas, warn_of_others};
-use crate::controller::{
-    MetadataError, MetadataStore, NewTopic, Rules, check_name, create_topics_at_start,
-};
+use crate::controller::{Command, Controller, NewTopic, Outcome, check_name};
 use crate::data_dir::IMPORT;
 use crate::log::{
     DATA_FOLDER, LOG_START_CHECKPOINT, LogStarts, PARTITION_METADATA, Recovered, TopicPartition,
     encode_log_start, owner_named_in, read_log_starts,
 };
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::runtime::{Behind, Storage, is_full};
+use crate::runtime::{Behind, Storage};
 use crate::shard::OffsetsTopicOptions;
 
 const LARGEST_METADATA: usize = 4096;
@@ -124,11 +122,10 @@ impl Import {
     pub(super) async fn make_topics(
         &mut self,
         storage: &Storage,
-        store: &mut MetadataStore,
-        rules: &Rules,
+        controller: &Controller,
         offsets_topic: &OffsetsTopicOptions,
-    ) -> Result<(), MetadataError> {
-        let image = store.image();
+    ) {
+        let image = controller.image();
         let found = self.topics.keys();
         let new: Vec<String> = found
             .filter(|topic| image.topic(topic).is_none())
@@ -154,20 +151,32 @@ impl Import {
             });
         }
         if topics.is_empty() {
-            return Ok(());
+            return;
         }
-        match create_topics_at_start(store, rules, topics).await {
-            Ok(refused) => {
-                for error in refused {
+        let command = Command::CreateTopics {
+            topics,
+            validate_only: false,
+        };
+        match controller.execute_alone(command).await {
+            Ok(Outcome::CreateTopics(topics)) => {
+                for error in topics.into_iter().filter_map(Result::err) {
                     tracing::error!(%error, "a topic stays in `import`");
                 }
-                Ok(())
             }
-            Err(MetadataError::Io(error)) if is_full(&error) => {
+            Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
+            Err(error) => {
                 tracing::error!(%error, "what is in `import` stays there until the next start");
-                Ok(())
             }
-            Err(error) => Err(error),
+        }
+    }
+
+    /// In a cluster the controller would place the partitions on brokers that do not have their folders.
+    pub(super) fn leave(&mut self) {
+        if !std::mem::take(&mut self.topics).is_empty() {
+            tracing::error!(
+                "what is in `import` stays there: only a broker that is alone takes partitions over. Start one \
+                 without `cluster.nodes`, and let the others join it afterwards"
+            );
         }
     }
 

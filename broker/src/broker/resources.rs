@@ -25,9 +25,11 @@ use crate::runtime::{
 
 /// A shard's executor: its rings and what wakes it up.
 const EXECUTOR_FILES: u64 = 8;
-/// What the process opens beside shards, sockets and clients: the control thread's, and the kernel's own
-/// files when they are read.
-const PROCESS_FILES: u64 = 16;
+/// What the process opens beside shards, sockets and clients: the control thread's, the metadata thread's,
+/// and the kernel's own files when they are read.
+const PROCESS_FILES: u64 = 16 + EXECUTOR_FILES;
+/// Other nodes, which seldom need all that they could, are given one file in so many at most.
+const PEERS_SHARE: u64 = 8;
 /// Of the files that are left, one in so many is for segments.
 const SEGMENT_SHARE: u64 = 4;
 /// Segments of a shard: what it can work with, and what gains nothing more.
@@ -168,6 +170,16 @@ impl Resources {
 }
 
 impl Files {
+    /// For a simulated machine, which counts none.
+    #[cfg(test)]
+    pub(super) fn plenty() -> Self {
+        Self {
+            segments: LEAST_SEGMENTS,
+            connections: usize::MAX,
+            limit: u64::MAX,
+        }
+    }
+
     fn share_out(
         machine: &Machine,
         config: &BrokerConfig,
@@ -182,8 +194,12 @@ impl Files {
             Some(_) => Nodes::count(config, u16::try_from(shards).unwrap_or(u16::MAX)),
             None => 0,
         };
+        // Between this node and each other one that it lists: to and from every shard, and the metadata thread.
+        let of_peers = (2 * config.cluster_nodes.len() * (shards * shards + 2)) as u64;
+        let of_peers = of_peers.min(limit / PEERS_SHARE) + u64::from(config.peer_listen.is_some());
         let others = |limit| {
-            let sockets = 2 + u64::from(kafka_nodes) + most_http_connections(limit) as u64;
+            let sockets =
+                2 + u64::from(kafka_nodes) + of_peers + most_http_connections(limit) as u64;
             machine.open_files + PROCESS_FILES + sockets
         };
         let clients = (LEAST_CONNECTIONS + refused_politely(LEAST_CONNECTIONS)) as u64;

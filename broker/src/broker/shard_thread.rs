@@ -3,36 +3,34 @@
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ShardId};
 use futures_util::future::{join, join_all};
 
-use super::import::Import;
+use super::metadata_thread::Known;
 use super::recovery_time::flush_pace;
 use super::resources::Files;
 use crate::config::BrokerConfig;
-use crate::controller::{
-    BrokerStart, Command, ControllerHandle, MetadataError, MetadataStore, Rules,
-};
+use crate::controller::MetadataError;
 use crate::group::coordinator::CoordinatorConfig;
 use crate::listener::kafka::{KafkaListener, Nodes};
 use crate::listener::native::NativeListener;
-use crate::listener::{ListenerOptions, ReceiveBudget};
+use crate::listener::{Entrance, ListenerOptions, ReceiveBudget};
 use crate::log::{
     CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions, Recovered,
     RecoveryError, ShardLog, TopicPartition, recover_telling, remove_deleted_topics,
 };
-use crate::metadata::{BrokerDefaults, MetadataImage};
+use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
-use crate::runtime::latest::{Publisher, Subscriber};
+use crate::peer::{Arrivals, Door};
+use crate::runtime::latest::Subscriber;
 use crate::runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
 };
 use crate::shard::{
-    ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopReport,
-    StopRequest,
+    ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopRequest,
 };
 
 /// The part of a shard's memory that its readers may hold: one byte in so many.
@@ -45,16 +43,17 @@ pub(super) struct ShardSetup {
     pub(super) id: ShardId,
     pub(super) shards: u16,
     pub(super) config: Arc<BrokerConfig>,
+    pub(super) incarnation: Incarnation,
     pub(super) files: Files,
     pub(super) data_dir: PathBuf,
     pub(super) mesh: MeshPort<ShardMessage>,
+    /// Connections of other brokers.
+    pub(super) arrivals: Arrivals,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) progress: Progress,
     pub(super) role: Role,
-    /// Answered when all executors stand; dropped when one does not.
-    pub(super) begin: remote::ReplyReceiver<()>,
-    pub(super) started: mpsc::Sender<Started>,
+    pub(super) started: remote::ReplySender<Result<(), ShardError>>,
 }
 
 /// A start that reads the journals for longer says how to shorten that.
@@ -65,16 +64,19 @@ pub(super) enum Role {
     Other(remote::ReplyReceiver<Arc<Found>>),
 }
 
-/// What only shard 0 does: metadata, recovery, and accepting connections.
+/// What only shard 0 does: recovery, and accepting connections.
 pub(super) struct FirstShard {
-    pub(super) cluster_id: String,
-    pub(super) start: BrokerStart,
-    pub(super) publisher: Publisher<MetadataImage>,
+    pub(super) known: remote::ReplyReceiver<Known>,
+    /// Nothing is left on the disk of the topics deleted at or below this metadata offset: no
+    /// journal that counts names them, and their folders are gone. Ids of topics deleted later are kept until
+    /// the next start: files of this run's journals hold their entries until they are written again.
+    pub(super) deletions_finished: remote::ReplySender<Option<i64>>,
     pub(super) others: Vec<remote::ReplySender<Arc<Found>>>,
+    pub(super) door: Door,
     pub(super) native: ListeningSocket,
     /// One for each of the broker's nodes.
     pub(super) kafka: Vec<ListeningSocket>,
-    /// Answered when every shard is ready.
+    /// Answered when the broker serves.
     pub(super) serve: remote::ReplyReceiver<()>,
 }
 
@@ -83,12 +85,6 @@ pub(super) struct Found {
     image: Arc<MetadataImage>,
     recovered: Recovered,
     flush_pace: Arc<FlushPace>,
-}
-
-/// The one message of each shard about its start.
-pub(super) struct Started {
-    pub(super) shard: ShardId,
-    pub(super) result: Result<(), ShardError>,
 }
 
 /// Why a shard did not start.
@@ -108,34 +104,30 @@ pub enum ShardError {
     FirstShardFailed,
 }
 
-pub(super) async fn run(setup: ShardSetup) {
+pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     let ShardSetup {
         id,
         shards,
         config,
+        incarnation,
         files,
         data_dir,
         mesh,
+        arrivals,
         images,
         kafka_nodes,
         progress,
         role,
-        begin,
         started,
     } = setup;
-    if begin.await.is_err() {
-        return;
-    }
     let mut options = ListenerOptions::from(&*config);
     files.bound(&mut options);
     let start = async {
-        let storage = Storage::real(data_dir.clone())
-            .await
-            .map_err(ShardError::Storage)?;
+        let storage = storage.map_err(ShardError::Storage)?;
         let metrics = Rc::<ShardMetrics>::default();
         let (found, first) = match role {
             Role::First(first) => {
-                let begun = begin_broker(&storage, &config, shards, *first, &progress);
+                let begun = begin_broker(&storage, &config, &options, shards, *first, &progress);
                 let (found, first) = begun.await?;
                 (found, Some(first))
             }
@@ -162,7 +154,7 @@ pub(super) async fn run(setup: ShardSetup) {
             id,
             shards,
             broker_id: config.broker_id,
-            incarnation: found.image.brokers[&config.broker_id].incarnation,
+            incarnation,
             mesh,
             log,
             pool,
@@ -185,12 +177,12 @@ pub(super) async fn run(setup: ShardSetup) {
         Ok(running) => running,
         Err(error) => {
             // Nobody listens any more when another shard failed first.
-            let result = Err(error);
-            let _ = started.send(Started { shard: id, result });
+            let _ = started.send(Err(error));
             return;
         }
     };
     let mut stops = shard.serve();
+    drop(arrivals);
     shard.follow(images);
     if config.log_cleaner_enable {
         shard.compact_logs(config.log_cleaner_backoff);
@@ -207,19 +199,15 @@ pub(super) async fn run(setup: ShardSetup) {
         ),
         kafka: KafkaListener::start(router, options, config, budget, kafka_nodes),
     };
-    let controller = first.map(|first| {
-        shard.host_controller(first.controller.clone());
-        let sockets = (first.native, first.kafka);
+    // It is open to other nodes until the thread ends.
+    let _entrance = first.map(|first| {
+        let entrance = Rc::new(first.entrance);
+        let sockets = (Rc::clone(&entrance), first.kafka);
         spawn(serve_clients(first.serve, sockets, listeners.clone())).detach();
-        if let Some(offset) = first.deletions_finished {
-            spawn(forget_deleted_topics(first.controller.clone(), offset)).detach();
-        }
-        first.controller
+        entrance
     });
     shard.raise_leader_epochs();
-    let result = Ok(());
-    let _ = started.send(Started { shard: id, result });
-    drop(started);
+    let _ = started.send(Ok(()));
 
     while let Some(StopRequest { phase, done }) = stops.recv().await {
         let stopped = match phase {
@@ -227,17 +215,13 @@ pub(super) async fn run(setup: ShardSetup) {
                 join(listeners.native.stop(), listeners.kafka.stop()).await;
                 Ok(())
             }
-            StopPhase::Logs => shard.close_logs().await.map_err(ShardError::Log),
-            StopPhase::Exit => match &controller {
-                Some(controller) => controller.close().await.map_err(ShardError::Metadata),
-                None => Ok(()),
-            },
+            StopPhase::Logs => shard.close_logs().await,
+            StopPhase::Exit => {
+                shard.end();
+                Ok(())
+            }
         };
-        if phase == StopPhase::Exit {
-            shard.end();
-        }
-        let error = stopped.err().map(|error| error.to_string());
-        let _ = done.send(StopReport { shard: id, error });
+        let _ = done.send(stopped.map_err(|error| error.to_string()));
         if phase == StopPhase::Exit {
             return;
         }
@@ -246,38 +230,25 @@ pub(super) async fn run(setup: ShardSetup) {
 
 /// What is left for shard 0 to do once it has found out what there is.
 struct Begun {
-    controller: ControllerHandle,
-    native: ListeningSocket,
+    entrance: Entrance,
     kafka: Vec<ListeningSocket>,
     serve: remote::ReplyReceiver<()>,
-    /// Nothing is left on the disk of the topics deleted at or below this metadata offset: no
-    /// journal that counts names them, and their folders are gone.
-    deletions_finished: Option<i64>,
 }
 
-/// Reads the metadata, registers this start, replays the journals, and tells the other shards.
+/// Lets other nodes in, waits for the metadata, replays the journals, and tells the other shards.
 async fn begin_broker(
     storage: &Storage,
     config: &BrokerConfig,
+    options: &ListenerOptions,
     shards: u16,
     first: FirstShard,
     progress: &Progress,
 ) -> Result<(Arc<Found>, Begun), ShardError> {
-    progress.begin("reading the metadata", 0);
-    let mut store = MetadataStore::open(
-        storage.clone(),
-        &first.cluster_id,
-        BrokerDefaults::from(config),
-        config.metadata_snapshot_interval_bytes,
-    )
-    .await?;
-    store.start_broker(first.start).await?;
-    let mut import = Import::find(storage).await.map_err(ShardError::Import)?;
-    let offsets_topic = OffsetsTopicOptions::from(config);
-    import
-        .make_topics(storage, &mut store, &Rules::from(config), &offsets_topic)
-        .await?;
-    let image = store.image();
+    let native = first.native.into_listener().map_err(ShardError::Storage)?;
+    let entrance = Entrance::open(native, first.door, options);
+    let known = first.known.await;
+    let Known { image, import } = known.map_err(|_| ShardError::FirstShardFailed)?;
+    progress.begin("reading the journals", 0);
     let topics = known_topics(&image, config.broker_id);
     let began = now();
     let recovered = recover_telling(storage, &topics, progress).await?;
@@ -299,6 +270,7 @@ async fn begin_broker(
             None
         }
     };
+    let _ = first.deletions_finished.send(deletions_finished);
     let moved = import.move_folders(storage, &image, &recovered).await;
     moved.map_err(ShardError::Import)?;
     progress.begin("opening partitions", topics.partitions.len());
@@ -311,16 +283,10 @@ async fn begin_broker(
         // A shard that failed meanwhile has told the broker itself.
         let _ = other.send(Arc::clone(&found));
     }
-    let publisher = first.publisher;
-    let controller = ControllerHandle::start(store, Rules::from(config), shards, move |image| {
-        publisher.publish(image);
-    });
     let begun = Begun {
-        controller,
-        native: first.native,
+        entrance,
         kafka: first.kafka,
         serve: first.serve,
-        deletions_finished,
     };
     Ok((found, begun))
 }
@@ -332,10 +298,10 @@ struct Listeners {
     kafka: KafkaListener,
 }
 
-/// Accepts connections once every shard is ready, and until the listeners stop.
+/// Takes clients once the broker serves, and until the listeners stop.
 async fn serve_clients(
     serve: remote::ReplyReceiver<()>,
-    (native, kafka): (ListeningSocket, Vec<ListeningSocket>),
+    (entrance, kafka): (Rc<Entrance>, Vec<ListeningSocket>),
     listeners: Listeners,
 ) {
     if serve.await.is_err() {
@@ -352,23 +318,8 @@ async fn serve_clients(
             }
         }
     });
-    let native = async {
-        match native.into_listener() {
-            Ok(native) => listeners.native.accept(native, Rc::clone(&limit)).await,
-            Err(error) => tracing::error!(%error, "cannot accept connections"),
-        }
-    };
-    join(native, join_all(kafka)).await;
-}
-
-/// The journals that could name the topics deleted before this start mean nothing any more. Ids of
-/// topics deleted from here on are kept until the next start: files of this run's journals hold
-/// their entries until they are written again.
-async fn forget_deleted_topics(controller: ControllerHandle, through_offset: i64) {
-    let command = Command::ForgetDeletedTopics { through_offset };
-    if let Err(error) = controller.execute(command).await {
-        tracing::warn!(%error, "deleted topics stay in the metadata until the next start");
-    }
+    listeners.native.admit(&entrance, Rc::clone(&limit));
+    join_all(kafka).await;
 }
 
 pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopics {

@@ -1,6 +1,7 @@
 use serde::Serialize;
 
 use super::snapshots::Collected;
+use crate::metrics::ClusterSnapshot;
 
 /// What `/health` answers.
 #[derive(Serialize, PartialEq, Debug)]
@@ -11,8 +12,13 @@ pub(super) struct Health {
 }
 
 /// A broker is healthy when every shard answers and may write. One that has no room to write to, or does
-/// not serve some of its partitions, is degraded: a restart would not help it, so it still answers 200.
-pub(super) fn judge(collected: &Collected) -> Health {
+/// not serve some of its partitions, or misses other nodes, is degraded: a restart would not help it, so it still
+/// answers 200.
+pub(super) fn judge(collected: &Collected, cluster: Option<ClusterSnapshot>) -> Health {
+    let cluster = cluster.unwrap_or_else(|| ClusterSnapshot {
+        failures: vec!["the metadata thread does not answer".to_owned()],
+        ..ClusterSnapshot::default()
+    });
     let silent = collected
         .silent
         .iter()
@@ -24,7 +30,7 @@ pub(super) fn judge(collected: &Collected) -> Health {
             snapshot.shard
         ))
     });
-    let mut reasons: Vec<String> = silent.chain(failed).collect();
+    let mut reasons: Vec<String> = silent.chain(failed).chain(cluster.failures).collect();
     let has_failed = !reasons.is_empty();
     if collected.shards.iter().any(|shard| shard.short_of_room) {
         let reason = "the disk is full: produces are refused until there is room, reads and deletions \
@@ -44,6 +50,7 @@ pub(super) fn judge(collected: &Collected) -> Health {
         }
     });
     reasons.extend(unusable);
+    reasons.extend(cluster.troubles);
     Health {
         status: match (has_failed, reasons.is_empty()) {
             (true, _) => "failed",
@@ -88,10 +95,11 @@ mod tests {
             snapshot.short_of_room = true;
             snapshot
         };
-        let health = judge(&Collected {
+        let shards = Collected {
             shards: vec![full(0), full(1)],
             silent: Vec::new(),
-        });
+        };
+        let health = judge(&shards, Some(ClusterSnapshot::default()));
         assert!(health.is_ok(), "reads go on");
         assert_eq!(health.status, "degraded");
         assert_eq!(health.reasons.len(), 1, "{health:?}");

@@ -24,6 +24,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use futures_util::future::join;
 use tokio::sync::oneshot;
 
 use self::health::Health;
@@ -31,7 +32,7 @@ use self::listener::BoundedListener;
 pub(crate) use self::listener::most_http_connections;
 pub(crate) use self::snapshots::AskShards;
 use self::snapshots::Snapshots;
-use crate::metrics::encode;
+use crate::metrics::encode_with_cluster;
 use crate::runtime::Progress;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -130,14 +131,18 @@ async fn serve(
 }
 
 async fn metrics(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
-    let text = encode(snapshots.page().await);
+    let (page, cluster) = join(snapshots.page(), snapshots.cluster()).await;
+    let text = encode_with_cluster(page, cluster);
     ([(CONTENT_TYPE, OPENMETRICS)], text)
 }
 
 async fn health(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
     let health = match snapshots.start_under_way() {
         Some(start) => Health::starting(start.to_string()),
-        None => health::judge(&snapshots.collect().await),
+        None => {
+            let (shards, cluster) = join(snapshots.collect(), snapshots.cluster()).await;
+            health::judge(&shards, cluster)
+        }
     };
     let status = if health.is_ok() {
         StatusCode::OK

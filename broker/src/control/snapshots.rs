@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use corelog_protocol::ShardId;
 use futures_util::future::{join, join_all};
 
-use crate::metrics::{Page, ShardFigures, ShardSnapshot, Times};
+use crate::metrics::{ClusterSnapshot, Page, ShardFigures, ShardSnapshot, Times};
 use crate::runtime::Progress;
 use crate::runtime::remote::ReplyReceiver;
 
@@ -18,6 +18,9 @@ pub(crate) trait AskShards: Send + Sync + 'static {
 
     /// `offsets_max`: with more committed offsets it need not go on.
     fn figures(&self, shard: ShardId, offsets_max: usize) -> Option<ReplyReceiver<ShardFigures>>;
+
+    /// That is asked of the metadata thread.
+    fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
 }
 
 /// Asks every shard for its counts.
@@ -80,6 +83,15 @@ impl Snapshots {
             }
         }
         collected
+    }
+
+    /// `None` if the metadata thread does not answer in time, and as long as the broker starts.
+    pub(super) async fn cluster(&self) -> Option<ClusterSnapshot> {
+        if self.start_under_way().is_some() {
+            return None;
+        }
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.ask.cluster()?);
+        answer.await.ok()?.ok()
     }
 
     /// All there is to tell. Of a shard that does not answer in time, what is summed up is as it was.

@@ -10,7 +10,9 @@ use corelog_protocol::native::ApiKey;
 use corelog_protocol::{Offset, PartitionIndex, ShardId};
 
 use super::*;
-use crate::metrics::{PartitionFigures, RequestKind, ShardFigures, ShardMetrics, ShardSnapshot};
+use crate::metrics::{
+    ClusterSnapshot, PartitionFigures, RequestKind, ShardFigures, ShardMetrics, ShardSnapshot,
+};
 use crate::runtime::remote::{self, ReplyReceiver};
 
 fn snapshot(shard: ShardId, failure: Option<&str>) -> ShardSnapshot {
@@ -28,6 +30,11 @@ where
 {
     fn snapshot(&self, shard: ShardId) -> Option<ReplyReceiver<ShardSnapshot>> {
         (self.0)(shard)
+    }
+
+    fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>> {
+        let (reply, answer) = remote::channel();
+        reply.send(ClusterSnapshot::default()).ok().map(|()| answer)
     }
 
     fn figures(&self, shard: ShardId, _: usize) -> Option<ReplyReceiver<ShardFigures>> {

@@ -4,20 +4,21 @@ use corelog_protocol::ShardId;
 
 use crate::runtime::WaitFor;
 
-/// How far every shard has applied the metadata. Lives on shard 0; the others report to it.
+/// Below the offset of the empty image.
+const NOTHING: i64 = i64::MIN;
+
+/// How far every shard has applied the metadata. Lives on the metadata thread; the shards report to it.
 pub(super) struct Applied {
     by_shard: RefCell<Vec<i64>>,
-    /// The lowest of them.
+    /// The lowest of them. A dedicated controller has no shard that could be behind.
     by_all: WaitFor<i64>,
 }
 
 impl Applied {
-    /// `start`: the offset of the image that every shard starts with.
-    pub(super) fn new(shards: u16, start: i64) -> Self {
-        assert!(shards > 0, "a broker has at least one shard");
+    pub(super) fn new(shards: u16) -> Self {
         Self {
-            by_shard: RefCell::new(vec![start; shards.into()]),
-            by_all: WaitFor::new(start),
+            by_shard: RefCell::new(vec![NOTHING; shards.into()]),
+            by_all: WaitFor::new(if shards == 0 { i64::MAX } else { NOTHING }),
         }
     }
 
@@ -30,6 +31,10 @@ impl Applied {
             by_shard.iter().copied().min()
         };
         self.by_all.advance(lowest.expect("there is a shard"));
+    }
+
+    pub(super) fn lowest(&self) -> i64 {
+        self.by_all.current()
     }
 
     /// Waits until every shard has applied `offset`; false when the broker stops before.

@@ -72,6 +72,10 @@ pub(crate) enum ControllerError {
 }
 
 impl ControllerError {
+    pub(super) fn refused(code: ErrorCode, message: String) -> Self {
+        Self::Refused { code, message }
+    }
+
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             Self::Storage { .. } => ErrorCode::KafkaStorageError,

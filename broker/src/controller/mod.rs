@@ -1,28 +1,41 @@
-//! The one writer of the metadata: decides what a command changes, makes it durable, publishes the
-//! image.
+//! The one writer of the metadata: decides what a command changes, has the quorum commit it, publishes the image.
 //!
-//! `decide` is a pure state machine, `MetadataStore` its log and snapshot on disk, and
-//! `ControllerHandle` the task that joins them. All of it lives on shard 0. A command is answered
-//! when every shard has applied the image that holds it: a client that created a topic may produce
-//! to it at once, on any core.
+//! All of it lives on the metadata thread of every node; the node that leads the quorum is the *active* controller.
+//!
+//! - Pure: `decide` (what a command changes), `sessions` (who lives), `forming` (from empty folders to a cluster).
+//! - `store` is one member's log on its disk, and `quorum` keeps those of all members equal.
+//! - `node` makes this process a member. Then `member` carries what is asked here to the active controller, which
+//!   is `active` and decides in `turn`s; `heartbeats` tell it who is there.
+//!
+//! A command is answered when every shard of the broker that was asked has applied the image that holds it: a
+//! client that created a topic may produce to it at once, on any core.
 
+mod active;
+#[cfg(test)]
+pub(crate) mod alone;
 mod applied;
+mod calls;
 pub(crate) mod canary;
 mod cluster;
 mod command;
 mod decide;
-mod handle;
+mod forming;
+mod heartbeats;
+mod member;
+mod node;
 mod quorum;
+mod sessions;
+mod standing;
 mod store;
 mod topic_name;
+mod turn;
 
 pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{
     AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, MorePartitions,
     NewTopic, Outcome, ProducerIdBlock, TopicError, TopicSelector,
 };
-pub(crate) use decide::Rules;
-pub(crate) use handle::{ControllerHandle, create_topics_at_start};
-pub(crate) use store::old::{BrokerStart, MetadataStore};
+pub(crate) use member::Controller;
+pub(crate) use node::{EnterError, Node, Own};
 pub(crate) use store::{Member, MetadataError, StoredCopy};
 pub(crate) use topic_name::check_name;

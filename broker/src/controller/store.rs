@@ -21,7 +21,6 @@ mod item;
 mod ledger;
 mod log_file;
 mod members;
-pub(super) mod old;
 mod open;
 mod recovery;
 mod room;

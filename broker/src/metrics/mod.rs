@@ -5,13 +5,16 @@
 
 mod by_name;
 mod cell;
+mod cluster;
 mod figures;
 mod prometheus;
 mod requests;
 mod shard_metrics;
 
 pub use cell::{Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter};
+pub(crate) use cluster::ClusterSnapshot;
 pub use figures::{CommittedOffset, PartitionFigures, Sent, SentOfPartition, ShardFigures};
+pub(crate) use prometheus::encode_with_cluster;
 pub use prometheus::{Page, Times, encode};
 pub use requests::{RequestKind, RequestTimes};
 pub use shard_metrics::{LabeledSnapshot, ShardMetrics, ShardSnapshot};

@@ -1,9 +1,11 @@
 //! What a shard asks of its broker's metadata thread.
 
+use std::time::Duration;
+
 use super::Router;
 use super::message::ShardMessage;
 use super::state::ShardState;
-use crate::controller::{ClusterView, ControllerError, VoterChange};
+use crate::controller::{ClusterView, Command, ControllerError, Outcome, VoterChange};
 use crate::runtime::remote::ReplySender;
 
 /// In the mesh the control thread sits behind the shards, and the metadata thread behind that.
@@ -12,7 +14,28 @@ pub(crate) fn metadata_seat(shards: u16) -> usize {
 }
 
 impl ShardState {
-    pub(super) async fn ask_metadata_thread<T: Send + 'static>(
+    pub(super) async fn control(&self, command: Command) -> Result<Outcome, ControllerError> {
+        let question = |reply| ShardMessage::Controller { command, reply };
+        self.ask_metadata_thread(question).await
+    }
+
+    /// This shard has done all that the image at `offset` asks of it.
+    pub(super) async fn report_applied(&self, offset: i64) {
+        let report = ShardMessage::Applied { offset };
+        self.mesh.send(metadata_seat(self.shards), report).await;
+    }
+
+    /// Why this shard should lead nothing. A full disk is no reason: it is still read, and made room on.
+    pub(super) fn trouble(&self, patience: Duration) -> Option<String> {
+        if let Some(failure) = self.log.failure() {
+            return Some(format!("the log directory refuses writes: {failure}"));
+        }
+        let stalled = self.log.stalled_for();
+        (stalled > patience)
+            .then(|| format!("its disk has not answered for {} ms", stalled.as_millis()))
+    }
+
+    async fn ask_metadata_thread<T: Send + 'static>(
         &self,
         question: impl FnOnce(ReplySender<Result<T, ControllerError>>) -> ShardMessage,
     ) -> Result<T, ControllerError> {

@@ -1,16 +1,15 @@
-//! What crosses the mesh between the shards, and from the control thread to a shard.
+//! What crosses the mesh between the shards, the metadata thread and the control thread.
 
-use std::sync::mpsc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use corelog_protocol::ShardId;
 
 use super::connection_limit::ConnectionPermit;
 use super::transactions::Listing;
 use crate::controller::{self, ControllerError};
 use crate::group::{self, GroupId};
 use crate::log::TopicPartition;
-use crate::metrics::{ShardFigures, ShardSnapshot};
+use crate::metrics::{ClusterSnapshot, ShardFigures, ShardSnapshot};
 use crate::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
     FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Marker, Outcome, ProduceCommand,
@@ -76,7 +75,7 @@ pub(crate) enum ShardMessage {
         topic_partition: TopicPartition,
         reply: remote::ReplySender<DescribeProducersOutcome>,
     },
-    /// For shard 0, where the controller lives.
+    /// To the metadata thread.
     Controller {
         command: controller::Command,
         reply: remote::ReplySender<Result<controller::Outcome, ControllerError>>,
@@ -90,11 +89,20 @@ pub(crate) enum ShardMessage {
         change: controller::VoterChange,
         reply: remote::ReplySender<Result<(), ControllerError>>,
     },
-    /// To shard 0: the sender has done all that the metadata image at `offset` asks of it.
+    /// To the metadata thread: the sender has done all that the metadata image at `offset` asks of it.
     Applied {
         offset: i64,
     },
+    /// From the metadata thread, for its heartbeats: what is wrong here? A disk may take `patience`.
+    Pulse {
+        patience: Duration,
+        reply: remote::ReplySender<Option<String>>,
+    },
     HandOff(HandedOff),
+    /// From the control thread to the metadata thread, for `/metrics` and `/health`.
+    ClusterSnapshot {
+        reply: remote::ReplySender<ClusterSnapshot>,
+    },
     /// From the control thread, for `/metrics` and `/health`.
     Snapshot {
         reply: remote::ReplySender<ShardSnapshot>,
@@ -106,7 +114,7 @@ pub(crate) enum ShardMessage {
     },
     Stop {
         phase: StopPhase,
-        done: mpsc::Sender<StopReport>,
+        done: StopReply,
     },
 }
 
@@ -135,14 +143,9 @@ pub(crate) enum StopPhase {
     Connections,
     /// Close the partitions, write the logs out and checkpoint them.
     Logs,
-    /// Close the metadata log and end the shard's thread.
+    /// End the thread. The metadata thread closes its log before.
     Exit,
 }
 
-/// A shard has finished a step of the stop.
-#[derive(Debug)]
-pub(crate) struct StopReport {
-    pub shard: ShardId,
-    /// What went wrong on the way.
-    pub error: Option<String>,
-}
+/// A thread has finished a step of the stop: what went wrong on the way.
+pub(crate) type StopReply = remote::ReplySender<Result<(), String>>;

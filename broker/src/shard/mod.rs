@@ -46,7 +46,7 @@ mod transactions;
 pub(crate) use cluster::metadata_seat;
 pub(crate) use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use groups::OffsetsTopicOptions;
-pub(crate) use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReport};
+pub(crate) use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReply};
 pub(crate) use pending_produce::{Crowded, PendingProduce};
 pub(crate) use router::Router;
 pub(crate) use serve::StopRequest;
@@ -56,7 +56,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::controller::ControllerHandle;
 use crate::log::{LogError, Recovered};
 use crate::metadata::MetadataImage;
 use crate::runtime::latest::Subscriber;
@@ -75,11 +74,6 @@ impl Shard {
         Router {
             shard: Rc::clone(&self.0),
         }
-    }
-
-    /// Makes this the shard where the controller lives.
-    pub(crate) fn host_controller(&self, controller: ControllerHandle) {
-        self.0.host_controller(controller);
     }
 
     /// Opens the partitions that `image` gives to this shard, as the start found them, and tells

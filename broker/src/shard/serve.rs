@@ -1,13 +1,12 @@
 //! What a shard does for the other shards and for the control thread.
 
 use std::rc::Rc;
-use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::ErrorCode;
 
-use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReport};
+use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
 use super::partitions::Slot;
 use super::state::ShardState;
 use crate::log::TopicPartition;
@@ -21,14 +20,14 @@ const MAX_COPIED_FETCH_BYTES: usize = 1 << 20;
 /// A step of the broker's stop, and whom to tell when it is done.
 pub(crate) struct StopRequest {
     pub(crate) phase: StopPhase,
-    pub(crate) done: mpsc::Sender<StopReport>,
+    pub(crate) done: StopReply,
 }
 
 /// Receives for ever. Nothing in here waits, or one slow partition would hold up all: what takes
 /// time gets a task of its own, and the senders' forwarders bound how many there are.
 pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopRequest>) {
     loop {
-        let (from, message) = shard.mesh.recv().await;
+        let (_, message) = shard.mesh.recv().await;
         match message {
             ShardMessage::Produce {
                 command,
@@ -127,14 +126,14 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 };
                 let _ = reply.send(outcome);
             }
-            ShardMessage::Controller { command, reply } => {
-                let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(shard.control(command).await)) }).detach();
+            ShardMessage::Controller { .. }
+            | ShardMessage::ViewCluster { .. }
+            | ShardMessage::ChangeVoters { .. }
+            | ShardMessage::Applied { .. }
+            | ShardMessage::ClusterSnapshot { .. } => {
+                unreachable!("that is for the metadata thread")
             }
-            ShardMessage::ViewCluster { .. } | ShardMessage::ChangeVoters { .. } => {
-                unreachable!("that is asked of the metadata thread")
-            }
-            ShardMessage::Applied { offset } => shard.note_applied(from, offset),
+            ShardMessage::Pulse { patience, reply } => drop(reply.send(shard.trouble(patience))),
             ShardMessage::HandOff(connection) => {
                 // At the bound the connection is closed: its client tries again.
                 if shard.hand_offs.push(connection).is_err() {

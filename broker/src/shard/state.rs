@@ -1,6 +1,6 @@
 //! Everything one core owns.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -23,7 +23,6 @@ use super::postponed::Postponed;
 use super::producer_ids::ProducerIds;
 use super::sent::SentElsewhere;
 use super::transactions::Transactions;
-use crate::controller::{self, ControllerError, ControllerHandle};
 use crate::group::coordinator::CoordinatorConfig;
 use crate::log::{
     CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, Recovered, ShardLog,
@@ -39,8 +38,6 @@ use crate::transaction::TransactionConfig;
 /// Fetches that may be under way to another shard for each other request that may: most of them
 /// wait for records.
 const FETCHES_PER_REQUEST: usize = 4;
-/// The shard of the controller.
-const FIRST_SHARD: ShardId = ShardId::new(0);
 /// Partitions that are opened, or deleted, at the same time. Those that are deleted together share
 /// the flush that records it.
 const CHANGED_AT_ONCE: usize = 16;
@@ -79,8 +76,6 @@ pub(crate) struct ShardState {
     pub(super) metrics: Rc<ShardMetrics>,
     pub(super) sent_elsewhere: SentElsewhere,
     pub(super) mailbox_commands: usize,
-    /// On shard 0 only.
-    controller: OnceCell<ControllerHandle>,
     pub(super) hand_offs: HandOffs,
     pub(super) producer_ids: ProducerIds,
     /// What its partitions want to know of the coordinators of transactions.
@@ -147,7 +142,6 @@ impl ShardState {
             metrics: parts.metrics,
             sent_elsewhere: SentElsewhere::default(),
             mailbox_commands: parts.mailbox_commands,
-            controller: OnceCell::new(),
             hand_offs: HandOffs::default(),
             producer_ids: ProducerIds::default(),
             questions: Rc::default(),
@@ -174,52 +168,16 @@ impl ShardState {
         &self.waiting_forwarders[usize::from(to.get())]
     }
 
-    /// Makes this shard the controller's.
-    pub(super) fn host_controller(&self, controller: ControllerHandle) {
-        assert!(
-            self.controller.set(controller).is_ok(),
-            "a shard hosts one controller"
-        );
-    }
-
-    pub(super) async fn control(
-        &self,
-        command: controller::Command,
-    ) -> Result<controller::Outcome, ControllerError> {
-        if let Some(controller) = self.controller.get() {
-            return controller.execute(command).await;
-        }
-        let forwarder = self.request_forwarder(FIRST_SHARD);
-        forwarder.room().await;
-        let answer = forwarder.send(|reply| ShardMessage::Controller { command, reply });
-        answer.await.unwrap_or(Err(ControllerError::Stopping))
-    }
-
-    /// Tells the controller that this shard has done all that the image at `offset` asks of it.
-    async fn report_applied(&self, offset: i64) {
-        match self.controller.get() {
-            Some(controller) => controller.applied(self.id, offset),
-            None => {
-                let report = ShardMessage::Applied { offset };
-                self.mesh.send(usize::from(FIRST_SHARD.get()), report).await;
-            }
-        }
-    }
-
     /// Follows the metadata, image by image; ends with the controller.
     pub(super) async fn follow(self: &Rc<Self>, mut images: Subscriber<MetadataImage>) {
         while let Ok(image) = images.changed().await {
             let offset = image.offset;
-            self.apply(image, None).await;
+            // The first may be the one that the partitions were opened with.
+            if !Arc::ptr_eq(&image, &self.image()) {
+                self.apply(image, None).await;
+            }
             self.report_applied(offset).await;
             self.raise_leader_epochs();
-        }
-    }
-
-    /// A shard reports an image applied. Only shard 0 is told.
-    pub(super) fn note_applied(&self, shard: usize, offset: i64) {
-        if let (Some(controller), Ok(shard)) = (self.controller.get(), u16::try_from(shard)) {
-            controller.applied(ShardId::new(shard), offset);
         }
     }
 

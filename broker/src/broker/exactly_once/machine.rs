@@ -10,16 +10,17 @@ use futures_util::future::join_all;
 
 use super::member::SESSION;
 use super::world::{PARTITIONS, Topic, World};
+use crate::broker::metadata_thread::answer_shards;
 use crate::broker::shard_thread::known_topics;
 use crate::config::BrokerConfig;
-use crate::controller::{BrokerStart, Command, ControllerHandle, MetadataStore, NewTopic, Rules};
+use crate::controller::{Command, NewTopic, alone};
 use crate::group::classic::ClassicConfig;
 use crate::group::consumer::ConsumerGroupConfig;
 use crate::group::coordinator::CoordinatorConfig;
 use crate::log::{CompactionOptions, JournalOptions, LogOptions, ShardLog, recover};
 use crate::metadata::{BrokerDefaults, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::runtime::{BufferPool, Mesh, Progress, Storage, latest};
-use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
+use crate::runtime::{BufferPool, Mesh, Progress, Storage, latest, spawn};
+use crate::shard::{OffsetsTopicOptions, Router, Shard, ShardParts, metadata_seat};
 use crate::transaction::TransactionConfig;
 
 const BROKER: BrokerId = BrokerId::new(1);
@@ -33,30 +34,17 @@ impl Broker {
     /// `None` where the disk fails.
     pub(super) async fn start(storage: &Storage, world: &World) -> Option<Self> {
         let config = BrokerConfig::default();
-        let interval = config.metadata_snapshot_interval_bytes;
-        let store = MetadataStore::open(
-            storage.clone(),
-            "cluster",
-            BrokerDefaults::default(),
-            interval,
-        );
-        let mut store = store.await.ok()?;
-        let start = BrokerStart {
-            id: BROKER,
-            host: "simulated".to_owned(),
-            port: 1,
-            shards: SHARDS,
-        };
-        let image = store.start_broker(start).await.ok()?;
+        let (node, controller) = alone::start(storage, SHARDS).await?;
+        let (image, incarnation) = (controller.image(), node.own().incarnation);
         let recovered = recover(storage, &known_topics(&image, BROKER)).await.ok()?;
         if let Some(suspect) = recovered.suspects.first() {
             world
                 .model()
                 .fail(format!("a partition is suspect: {suspect:?}"));
         }
-        let meshes = (0..SHARDS)
-            .map(ShardId::new)
-            .zip(Mesh::new(SHARDS.into(), 16));
+        let mut meshes = Mesh::new(metadata_seat(SHARDS) + 1, 16);
+        let metadata_port = meshes.pop().unwrap();
+        let meshes = (0..SHARDS).map(ShardId::new).zip(meshes);
         let (config, image, recovered) = (&config, &image, &recovered);
         let shards = meshes.map(|(id, mesh)| async move {
             let pool = BufferPool::new(8 << 20);
@@ -72,7 +60,7 @@ impl Broker {
                 id,
                 shards: SHARDS,
                 broker_id: BROKER,
-                incarnation: image.brokers[&BROKER].incarnation,
+                incarnation,
                 mesh,
                 log: log.await.ok()?,
                 pool,
@@ -100,13 +88,8 @@ impl Broker {
             shard.serve();
             shard.follow(publisher.subscribe());
         }
-        let publish = move |image| publisher.publish(image);
-        shards[0].host_controller(ControllerHandle::start(
-            store,
-            Rules::from(config),
-            SHARDS,
-            publish,
-        ));
+        controller.publish(move |image| publisher.publish(image));
+        spawn(async move { answer_shards(&node, &metadata_port).await }).detach();
         Some(Self { shards })
     }
 

@@ -11,10 +11,9 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::broker::shard_thread::known_topics;
-use crate::config::{BrokerConfig, ByteSize};
-use crate::controller::BrokerStart;
+use crate::config::BrokerConfig;
+use crate::controller::alone;
 use crate::log::{JournalOptions, LogConfig, LogOptions, ShardLog, recover};
-use crate::metadata::BrokerDefaults;
 use crate::runtime::sim::{Fault, Operation, SimulatedDisk, seeds};
 use crate::runtime::{BufferPool, Simulator};
 
@@ -44,23 +43,14 @@ fn put_partition(disk: &SimulatedDisk, folder: &str, records: i64) {
 /// What a broker's start does, up to reading the segments. Where the partitions' logs begin and end comes out.
 async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
     let config = BrokerConfig::default();
-    let defaults = BrokerDefaults::default();
-    let interval = ByteSize::mib(1);
-    let store = MetadataStore::open(storage.clone(), "cluster", defaults, interval).await;
-    let mut store = store.unwrap();
-    let broker = BrokerStart {
-        id: BROKER,
-        host: "127.0.0.1".to_owned(),
-        port: 9190,
-        shards: 1,
-    };
-    store.start_broker(broker).await.unwrap();
+    let (_node, controller) = alone::start(storage, 1).await.unwrap();
     let mut import = Import::find(storage).await.unwrap();
     let offsets_topic = OffsetsTopicOptions::from(&config);
-    let rules = Rules::from(&config);
-    let made = import.make_topics(storage, &mut store, &rules, &offsets_topic);
-    made.await.unwrap();
-    let image = store.image();
+    import
+        .make_topics(storage, &controller, &offsets_topic)
+        .await;
+    let image = controller.image();
+    controller.close().await.unwrap();
     let topics = known_topics(&image, BROKER);
     let recovered = recover(storage, &topics).await.unwrap();
     let moved = import.move_folders(storage, &image, &recovered).await;
@@ -86,7 +76,6 @@ async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
         extents.insert(folder, extent);
     }
     shard.close().await.unwrap();
-    store.close().await.unwrap();
     extents
 }
 

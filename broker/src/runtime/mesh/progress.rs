@@ -10,6 +10,8 @@ pub struct Progress(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     step: &'static str,
+    /// Stands for the step while the work waits for others.
+    waiting: Option<String>,
     done: usize,
     /// None while it is not known, or one.
     total: usize,
@@ -22,10 +24,20 @@ impl Progress {
     pub fn begin(&self, step: &'static str, total: usize) {
         *self.state() = State {
             step,
+            waiting: None,
             done: 0,
             total,
             is_over: false,
         };
+    }
+
+    /// Until its next step the work waits for others, which may never come. The words say for whom.
+    pub(crate) fn wait(&self, words: String) {
+        self.state().waiting = Some(words);
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.state().waiting.is_some()
     }
 
     /// So many parts of the present step are done.
@@ -50,6 +62,9 @@ impl Progress {
 impl Display for Progress {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let state = self.state();
+        if let Some(words) = &state.waiting {
+            return f.write_str(words);
+        }
         match state.total {
             0 => f.write_str(state.step),
             total => write!(f, "{}, {} of {total}", state.step, state.done),

@@ -1,0 +1,200 @@
+//! What the metadata thread does, from its start to its end.
+//!
+//! It is no shard, and has no core of its own: a shard under load comes late to its timers, and a late heartbeat
+//! is an election.
+
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelog_protocol::ShardId;
+use futures_util::future::{Either, select};
+
+use super::import::Import;
+use super::pulses::Pulses;
+use super::{ShardError, StartError};
+use crate::config::ConfigError;
+use crate::controller::{Controller, ControllerError, EnterError, Node, Own};
+use crate::metadata::{BrokerRegistration, MetadataImage};
+use crate::peer::{self, Arrivals, Door};
+use crate::runtime::latest::Publisher;
+use crate::runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
+use crate::shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
+
+/// Everything the metadata thread is given.
+pub(super) struct MetadataSetup {
+    pub(super) own: Own,
+    pub(super) mesh: MeshPort<ShardMessage>,
+    pub(super) start: Start,
+    /// Where only other nodes come: `peer.listen`, and the port of a dedicated controller.
+    pub(super) sockets: Vec<ListeningSocket>,
+    pub(super) door: Door,
+    /// Dropped when the start is given up.
+    pub(super) go_on: remote::ReplyReceiver<()>,
+    pub(super) started: remote::ReplySender<Result<(), StartError>>,
+}
+
+/// What its start uses up.
+pub(super) struct Start {
+    pub(super) cluster_id: Option<String>,
+    /// `None` on a dedicated controller.
+    pub(super) registration: Option<BrokerRegistration>,
+    pub(super) arrivals: Arrivals,
+    pub(super) publisher: Publisher<MetadataImage>,
+    pub(super) known: remote::ReplySender<Known>,
+    /// From shard 0: nothing is left on the disk of the topics deleted at or below this offset.
+    pub(super) deletions_finished: remote::ReplyReceiver<Option<i64>>,
+}
+
+/// What shard 0 needs before it replays the journals.
+pub(super) struct Known {
+    /// It knows all that any shard of an earlier start had applied.
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) import: Import,
+}
+
+pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
+    let MetadataSetup {
+        own,
+        mesh,
+        start,
+        sockets,
+        door,
+        go_on,
+        started,
+    } = setup;
+    let accepting = sockets.into_iter().map(|socket| {
+        let door = door.clone();
+        spawn(async move {
+            match socket.into_listener() {
+                Ok(listener) => peer::accept(listener, door).await,
+                Err(error) => tracing::error!(%error, "cannot accept other nodes"),
+            }
+        })
+    });
+    let _accepting: Vec<_> = accepting.collect();
+    let node = Node::new(own);
+    let _starting = spawn({
+        let (node, mesh) = (Rc::clone(&node), mesh.sender());
+        async move {
+            let begun = async {
+                let storage = storage.map_err(|error| at_start(ShardError::Storage(error)))?;
+                begin(&node, storage, start, mesh).await
+            };
+            if let Either::Left((result, _)) = select(pin!(begun), go_on).await {
+                let _ = started.send(result);
+            }
+        }
+    });
+    let done = answer_shards(&node, &mesh).await;
+    let closed = match node.controller() {
+        Some(controller) => controller.close().await,
+        None => Ok(()),
+    };
+    let _ = done.send(closed.map_err(|error| error.to_string()));
+}
+
+/// Returns when the node serves.
+async fn begin(
+    node: &Rc<Node>,
+    storage: Storage,
+    start: Start,
+    mesh: MeshSender<ShardMessage>,
+) -> Result<(), StartError> {
+    let own = node.own();
+    let entered = node.enter(storage.clone(), start.cluster_id, start.arrivals);
+    let controller = entered.await?;
+    let Some(registration) = start.registration else {
+        controller.publish(drop);
+        controller.send_heartbeats(None, || None);
+        return Ok(());
+    };
+    let import = Import::find(&storage).await;
+    let mut import = import.map_err(|error| at_start(ShardError::Import(error)))?;
+    // Nobody waits for the partitions of a broker that is alone, so it need not be ready before it leads. Its
+    // shards are spared a change of role.
+    let is_alone = controller.is_alone();
+    if is_alone {
+        controller.register_alone(registration.clone()).await?;
+        let offsets_topic = OffsetsTopicOptions::from(&*own.config);
+        import
+            .make_topics(&storage, &controller, &offsets_topic)
+            .await;
+    } else {
+        import.leave();
+    }
+    let image = controller.image();
+    let opened = image.offset;
+    controller.publish(move |image| start.publisher.publish(image));
+    let _ = start.known.send(Known { image, import });
+
+    // The shard that fails says why.
+    let deletions_finished = start.deletions_finished.await;
+    let deletions_finished = deletions_finished.map_err(|_| StartError::ShardEnded)?;
+    controller.applied_by_all(opened).await;
+    let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
+    controller.send_heartbeats(deletions_finished, move || pulses.feel());
+    if !is_alone {
+        controller.register(registration).await?;
+        controller.applied_by_all(controller.image().offset).await;
+    }
+    Ok(())
+}
+
+/// Until the last step of the stop, whose answer is left to the caller. The shards' forwarders bound the tasks.
+pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
+    loop {
+        let (from, message) = mesh.recv().await;
+        match (message, node.controller()) {
+            (ShardMessage::Stop { phase, done }, _) if phase == StopPhase::Exit => return done,
+            (ShardMessage::Stop { done, .. }, controller) => {
+                controller.inspect(|it| it.begin_stop());
+                let _ = done.send(Ok(()));
+            }
+            // No shard runs yet, and nobody else asks.
+            (_, None) => {}
+            (ShardMessage::Applied { offset }, Some(controller)) => {
+                let shard = u16::try_from(from).expect("shards sit first");
+                controller.note_applied(ShardId::new(shard), offset);
+            }
+            (ShardMessage::Controller { command, reply }, Some(controller)) => {
+                answer(controller, reply, async |it| it.execute(command).await);
+            }
+            (ShardMessage::ChangeVoters { change, reply }, Some(controller)) => {
+                answer(controller, reply, async |it| it.change_voters(change).await);
+            }
+            (ShardMessage::ViewCluster { reply }, Some(controller)) => {
+                answer(controller, reply, async |it| Ok(it.view().await));
+            }
+            (ShardMessage::ClusterSnapshot { reply }, Some(controller)) => {
+                let _ = reply.send(controller.snapshot());
+            }
+            (message, Some(_)) => unreachable!("that is asked of a shard: {message:?}"),
+        }
+    }
+}
+
+fn answer<T: Send + 'static>(
+    controller: &Controller,
+    reply: remote::ReplySender<Result<T, ControllerError>>,
+    work: impl AsyncFnOnce(Controller) -> Result<T, ControllerError> + 'static,
+) {
+    let controller = controller.clone();
+    spawn(async move { drop(reply.send(work(controller).await)) }).detach();
+}
+
+/// Without the metadata, shard 0 is the first that cannot start.
+fn at_start(source: ShardError) -> StartError {
+    let shard = ShardId::new(0);
+    StartError::Shard { shard, source }
+}
+
+impl From<EnterError> for StartError {
+    fn from(error: EnterError) -> Self {
+        match error {
+            EnterError::Metadata(error) => at_start(error.into()),
+            EnterError::Refused(what) => ConfigError::Contradiction { what }.into(),
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! All of a broker but its threads and its machine: what each thread is given, and who takes them through the
+//! start and the stop. A process runs the parts on threads, a simulation as tasks.
+
+use std::io;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+
+use corelog_protocol::ShardId;
+use futures_util::StreamExt;
+use futures_util::future::{Either, join_all, select};
+use futures_util::stream::FuturesUnordered;
+
+use super::metadata_thread::{self, MetadataSetup};
+use super::resources::Files;
+use super::shard_thread::{FirstShard, Role, ShardSetup};
+use super::{ShardError, StartError};
+use crate::config::BrokerConfig;
+use crate::controller::Own;
+use crate::listener::kafka::Nodes;
+use crate::metadata::{
+    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
+    MetadataImage, topic_defaults_of,
+};
+use crate::peer;
+use crate::runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
+use crate::shard::{ShardMessage, StopPhase, metadata_seat};
+
+/// Messages that all queues of the mesh hold together, for each participant. A queue's memory is
+/// allocated at the start, and there are as many as pairs of participants; what does not fit
+/// waits in the queue of its sender.
+const MESH_MESSAGES_PER_PARTICIPANT: usize = 4096;
+/// The shortest queue that still lets a sender run ahead of its receiver.
+const SHORTEST_MESH_QUEUE: usize = 16;
+
+/// What a node is made of.
+pub(super) struct Parts {
+    pub(super) config: Arc<BrokerConfig>,
+    /// None for a dedicated controller.
+    pub(super) shards: u16,
+    pub(super) files: Files,
+    /// Only to be named in messages.
+    pub(super) data_dir: PathBuf,
+    pub(super) directory: DirectoryId,
+    /// `None`: whichever the listed nodes belong to.
+    pub(super) cluster_id: Option<String>,
+    pub(super) incarnation: Incarnation,
+    pub(super) native: ListeningSocket,
+    /// One for each of this broker's nodes; none if the protocol is not served.
+    pub(super) kafka: Vec<ListeningSocket>,
+    /// `peer.listen`
+    pub(super) peer: Option<ListeningSocket>,
+    pub(super) progress: Progress,
+}
+
+/// Each setup is for the `run` of its module.
+pub(super) struct Assembled {
+    pub(super) metadata: MetadataSetup,
+    pub(super) shards: Vec<ShardSetup>,
+    pub(super) conductor: Conductor,
+}
+
+/// Takes the threads through the start and the stop. It needs no executor of ours.
+pub(super) struct Conductor {
+    /// From the control thread's seat.
+    mesh: MeshSender<ShardMessage>,
+    metadata_seat: usize,
+    /// The shards that have started, and so must be stopped.
+    ready: Vec<ShardId>,
+    start: Option<Start>,
+}
+
+struct Start {
+    shards: Vec<remote::ReplyReceiver<Result<(), ShardError>>>,
+    metadata: remote::ReplyReceiver<Result<(), StartError>>,
+    go_on: remote::ReplySender<()>,
+    /// Lets shard 0 take clients.
+    serve: remote::ReplySender<()>,
+}
+
+impl Parts {
+    pub(super) fn assemble(self) -> io::Result<Assembled> {
+        let (config, shards) = (Arc::clone(&self.config), self.shards);
+        let port = |socket: &ListeningSocket| io::Result::Ok(socket.local_addr()?.port());
+        let kafka_ports = self
+            .kafka
+            .iter()
+            .map(port)
+            .collect::<io::Result<Vec<_>>>()?;
+        let address = config.peer_address(port(self.peer.as_ref().unwrap_or(&self.native))?);
+        let registration = BrokerRegistration {
+            id: config.broker_id,
+            host: config.advertised_host().to_owned(),
+            port: config.advertised_port(port(&self.native)?),
+            shards,
+            broker_epoch: 0,
+            incarnation: self.incarnation,
+            directory: self.directory,
+            rack: config.broker_rack.clone(),
+            peer_host: address.host().to_owned(),
+            peer_port: address.port(),
+            kafka: KafkaPorts::advertised(&config, &kafka_ports),
+            features: FeatureLevels::OWN,
+            topic_defaults: topic_defaults_of(&config),
+            fenced: true,
+        };
+
+        let participants = metadata_seat(shards) + 1;
+        let mut ports = Mesh::new(participants, mesh_queue(participants, &config));
+        let metadata_port = ports.pop().expect("the metadata thread has a seat");
+        let mesh = ports.pop().expect("the control thread has a seat").sender();
+        let (door, seats) = peer::door(shards);
+        let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
+        let (publisher, images) = latest::channel(Arc::new(empty));
+        let (tell_known, known) = remote::channel();
+        let (tell_deletions, deletions_finished) = remote::channel();
+        let (serve, may_serve) = remote::channel();
+        let (others, founds): (Vec<_>, Vec<_>) = (1..shards).map(|_| remote::channel()).unzip();
+
+        let mut sockets = Vec::from_iter(self.peer);
+        let mut roles = Vec::new();
+        match shards {
+            0 => sockets.push(self.native),
+            _ => roles.push(Role::First(Box::new(FirstShard {
+                known,
+                deletions_finished: tell_deletions,
+                others,
+                door: door.clone(),
+                native: self.native,
+                kafka: self.kafka,
+                serve: may_serve,
+            }))),
+        }
+        roles.extend(founds.into_iter().map(Role::Other));
+        let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
+        let seated = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
+        let setups = seated.map(|(((mesh, arrivals), role), id)| {
+            let (started, start) = remote::channel();
+            let setup = ShardSetup {
+                id: ShardId::new(id),
+                shards,
+                config: Arc::clone(&config),
+                incarnation: self.incarnation,
+                files: self.files,
+                data_dir: self.data_dir.clone(),
+                mesh,
+                arrivals,
+                images: images.clone(),
+                kafka_nodes: Arc::clone(&kafka_nodes),
+                progress: self.progress.clone(),
+                role,
+                started,
+            };
+            (setup, start)
+        });
+        let (setups, starts) = setups.unzip();
+
+        let (go_on, goes_on) = remote::channel();
+        let (started, metadata_start) = remote::channel();
+        Ok(Assembled {
+            metadata: MetadataSetup {
+                own: Own {
+                    config,
+                    directory: self.directory,
+                    incarnation: self.incarnation,
+                    address,
+                    shards,
+                    progress: self.progress,
+                },
+                mesh: metadata_port,
+                start: metadata_thread::Start {
+                    cluster_id: self.cluster_id,
+                    registration: (shards > 0).then_some(registration),
+                    arrivals: seats.metadata,
+                    publisher,
+                    known: tell_known,
+                    deletions_finished,
+                },
+                sockets,
+                door,
+                go_on: goes_on,
+                started,
+            },
+            shards: setups,
+            conductor: Conductor {
+                mesh,
+                metadata_seat: metadata_seat(shards),
+                ready: Vec::new(),
+                start: Some(Start {
+                    shards: starts,
+                    metadata: metadata_start,
+                    go_on,
+                    serve,
+                }),
+            },
+        })
+    }
+}
+
+impl Conductor {
+    pub(super) fn mesh(&self) -> MeshSender<ShardMessage> {
+        self.mesh.clone()
+    }
+
+    /// True when the node serves, false when `give_up` came first. Whatever comes out, [`Conductor::stop`] ends
+    /// the threads.
+    pub(super) async fn start(
+        &mut self,
+        give_up: impl Future<Output = ()>,
+    ) -> Result<bool, StartError> {
+        let start = self.start.take().expect("a node starts once");
+        let numbered = (0..).map(ShardId::new).zip(start.shards);
+        let shards = numbered.map(async |(shard, started)| (shard, started.await));
+        let mut shards: FuturesUnordered<_> = shards.collect();
+        let (mut go_on, mut give_up) = (Some(start.go_on), pin!(give_up));
+        let mut failed = None;
+        loop {
+            let next = match go_on {
+                None => shards.next().await,
+                Some(_) => match select(shards.next(), &mut give_up).await {
+                    Either::Left((next, _)) => next,
+                    Either::Right(_) => {
+                        go_on = None;
+                        continue;
+                    }
+                },
+            };
+            let error = match next {
+                None => break,
+                Some((shard, Ok(Ok(())))) => {
+                    self.ready.push(shard);
+                    continue;
+                }
+                // That follows from what shard 0, or the metadata thread, tells.
+                Some((_, Ok(Err(ShardError::FirstShardFailed)))) => continue,
+                Some((shard, Ok(Err(source)))) => StartError::Shard { shard, source },
+                Some((_, Err(_))) => StartError::ShardEnded,
+            };
+            failed.get_or_insert(error);
+            go_on = None;
+        }
+        self.ready.sort();
+        if let Some(error) = failed {
+            return Err(error);
+        }
+        if go_on.is_none() {
+            return Ok(false);
+        }
+        match select(start.metadata, give_up).await {
+            Either::Left((started, _)) => started.map_err(|_| StartError::ShardEnded)??,
+            Either::Right(_) => return Ok(false),
+        }
+        let _ = start.serve.send(());
+        Ok(true)
+    }
+
+    /// Takes all threads through every step of the stop; they end with the last. Returns what went wrong.
+    /// `begins` is told each step.
+    pub(super) async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
+        let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
+        let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
+        let steps = [
+            (StopPhase::Connections, &metadata[..]),
+            (StopPhase::Connections, &shards),
+            (StopPhase::Logs, &shards),
+            (StopPhase::Exit, &metadata),
+            (StopPhase::Exit, &shards),
+        ];
+        let mut errors = Vec::new();
+        for (phase, seats) in steps {
+            begins(phase);
+            let done = join_all(seats.iter().map(|seat| self.step(*seat, phase))).await;
+            errors.extend(done.into_iter().flatten());
+        }
+        errors
+    }
+
+    /// A thread that has ended has nothing to report.
+    async fn step(&self, seat: usize, phase: StopPhase) -> Option<String> {
+        let (done, report) = remote::channel();
+        self.mesh
+            .send(seat, ShardMessage::Stop { phase, done })
+            .await;
+        let error = report.await.ok()?.err()?;
+        Some(match seat == self.metadata_seat {
+            true => format!("the metadata: {error}"),
+            false => format!("shard {seat}: {error}"),
+        })
+    }
+}
+
+fn mesh_queue(participants: usize, config: &BrokerConfig) -> usize {
+    (MESH_MESSAGES_PER_PARTICIPANT / participants)
+        .max(SHORTEST_MESH_QUEUE)
+        .min(config.shard_mesh_messages)
+}

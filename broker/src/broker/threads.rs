@@ -1,0 +1,149 @@
+//! A node's threads in a process, and the waits of the thread that starts and stops them.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use corelog_protocol::ShardId;
+
+use super::node::{Assembled, Conductor};
+use super::{StartError, metadata_thread, shard_thread};
+use crate::config::BrokerConfig;
+use crate::runtime::{ExecutorOptions, Progress, ShardThread, Storage, launch_shard, remote};
+use crate::shard::StopPhase;
+
+/// A start that takes longer than this says in the log how far it has come, again and again.
+const START_REPORT_INTERVAL: Duration = Duration::from_secs(3);
+/// A stop that takes longer than this is reported, again and again.
+const STOP_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a start asks whether it is still wanted.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The metadata thread writes little, and one thing at a time.
+const METADATA_IO_MEMORY: usize = 1 << 20;
+const METADATA_RING_DEPTH: usize = 32;
+
+pub(super) struct Threads {
+    threads: Vec<ShardThread<()>>,
+    conductor: Conductor,
+}
+
+impl Threads {
+    /// None begins before all stand.
+    pub(super) fn launch(
+        node: Assembled,
+        config: &BrokerConfig,
+        data_dir: &Path,
+        cpus: Vec<Option<usize>>,
+    ) -> Result<Self, StartError> {
+        let (mut threads, mut begins) = (Vec::new(), Vec::new());
+        let mut storage = || {
+            let ((begin, may_begin), path) = (remote::channel(), data_dir.to_owned());
+            begins.push(begin);
+            async move || {
+                may_begin.await.ok()?;
+                Some(Storage::real(path).await)
+            }
+        };
+        for (setup, cpu) in node.shards.into_iter().zip(cpus) {
+            let (shard, storage) = (setup.id, storage());
+            let thread = launch_shard(shard_options(config, shard, cpu), async move || {
+                if let Some(storage) = storage().await {
+                    shard_thread::run(setup, storage).await;
+                }
+            });
+            threads.push(thread.map_err(|source| StartError::Executor { shard, source })?);
+        }
+        let (setup, storage) = (node.metadata, storage());
+        let thread = launch_shard(metadata_options(), async move || {
+            if let Some(storage) = storage().await {
+                metadata_thread::run(setup, storage).await;
+            }
+        });
+        threads.push(thread.map_err(|error| {
+            StartError::Machine(format!(
+                "the metadata thread's executor did not start: {error}"
+            ))
+        })?);
+        for begin in begins {
+            let _ = begin.send(());
+        }
+        let conductor = node.conductor;
+        Ok(Self { threads, conductor })
+    }
+
+    /// True when the node serves. A start is given up only while it waits for other nodes: all else ends by itself.
+    pub(super) fn start(
+        &mut self,
+        progress: &Progress,
+        is_unwanted: impl Fn() -> bool,
+    ) -> Result<bool, StartError> {
+        let give_up = poll_fn(|_| match progress.is_waiting() && is_unwanted() {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        });
+        let report = || tracing::info!("still starting: {progress}");
+        wait(self.conductor.start(give_up), START_REPORT_INTERVAL, report)
+    }
+
+    /// Returns what went wrong, when all threads have ended.
+    pub(super) fn stop(self) -> Vec<String> {
+        let step = Cell::new(StopPhase::Connections);
+        let report = || tracing::warn!(phase = ?step.get(), "shards are still stopping");
+        let stopped = self.conductor.stop(|phase| step.set(phase));
+        let mut errors = wait(stopped, STOP_REPORT_INTERVAL, report);
+        let joined = self.threads.into_iter().map(ShardThread::join);
+        errors.extend(joined.filter_map(|it| Some(it.err()?.to_string())));
+        errors
+    }
+}
+
+/// Blocks until `work` is done, which is polled every [`LOOK_INTERVAL`] at least. The calling thread may belong to
+/// any runtime, or to none.
+fn wait<T>(work: impl Future<Output = T>, interval: Duration, report: impl Fn()) -> T {
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let (mut work, mut reported) = (pin!(work), Instant::now());
+    loop {
+        if let Poll::Ready(done) = work.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return done;
+        }
+        if reported.elapsed() >= interval {
+            report();
+            reported = Instant::now();
+        }
+        thread::park_timeout(LOOK_INTERVAL);
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+fn shard_options(config: &BrokerConfig, id: ShardId, cpu: Option<usize>) -> ExecutorOptions {
+    ExecutorOptions {
+        name: format!("shard-{id}"),
+        cpu,
+        io_memory: config.shard_io_memory_bytes.as_usize(),
+        spin_before_park: config.shard_spin,
+        ring_depth: config.shard_ring_entries,
+    }
+}
+
+fn metadata_options() -> ExecutorOptions {
+    ExecutorOptions {
+        name: "metadata".to_owned(),
+        cpu: None,
+        io_memory: METADATA_IO_MEMORY,
+        spin_before_park: Duration::ZERO,
+        ring_depth: METADATA_RING_DEPTH,
+    }
+}

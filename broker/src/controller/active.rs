@@ -1,0 +1,238 @@
+//! What the active controller does for the other members, and for its own broker.
+
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, ErrorCode};
+
+use super::calls::{Execute, Executed, Heartbeat, Join, Register, ViewCluster};
+use super::cluster::{ControllerError, VoterChange};
+use super::command::{Command, Outcome};
+use super::decide::brokers::check_directory;
+use super::forming::VOTERS;
+use super::member::Controller;
+use super::node::{id_in_use, identify};
+use super::quorum::{MembersError, Quorum, Role};
+use super::store::{Member, NodeNumber};
+use super::turn::Work;
+use crate::peer::{Call, Reply, Request};
+use crate::runtime::{now, timeout};
+
+/// Whoever has made a topic may go to any broker next. One that takes longer to learn of it is not waited for.
+const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Controller {
+    pub(super) async fn answer(&self, request: Request) -> Reply {
+        match request.kind {
+            kind if Quorum::answers(kind) => self.quorum.answer(request).await,
+            Heartbeat::KIND => {
+                let heard = async |beat| self.hear(beat);
+                request.answer::<Heartbeat>(heard).await
+            }
+            Execute::KIND => {
+                let decided = async |call: Execute| self.decide(call.command).await;
+                request.answer::<Execute>(decided).await
+            }
+            Join::KIND => {
+                request
+                    .answer::<Join>(async |it| self.admit(it).await)
+                    .await
+            }
+            Register::KIND => {
+                request
+                    .answer::<Register>(async |it| self.enrol(it).await)
+                    .await
+            }
+            VoterChange::KIND => {
+                let changed = async |change| self.set_vote(change).await;
+                request.answer::<VoterChange>(changed).await
+            }
+            ViewCluster::KIND => {
+                request
+                    .answer::<ViewCluster>(async |_| self.own_view())
+                    .await
+            }
+            _ => request.unknown(),
+        }
+    }
+
+    pub(super) async fn decide(&self, command: Command) -> Result<Executed, ControllerError> {
+        let concerns_others = command != Command::AllocateProducerIds;
+        let removed = match command {
+            Command::UnregisterBroker { id, .. } => Some(id),
+            _ => None,
+        };
+        let done = self.submit(Work::Command(command)).await?;
+        let (mut outcome, offset) = (done.outcome.expect("a command has an outcome"), done.offset);
+        if let Some(broker) = removed {
+            outcome = self.expel(broker, outcome).await?;
+        }
+        if done.has_changed && concerns_others && self.image().brokers.len() > 1 {
+            let _ = timeout(SPREAD_TIMEOUT, self.spread(offset)).await;
+        }
+        Ok(Executed { outcome, offset })
+    }
+
+    async fn spread(&self, offset: i64) {
+        while !self
+            .sessions
+            .borrow()
+            .all_have_applied(&self.image(), offset)
+        {
+            self.heard.notified().await;
+        }
+    }
+
+    /// A broker that is removed leaves the quorum too. A voter stays until its vote is taken, or a new disk takes
+    /// its place; then, like a dedicated controller, it is a member without a registration.
+    async fn expel(&self, broker: BrokerId, outcome: Outcome) -> Result<Outcome, ControllerError> {
+        let is_silent_member = self.member(broker).is_some()
+            && broker != self.own.config.broker_id
+            && !self.sessions.borrow().lives(broker, now());
+        match &outcome {
+            Outcome::UnregisterBroker(Ok(_)) => {
+                if let Err(error) = self.quorum.expel(broker).await {
+                    tracing::warn!(
+                        "broker {broker} is removed, and still a member of the quorum: {error}"
+                    );
+                }
+                Ok(outcome)
+            }
+            Outcome::UnregisterBroker(Err(error))
+                if error.code == ErrorCode::BrokerIdNotRegistered && is_silent_member =>
+            {
+                self.quorum.expel(broker).await?;
+                Ok(Outcome::UnregisterBroker(Ok(0)))
+            }
+            _ => Ok(outcome),
+        }
+    }
+
+    /// A node that could not register is not admitted: it would take the place of the folder that can.
+    async fn admit(&self, join: Join) -> Result<NodeNumber, ControllerError> {
+        let broker = join.member.broker;
+        self.check_active()?;
+        if let Some(address) = self.address_of(broker)
+            && let Ok(there) = identify(&self.peers, &address).await
+            && there.broker == broker
+            && there.directory != join.folder
+        {
+            return Err(id_in_use(broker, &address));
+        }
+        let image = self.image();
+        if *image.cluster_id != *join.cluster_id {
+            return Err(ControllerError::NoController);
+        }
+        check_directory(&image, broker, join.folder)?;
+        self.peers.learn(broker, join.address);
+        let node = self.quorum.admit(join.member).await?;
+        tracing::info!("node {broker} has joined the cluster");
+        Ok(node)
+    }
+
+    pub(super) async fn enrol(&self, call: Register) -> Result<(), ControllerError> {
+        let Register { node, registration } = call;
+        let broker = registration.id;
+        self.check_active()?;
+        if !self.is_member(node, broker) {
+            let words = no_member(broker);
+            return Err(ControllerError::refused(
+                ErrorCode::InvalidRegistration,
+                words,
+            ));
+        }
+        self.check_formed()?;
+        let image = self.image();
+        let before = image.brokers.get(&broker);
+        if let Some(before) = before.filter(|it| it.incarnation != registration.incarnation)
+            && !before.fenced
+            && broker != self.own.config.broker_id
+            && let Ok(there) = identify(&self.peers, &before.peer_address()).await
+            && there.incarnation == before.incarnation
+        {
+            return Err(id_in_use(broker, &before.peer_address()));
+        }
+        self.submit(Work::Register(registration)).await.map(drop)
+    }
+
+    /// A new cluster serves only once its metadata is as safe as the list of its nodes promises.
+    fn check_formed(&self) -> Result<(), ControllerError> {
+        if !self.image().brokers.is_empty() {
+            return Ok(());
+        }
+        let members = self.quorum.members();
+        let mut listed = self.own.config.cluster_nodes.iter();
+        let wanting = members.nodes.values().filter(|it| it.wants_vote).count();
+        let words = match listed.find(|(broker, _)| self.member(*broker).is_none()) {
+            Some((broker, address)) => format!(
+                "waiting for node {broker} at {address} to join the new cluster: shorten the list of node {} to \
+                 begin without it",
+                self.own.config.broker_id
+            ),
+            None if wanting >= VOTERS && members.sole_voter().is_some() => {
+                "waiting for the voters of the new cluster to catch up".to_owned()
+            }
+            None => return Ok(()),
+        };
+        Err(ControllerError::refused(ErrorCode::NotController, words))
+    }
+
+    pub(super) async fn set_vote(&self, change: VoterChange) -> Result<(), ControllerError> {
+        let VoterChange {
+            broker,
+            directory,
+            votes,
+        } = change;
+        self.check_active()?;
+        let member = self.member(broker);
+        if let Some((member, named)) = member.zip(directory)
+            && member.directory != named
+        {
+            let words = format!(
+                "node {broker} has the directory id {}, not {named}",
+                member.directory
+            );
+            return Err(ControllerError::refused(ErrorCode::VoterNotFound, words));
+        }
+        Ok(self.quorum.set_wants_vote(broker, votes).await?)
+    }
+
+    fn check_active(&self) -> Result<(), ControllerError> {
+        match self.quorum.role() {
+            Role::Leads { .. } => Ok(()),
+            Role::Follows(_) => Err(ControllerError::NoController),
+        }
+    }
+
+    /// Of a broker whose disk is being replaced, the new one.
+    fn member(&self, broker: BrokerId) -> Option<Member> {
+        let members = self.quorum.members();
+        let newest = members.nodes.values().rfind(|it| it.broker == broker);
+        newest.copied()
+    }
+
+    pub(super) fn is_member(&self, node: NodeNumber, broker: BrokerId) -> bool {
+        let members = self.quorum.members();
+        members
+            .nodes
+            .get(&node)
+            .is_some_and(|it| it.broker == broker)
+    }
+}
+
+pub(super) fn no_member(broker: BrokerId) -> String {
+    format!(
+        "the cluster does not know this data folder as node {broker} any more: the node was removed, another folder \
+         has taken its place, or the cluster was recovered without it. Start it with an empty folder, or with its \
+         partitions after `corelog cluster recover --join`"
+    )
+}
+
+impl From<MembersError> for ControllerError {
+    fn from(error: MembersError) -> Self {
+        match error {
+            MembersError::Propose(error) => error.into(),
+            MembersError::NoMember(_) => Self::refused(ErrorCode::VoterNotFound, error.to_string()),
+            MembersError::Refused(words) => Self::refused(ErrorCode::InvalidRequest, words),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! What the metadata threads of a cluster say to each other, beside the quorum's own calls.
+
+use corelog_protocol::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{ClusterView, ControllerError, VoterChange};
+use super::command::{Command, Outcome};
+use super::store::{Member, NodeNumber};
+use crate::config::{ClusterNodes, ListenAddress};
+use crate::metadata::{BrokerRegistration, DirectoryId, Incarnation};
+use crate::peer::Call;
+
+/// Who is there? Any node answers, also one that belongs to no cluster yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Identify {}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Identity {
+    pub broker: BrokerId,
+    pub directory: DirectoryId,
+    pub incarnation: Incarnation,
+    /// By its `process.roles`.
+    pub may_vote: bool,
+    /// Its `cluster.nodes`.
+    pub nodes: ClusterNodes,
+    /// `None`: its folder is empty.
+    pub cluster: Option<Belonging>,
+}
+
+/// What a node knows of its cluster.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Belonging {
+    pub id: String,
+    pub members: usize,
+    /// Where the controller is, if it knows of one.
+    pub controller: Option<ListenAddress>,
+}
+
+/// To the controller: a node with an empty folder wants to be a member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Join {
+    pub cluster_id: String,
+    pub member: Member,
+    /// Of its data folder. The member has another one if that was a member's before.
+    pub folder: DirectoryId,
+    pub address: ListenAddress,
+}
+
+/// To the controller: a broker has started, and has replayed its journals.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Register {
+    pub node: NodeNumber,
+    pub registration: BrokerRegistration,
+}
+
+/// To every voter, so that the next controller knows who lives when it takes over.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Heartbeat {
+    pub broker: BrokerId,
+    pub node: NodeNumber,
+    pub incarnation: Incarnation,
+    pub address: ListenAddress,
+    pub version: String,
+    /// The metadata offset that all its shards have applied.
+    pub applied: i64,
+    /// Nothing is left on its disk of the topics deleted at or below this offset.
+    pub deletions_finished: Option<i64>,
+    /// Why it does not vouch for its shards.
+    pub trouble: Option<String>,
+}
+
+/// What the controller, and no other voter, answers to a heartbeat.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Heard {
+    pub is_member: bool,
+    /// Of the controller's image.
+    pub offset: i64,
+}
+
+/// To the controller: a command that any broker was given.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Execute {
+    pub command: Command,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Executed {
+    pub outcome: Outcome,
+    /// Of an image that holds the effect.
+    pub offset: i64,
+}
+
+/// To the controller, who alone knows how far the members are.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ViewCluster {}
+
+macro_rules! calls {
+    ($($call:ty = $kind:literal => $answer:ty,)+) => {
+        $(impl Call for $call {
+            const KIND: u16 = $kind;
+            type Answer = $answer;
+        })+
+    };
+}
+
+calls! {
+    Identify = 20 => Identity,
+    Join = 21 => Result<NodeNumber, ControllerError>,
+    Register = 22 => Result<(), ControllerError>,
+    Heartbeat = 23 => Option<Heard>,
+    Execute = 24 => Result<Executed, ControllerError>,
+    ViewCluster = 25 => ClusterView,
+    VoterChange = 26 => Result<(), ControllerError>,
+}

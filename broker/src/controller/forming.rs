@@ -1,0 +1,279 @@
+//! From empty folders to a cluster: what a node does about the answers of those it lists. Pure.
+//!
+//! A cluster is founded only when every listed node answers, is empty and has the same list. A majority is not
+//! enough: two wiped nodes would found a second cluster beside the one that the third still holds.
+
+use corelog_protocol::BrokerId;
+
+use super::calls::Identity;
+use crate::config::{ClusterNodes, ListenAddress};
+
+/// So many of the listed nodes vote: those with the lowest ids that may.
+pub(super) const VOTERS: usize = 3;
+
+/// A listed node other than this one, and its answer or why there is none.
+pub(super) struct Asked {
+    pub broker: BrokerId,
+    pub address: ListenAddress,
+    pub answer: Result<Identity, String>,
+}
+
+#[derive(PartialEq, Debug)]
+pub(super) enum Step {
+    Found,
+    Join {
+        cluster_id: String,
+        controller: ListenAddress,
+    },
+    /// Ask again. The words say for what, and how to end the wait.
+    Wait(String),
+    /// No answer of another node can mend it.
+    Refuse(String),
+}
+
+/// What the empty node `me` does next. `wanted` is the cluster that it must be a part of, if any.
+pub(super) fn next_step(me: &Identity, wanted: Option<&str>, asked: &[Asked]) -> Step {
+    if let Some(step) = join(wanted, asked) {
+        return step;
+    }
+    let obstacles = asked.iter().filter_map(|it| obstacle(&me.nodes, it));
+    let obstacles: Vec<String> = obstacles.collect();
+    if !obstacles.is_empty() {
+        return Step::Wait(obstacles.join(". "));
+    }
+    let founder = asked.iter().find(|it| it.may_vote());
+    match founder.filter(|it| it.broker < me.broker || !me.may_vote) {
+        Some(Asked {
+            broker, address, ..
+        }) => Step::Wait(format!(
+            "waiting for node {broker} at {address} to form the cluster: its log says for whom it waits"
+        )),
+        None if me.may_vote => Step::Found,
+        None => Step::Refuse(
+            "every node in `cluster.nodes` has `process.roles=broker`, so that none may keep the metadata: leave \
+             that setting out on three of them"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Whether `me` is to be a voter.
+pub(super) fn wants_vote(me: &Identity, asked: &[Asked]) -> bool {
+    let before = asked.iter().filter(|it| it.broker < me.broker);
+    me.may_vote && before.filter(|it| it.may_vote()).count() < VOTERS
+}
+
+impl Asked {
+    /// A node that does not say otherwise may.
+    fn may_vote(&self) -> bool {
+        !self.answer.as_ref().is_ok_and(|it| !it.may_vote)
+    }
+}
+
+/// `None` where no listed node belongs to a cluster.
+fn join(wanted: Option<&str>, asked: &[Asked]) -> Option<Step> {
+    let members = asked.iter().filter_map(|asked| {
+        let cluster = asked.answer.as_ref().ok()?.cluster.as_ref()?;
+        Some((asked.broker, cluster))
+    });
+    let (any, its) = members.clone().next()?;
+    let mut members = members.filter(|(_, it)| wanted.is_none_or(|wanted| it.id == wanted));
+    let Some((first, cluster)) = members.clone().next() else {
+        return Some(Step::Refuse(format!(
+            "node {any} belongs to cluster `{}`, and this one is to join cluster `{}`: list the nodes of that one \
+             in `cluster.nodes`, or leave `cluster.id` out",
+            its.id,
+            wanted.unwrap_or_default()
+        )));
+    };
+    if let Some((second, other)) = members.clone().find(|(_, it)| it.id != cluster.id) {
+        return Some(Step::Wait(format!(
+            "node {first} belongs to cluster `{}`, node {second} to cluster `{}`: two clusters cannot become \
+             one. Start one of them with an empty data folder, or name the one to join in `cluster.id`",
+            cluster.id, other.id
+        )));
+    }
+    Some(match members.find_map(|(_, it)| it.controller.clone()) {
+        Some(controller) => Step::Join {
+            cluster_id: cluster.id.clone(),
+            controller,
+        },
+        None => Step::Wait(format!(
+            "waiting for a controller in cluster `{}`, to which node {first} belongs: most of its voters must \
+             run. If their folders are lost for good, see `corelog cluster recover --help`",
+            cluster.id
+        )),
+    })
+}
+
+/// Why no cluster can be founded with this node yet.
+fn obstacle(nodes: &ClusterNodes, asked: &Asked) -> Option<String> {
+    let Asked {
+        broker, address, ..
+    } = asked;
+    match &asked.answer {
+        Err(why) => Some(format!(
+            "waiting for node {broker} at {address} ({why}): a new cluster forms when all listed nodes are \
+             there; shorten the list to begin without it"
+        )),
+        Ok(there) if there.broker != *broker => Some(format!(
+            "`cluster.nodes` lists node {broker} at {address}, and node {} is there: give each node the \
+             `broker.id` that the list has for it",
+            there.broker
+        )),
+        Ok(there) if there.nodes != *nodes => Some(format!(
+            "node {broker} lists {}, this one {}: use the same `cluster.nodes` everywhere",
+            only_in(&there.nodes, nodes),
+            only_in(nodes, &there.nodes)
+        )),
+        Ok(_) => None,
+    }
+}
+
+/// What one list has and the other lacks; all of it, if that is nothing.
+fn only_in(one: &ClusterNodes, other: &ClusterNodes) -> String {
+    let differing = one.iter().filter(|(id, it)| other.address(*id) != Some(it));
+    let differing: Vec<_> = differing.map(|(id, it)| format!("{id}@{it}")).collect();
+    match differing.is_empty() {
+        true => format!("only `{one}`"),
+        false => format!("`{}`", differing.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::super::calls::Belonging;
+    use super::*;
+    use crate::metadata::{DirectoryId, Incarnation};
+
+    const LIST: &str = "1@a:9190, 2@b:9190, 3@c:9190";
+
+    fn list(text: &str) -> ClusterNodes {
+        ClusterNodes::try_from(text.to_owned()).unwrap()
+    }
+
+    fn empty(id: i32) -> Asked {
+        let broker = BrokerId::new(id);
+        Asked {
+            broker,
+            address: list(LIST).address(broker).unwrap().clone(),
+            answer: Ok(Identity {
+                broker,
+                directory: DirectoryId::UNKNOWN,
+                incarnation: Incarnation::UNKNOWN,
+                may_vote: true,
+                nodes: list(LIST),
+                cluster: None,
+            }),
+        }
+    }
+
+    fn changed(id: i32, change: impl FnOnce(&mut Identity)) -> Asked {
+        let mut asked = empty(id);
+        change(asked.answer.as_mut().unwrap());
+        asked
+    }
+
+    fn member(id: i32, cluster: &str, controller: Option<&str>) -> Asked {
+        changed(id, |it| {
+            it.cluster = Some(Belonging {
+                id: cluster.to_owned(),
+                members: 3,
+                controller: controller.map(|host| ListenAddress::new(host, 9190)),
+            });
+        })
+    }
+
+    fn silent(id: i32) -> Asked {
+        let answer = Err("connection refused".to_owned());
+        Asked {
+            answer,
+            ..empty(id)
+        }
+    }
+
+    fn step(me: i32, wanted: Option<&str>, asked: &[Asked]) -> Step {
+        next_step(&empty(me).answer.unwrap(), wanted, asked)
+    }
+
+    fn waits(me: i32, asked: &[Asked]) -> String {
+        match step(me, None, asked) {
+            Step::Wait(words) => words,
+            step => panic!("it does not wait: {step:?}"),
+        }
+    }
+
+    #[test]
+    fn the_lowest_id_founds_when_all_are_there_and_empty() {
+        assert_eq!(step(1, None, &[empty(2), empty(3)]), Step::Found);
+        assert!(waits(2, &[empty(1), empty(3)]).starts_with("waiting for node 1 at a:9190"));
+    }
+
+    #[test]
+    fn a_node_that_is_only_a_broker_neither_founds_nor_takes_a_vote_away() {
+        let only_broker = |id| changed(id, |it| it.may_vote = false);
+        assert_eq!(step(2, None, &[only_broker(1), empty(3)]), Step::Found);
+        let me = only_broker(1).answer.unwrap();
+        assert!(matches!(
+            next_step(&me, None, &[empty(2), empty(3)]),
+            Step::Wait(_)
+        ));
+        let none = [only_broker(2), only_broker(3)];
+        assert!(matches!(next_step(&me, None, &none), Step::Refuse(_)));
+
+        let fourth = changed(3, |it| it.broker = BrokerId::new(4))
+            .answer
+            .unwrap();
+        assert!(!wants_vote(&fourth, &[empty(1), silent(2), empty(3)]));
+        assert!(wants_vote(&fourth, &[only_broker(1), silent(2), empty(3)]));
+    }
+
+    #[test]
+    fn two_empty_nodes_of_three_found_nothing() {
+        let words = waits(1, &[empty(2), silent(3)]);
+        assert!(words.starts_with("waiting for node 3 at c:9190 (connection refused)"));
+        assert!(words.contains("shorten the list"));
+    }
+
+    #[test]
+    fn one_member_among_the_listed_is_enough_to_join() {
+        let joined = step(1, None, &[silent(2), member(3, "x", Some("d"))]);
+        let expected = Step::Join {
+            cluster_id: "x".to_owned(),
+            controller: ListenAddress::new("d", 9190),
+        };
+        assert_eq!(joined, expected);
+    }
+
+    #[test]
+    fn wiped_nodes_wait_beside_a_cluster_that_has_lost_its_quorum() {
+        let words = waits(1, &[empty(2), member(3, "x", None)]);
+        assert!(words.contains("corelog cluster recover"), "{words}");
+    }
+
+    #[test]
+    fn lists_that_differ_are_told_by_what_differs() {
+        let other = changed(3, |it| it.nodes = list("1@a:9190, 2@b:9191, 3@c:9190"));
+        assert_eq!(
+            waits(1, &[empty(2), other]),
+            "node 3 lists `2@b:9191`, this one `2@b:9190`: use the same `cluster.nodes` everywhere"
+        );
+    }
+
+    #[test]
+    fn a_node_under_another_id_than_the_listed_one_is_told_of() {
+        let other = changed(3, |it| it.broker = BrokerId::new(2));
+        assert!(waits(1, &[empty(2), other]).contains("node 3 at c:9190, and node 2 is there"));
+    }
+
+    #[test]
+    fn between_two_clusters_only_the_configured_id_decides() {
+        let two = [member(2, "x", Some("b")), member(3, "y", Some("c"))];
+        assert!(waits(1, &two).contains("two clusters cannot become one"));
+        let chosen = step(1, Some("y"), &two);
+        assert!(matches!(chosen, Step::Join { cluster_id, .. } if cluster_id == "y"));
+        assert!(matches!(step(1, Some("z"), &two), Step::Refuse(_)));
+    }
+}

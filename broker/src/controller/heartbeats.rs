@@ -1,0 +1,216 @@
+//! Heartbeats: how a member sends them, how a voter hears them, and how the controller acts on their absence.
+//!
+//! A broker that is the only member hears itself when something changes, and sets no timer.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+use futures_util::future::select;
+
+use super::active::no_member;
+use super::calls::{Heard, Heartbeat};
+use super::member::Controller;
+use super::node::identify;
+use super::quorum::Role;
+use super::sessions::Sessions;
+use super::turn::Work;
+use crate::peer::{LinkError, Seat};
+use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
+
+/// Before a node that has closed its connection, and is neither there nor gone, is dialled again. It doubles.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+
+/// The heartbeat to be sent. A voter that is slow skips some, and holds up no other.
+struct Newest {
+    beat: RefCell<Heartbeat>,
+    number: WaitFor<u64>,
+}
+
+impl Controller {
+    /// From now on. `vouch` is called once an interval, and says what is wrong with the shards.
+    pub(crate) fn send_heartbeats(
+        &self,
+        deletions_finished: Option<i64>,
+        vouch: impl FnMut() -> Option<String> + 'static,
+    ) {
+        let first = Heartbeat {
+            broker: self.own.config.broker_id,
+            node: self.quorum.node(),
+            incarnation: self.own.incarnation,
+            address: self.own.address.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            applied: self.applied.lowest(),
+            deletions_finished,
+            trouble: None,
+        };
+        self.keep(self.clone().beat(first, vouch));
+    }
+
+    /// Once an interval, and at once when the shards have applied more or the controller is another.
+    async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Option<String>) {
+        let newest = Rc::new(Newest {
+            beat: RefCell::new(first),
+            number: WaitFor::new(0),
+        });
+        let mut lines = BTreeMap::<BrokerId, Task<()>>::new();
+        let (mut watch, mut due, mut told) = (self.quorum.watch(), now(), None);
+        loop {
+            let (applied, is_at_rest) = (self.applied.lowest(), self.is_at_rest());
+            let is_due = !is_at_rest && now() >= due;
+            if is_due {
+                newest.beat.borrow_mut().trouble = vouch();
+                due = now() + self.own.config.broker_heartbeat_interval;
+            }
+            let news = Some((applied, self.quorum.role()));
+            if is_due || told != news {
+                told = news;
+                newest.beat.borrow_mut().applied = applied;
+                let beat = newest.beat.borrow().clone();
+                self.hear(beat);
+                let listeners = self.listeners();
+                lines.retain(|to, _| listeners.contains(to));
+                self.unreached
+                    .borrow_mut()
+                    .retain(|to| listeners.contains(to));
+                for to in listeners {
+                    let line = || spawn(self.clone().tell(to, Rc::clone(&newest)));
+                    lines.entry(to).or_insert_with(line);
+                }
+                newest.number.advance(newest.number.current() + 1);
+            }
+            let more = async {
+                match applied.checked_add(1) {
+                    Some(next) if self.applied.by_all(next).await => {}
+                    _ => pending().await,
+                }
+            };
+            let (changed, time) = (watch.changed(), until((!is_at_rest).then_some(due)));
+            select(pin!(more), select(pin!(changed), pin!(time))).await;
+        }
+    }
+
+    /// The voters. A node that knows of no controller may not know those either, and tries all that it lists.
+    fn listeners(&self) -> BTreeSet<BrokerId> {
+        let (members, active) = (self.quorum.members(), self.active());
+        let voters = members.voters.iter().flatten();
+        let voters = voters.filter_map(|node| Some(members.nodes.get(node)?.broker));
+        let listed = self.own.config.cluster_nodes.ids();
+        let all = voters
+            .chain(active)
+            .chain(listed.filter(|_| active.is_none()));
+        all.filter(|it| *it != self.own.config.broker_id).collect()
+    }
+
+    async fn tell(self, to: BrokerId, newest: Rc<Newest>) {
+        let patience = self.own.config.broker_session_timeout / 2;
+        let mut told = 0;
+        while newest.number.reached(told + 1).await.is_ok() {
+            told = newest.number.current();
+            let beat = newest.beat.borrow().clone();
+            let answer = self.peers.call(to, Seat::Metadata, &beat, patience).await;
+            match answer {
+                Ok(_) => self.unreached.borrow_mut().remove(&to),
+                Err(_) => self.unreached.borrow_mut().insert(to),
+            };
+            if let Ok(Some(heard)) = answer {
+                let was_member = self
+                    .answered
+                    .replace(Some(heard))
+                    .is_none_or(|it| it.is_member);
+                if was_member && !heard.is_member {
+                    tracing::error!("{}", no_member(beat.broker));
+                }
+            }
+        }
+    }
+
+    pub(super) fn hear(&self, beat: Heartbeat) -> Option<Heard> {
+        let (broker, image) = (beat.broker, self.image());
+        let is_member = self.is_member(beat.node, broker);
+        let address = beat.address.clone();
+        if is_member && self.sessions.borrow_mut().hear(beat, &image, now()) {
+            if broker != self.own.config.broker_id {
+                self.peers.learn(broker, address);
+            }
+            self.heard.notify_waiters();
+        }
+        let offset = image.offset;
+        matches!(self.quorum.role(), Role::Leads { .. }).then_some(Heard { is_member, offset })
+    }
+
+    /// A node's connection has closed. If nobody listens where it did, or another process, it is gone, and its
+    /// session need not be waited for.
+    pub(super) async fn look_for(&self, broker: BrokerId) {
+        let last = |sessions: &Sessions| {
+            let session = sessions
+                .last(broker)
+                .filter(|_| sessions.lives(broker, now()))?;
+            Some((session.beat.incarnation, session.beat.address.clone()))
+        };
+        let mut pause = FIRST_PAUSE;
+        while pause < self.own.config.broker_session_timeout {
+            let Some((incarnation, address)) = last(&self.sessions.borrow()) else {
+                return;
+            };
+            match identify(&self.peers, &address).await {
+                Ok(there) if there.incarnation == incarnation => return,
+                Ok(_) | Err(LinkError::Refused(_)) => {
+                    self.sessions.borrow_mut().note_gone(broker, incarnation);
+                    return self.heard.notify_waiters();
+                }
+                // A process that is ending may still have its port.
+                Err(_) => sleep(pause).await,
+            }
+            pause *= 2;
+        }
+    }
+
+    /// Has brokers fenced and unfenced, whenever this node is the controller.
+    pub(super) async fn watch_sessions(self) {
+        let config = &self.own.config;
+        let (mut watch, mut role, mut looked) = (self.quorum.watch(), None, now());
+        loop {
+            let heard = self.heard.notified();
+            let was = role.replace(self.quorum.role());
+            let leads = matches!(role, Some(Role::Leads { .. }));
+            let is_due = {
+                let (mut sessions, members) = (self.sessions.borrow_mut(), self.quorum.members());
+                sessions.retain(|broker| members.nodes.values().any(|it| it.broker == broker));
+                // A controller that was paused has not heard what was said to it.
+                let has_slept = looked.elapsed() > config.broker_session_timeout * 3 / 4;
+                if was != role || has_slept {
+                    sessions.begin(now());
+                }
+                leads && !sessions.verdicts(&self.image(), now()).is_empty()
+            };
+            looked = now();
+            if is_due {
+                // What fails is still due at the next look.
+                let _ = self.submit(Work::Sessions).await;
+            }
+            let next =
+                (leads && !self.is_at_rest()).then(|| now() + config.broker_heartbeat_interval);
+            let (changed, time) = (watch.changed(), until(next));
+            select(heard, select(pin!(changed), pin!(time))).await;
+        }
+    }
+
+    /// There is no other member, and this broker, and no other, serves.
+    fn is_at_rest(&self) -> bool {
+        let (image, me) = (self.image(), self.own.config.broker_id);
+        self.quorum.members().nodes.len() == 1
+            && image.brokers.values().all(|it| it.fenced != (it.id == me))
+    }
+}
+
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
+    }
+}

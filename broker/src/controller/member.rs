@@ -1,0 +1,338 @@
+//! The controller as every member has it: whatever is asked here is carried to the one that is active.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::Deref;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, ShardId};
+use futures_util::future::{Either, select};
+
+use super::applied::Applied;
+use super::calls::{Execute, Executed, Heard, Register, ViewCluster};
+use super::cluster::{ClusterView, ControllerError, VoterChange};
+use super::command::{Command, Outcome};
+use super::decide::Rules;
+use super::node::{EnterError, IDENTIFY_TIMEOUT, Own, Waiting};
+use super::quorum::{Quorum, Role};
+use super::sessions::Sessions;
+use super::store::MetadataError;
+use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
+use crate::config::ListenAddress;
+use crate::metadata::{BrokerRegistration, MetadataImage};
+use crate::peer::{Call, Peers, Seat};
+use crate::runtime::{Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
+
+/// How long a command looks for a controller: several elections.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long it waits for the answer of one that it found.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// A controller that has lost its role still answers what it had committed.
+const LAST_WORDS: Duration = Duration::from_millis(500);
+/// Before the same controller is tried again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A clone is the same. It stays on the metadata thread.
+#[derive(Clone)]
+pub(crate) struct Controller(Rc<Shared>);
+
+pub(crate) struct Shared {
+    pub(super) own: Rc<Own>,
+    pub(super) peers: Rc<Peers>,
+    pub(super) quorum: Quorum,
+    pub(super) sessions: Rc<RefCell<Sessions>>,
+    /// A session has changed.
+    pub(super) heard: Notify,
+    pub(super) applied: Applied,
+    /// What the controller last answered to a heartbeat.
+    pub(super) answered: Cell<Option<Heard>>,
+    /// Those that did not take the last heartbeat.
+    pub(super) unreached: RefCell<BTreeSet<BrokerId>>,
+    jobs: RefCell<Option<queue::Sender<Job>>>,
+    turns: RefCell<Option<Task<()>>>,
+    /// They hold this, until it is closed.
+    tasks: RefCell<Vec<Task<()>>>,
+    is_stopping: Cell<bool>,
+}
+
+impl Deref for Controller {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl Controller {
+    pub(super) fn start(own: Rc<Own>, peers: Rc<Peers>, quorum: Quorum) -> Self {
+        let sessions = Sessions::new(own.config.broker_session_timeout, now());
+        let sessions = Rc::new(RefCell::new(sessions));
+        let (jobs, waiting) = queue::bounded(TURN_JOBS);
+        let turns = Turns {
+            quorum: quorum.clone(),
+            rules: Rules::from(&*own.config),
+            sessions: Rc::clone(&sessions),
+        };
+        let this = Self(Rc::new(Shared {
+            applied: Applied::new(own.shards),
+            own,
+            peers,
+            quorum,
+            sessions,
+            heard: Notify::new(),
+            answered: Cell::default(),
+            unreached: RefCell::default(),
+            jobs: RefCell::new(Some(jobs)),
+            turns: RefCell::new(Some(spawn(turns.take(waiting)))),
+            tasks: RefCell::default(),
+            is_stopping: Cell::new(false),
+        }));
+        this.learn_addresses(None, &this.image());
+        this.keep(this.clone().watch_sessions());
+        this
+    }
+
+    /// Runs until [`Controller::close`].
+    pub(super) fn keep(&self, task: impl Future<Output = ()> + 'static) {
+        self.tasks.borrow_mut().push(spawn(task));
+    }
+
+    /// All of it is committed, and on this node's disk.
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        self.quorum.image()
+    }
+
+    /// `publish` is given the present image and then newer ones. It must not block.
+    pub(crate) fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
+        let (this, mut watch) = (self.clone(), self.quorum.watch());
+        let mut last = self.image();
+        publish(Arc::clone(&last));
+        self.keep(async move {
+            loop {
+                watch.changed().await;
+                let image = this.image();
+                if !Arc::ptr_eq(&image, &last) {
+                    this.learn_addresses(Some(&last), &image);
+                    publish(Arc::clone(&image));
+                    last = image;
+                }
+            }
+        });
+    }
+
+    /// A registration that was there at the start may be older than `cluster.nodes`; a new one is not.
+    fn learn_addresses(&self, old: Option<&MetadataImage>, new: &MetadataImage) {
+        for broker in new.brokers.values() {
+            let before = old.and_then(|old| old.brokers.get(&broker.id));
+            let is_new = before.is_some_and(|it| it.incarnation != broker.incarnation);
+            if is_new || self.peers.address(broker.id).is_none() {
+                self.peers.learn(broker.id, broker.peer_address());
+            }
+        }
+    }
+
+    /// A shard reports that it has applied the image at `offset`.
+    pub(crate) fn note_applied(&self, shard: ShardId, offset: i64) {
+        self.applied.report(shard, offset);
+    }
+
+    /// False when the broker stops before.
+    pub(crate) async fn applied_by_all(&self, offset: i64) -> bool {
+        self.applied.by_all(offset).await
+    }
+
+    /// No other node is a member, or is listed to become one.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.quorum.members().nodes.len() == 1 && self.own.config.cluster_nodes.len() <= 1
+    }
+
+    /// The active controller, if this node knows of one.
+    pub(super) fn active(&self) -> Option<BrokerId> {
+        match self.quorum.role() {
+            Role::Leads { .. } => Some(self.own.config.broker_id),
+            Role::Follows(leader) => leader,
+        }
+    }
+
+    pub(super) fn address_of(&self, broker: BrokerId) -> Option<ListenAddress> {
+        match broker == self.own.config.broker_id {
+            true => Some(self.own.address.clone()),
+            false => self.peers.address(broker),
+        }
+    }
+
+    /// Carries out a command, and waits until every shard of this broker has applied its effect.
+    pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
+        let call = Execute { command };
+        let Executed { outcome, offset } = loop {
+            match self.ask(&call, || self.decide(call.command.clone())).await {
+                // A block that nobody got is no loss.
+                Err(ControllerError::Unanswered)
+                    if call.command == Command::AllocateProducerIds => {}
+                answer => break answer?,
+            }
+        };
+        let arrived = self.until(|image| image.offset >= offset);
+        let arrived = timeout(PATIENCE, arrived).await;
+        arrived.map_err(|_| ControllerError::Unanswered)?;
+        match self.applied.by_all(offset).await {
+            true => Ok(outcome),
+            false => Err(ControllerError::Stopping),
+        }
+    }
+
+    /// For the start of a broker that [is alone](Controller::is_alone), whose shards apply nothing yet.
+    pub(crate) async fn execute_alone(&self, command: Command) -> Result<Outcome, ControllerError> {
+        let done = self.submit(Work::Command(command)).await?;
+        Ok(done.outcome.expect("a command has an outcome"))
+    }
+
+    /// Registers a broker that [is alone](Controller::is_alone). It leads all its partitions in new epochs.
+    pub(crate) async fn register_alone(
+        &self,
+        broker: BrokerRegistration,
+    ) -> Result<(), EnterError> {
+        let done = self.submit(Work::RegisterAlone(broker)).await;
+        let failed = |error| MetadataError::from(io::Error::other(error));
+        Ok(done.map(drop).map_err(failed)?)
+    }
+
+    /// Registers this start, however long there is no controller, and returns when it serves. That takes heartbeats.
+    pub(crate) async fn register(&self, broker: BrokerRegistration) -> Result<(), EnterError> {
+        let (id, incarnation) = (broker.id, broker.incarnation);
+        let call = Register {
+            node: self.quorum.node(),
+            registration: broker,
+        };
+        let mut waiting = Waiting::new(&self.own);
+        self.own
+            .progress
+            .wait("registering with the cluster".to_owned());
+        while let Err(error) = self.ask(&call, || self.enrol(call.clone())).await {
+            match error {
+                ControllerError::NoController => waiting.pause(self.why_no_controller()).await,
+                error => waiting.after(error).await?,
+            }
+        }
+        self.own
+            .progress
+            .wait("catching up with the cluster".to_owned());
+        self.until(|image| {
+            let own = image.brokers.get(&id);
+            own.is_some_and(|it| it.incarnation == incarnation && !it.fenced)
+        })
+        .await;
+        Ok(())
+    }
+
+    pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
+        self.ask(&change, || self.set_vote(change.clone())).await
+    }
+
+    /// The controller's view if it answers, else this node's.
+    pub(crate) async fn view(&self) -> ClusterView {
+        if let Role::Follows(Some(leader)) = self.quorum.role() {
+            let asked = self
+                .peers
+                .call(leader, Seat::Metadata, &ViewCluster {}, IDENTIFY_TIMEOUT);
+            if let Ok(view) = asked.await {
+                return view;
+            }
+        }
+        self.own_view()
+    }
+
+    /// Has the active controller answer: by `call`, or `here` if it is this node.
+    async fn ask<T, C, F>(&self, call: &C, here: impl Fn() -> F) -> Result<T, ControllerError>
+    where
+        C: Call<Answer = Result<T, ControllerError>>,
+        F: Future<Output = C::Answer>,
+    {
+        let (began, mut watch) = (now(), self.quorum.watch());
+        loop {
+            let answer = match self.quorum.role() {
+                Role::Leads { .. } => here().await,
+                Role::Follows(Some(leader)) => self.ask_there(leader, call).await,
+                Role::Follows(None) => Err(ControllerError::NoController),
+            };
+            match answer {
+                Err(ControllerError::NoController)
+                    if began.elapsed() < PATIENCE && !self.is_stopping.get() =>
+                {
+                    let _ = timeout(PAUSE, watch.changed()).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn ask_there<T, C>(&self, leader: BrokerId, call: &C) -> Result<T, ControllerError>
+    where
+        C: Call<Answer = Result<T, ControllerError>>,
+    {
+        let asked = self
+            .peers
+            .call(leader, Seat::Metadata, call, ANSWER_TIMEOUT);
+        let deposed = async {
+            let mut watch = self.quorum.watch();
+            while self.active() == Some(leader) {
+                watch.changed().await;
+            }
+            sleep(LAST_WORDS).await;
+        };
+        match select(pin!(asked), pin!(deposed)).await {
+            Either::Left((Ok(Err(ControllerError::Stopping)), _)) => {
+                Err(ControllerError::NoController)
+            }
+            Either::Left((Ok(answer), _)) => answer,
+            Either::Left((Err(error), _)) if !error.may_have_arrived() => {
+                Err(ControllerError::NoController)
+            }
+            Either::Left((Err(_), _)) | Either::Right(_) => Err(ControllerError::Unanswered),
+        }
+    }
+
+    /// Hands work to this node's turns.
+    pub(super) async fn submit(&self, work: Work) -> Result<Done, ControllerError> {
+        let jobs = self.jobs.borrow().clone();
+        let jobs = jobs.ok_or(ControllerError::Stopping)?;
+        let (reply, answer) = oneshot::channel();
+        let sent = jobs.send(Job { work, reply }).await;
+        sent.map_err(|_| ControllerError::Stopping)?;
+        // Held across a wait, it would keep the turns going at a stop.
+        drop(jobs);
+        answer.await.map_err(|_| ControllerError::Stopping)?
+    }
+
+    async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
+        let mut watch = self.quorum.watch();
+        while !holds(&self.image()) {
+            watch.changed().await;
+        }
+    }
+
+    /// From here on nobody waits for an election.
+    pub(crate) fn begin_stop(&self) {
+        self.is_stopping.set(true);
+    }
+
+    /// Carries out what has been handed over, takes no more, and closes the log. Commands that still wait for a
+    /// shard are answered with [`ControllerError::Stopping`].
+    pub(crate) async fn close(&self) -> Result<(), MetadataError> {
+        self.begin_stop();
+        self.jobs.take();
+        self.tasks.take();
+        self.applied.close();
+        if let Some(turns) = self.turns.take() {
+            turns.await;
+        }
+        self.quorum.close().await
+    }
+}
+
+#[cfg(test)]
+mod tests;

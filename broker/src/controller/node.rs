@@ -1,0 +1,335 @@
+//! This process among the others: how it comes to be a member, and whom it answers meanwhile.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, ErrorCode};
+use futures_util::future::join_all;
+
+use super::calls::{Belonging, Identify, Identity, Join};
+use super::cluster::ControllerError;
+use super::decide::brokers::RegistrationError;
+use super::forming::{Asked, Step, next_step, wants_vote};
+use super::member::Controller;
+use super::quorum::{Quorum, QuorumOptions};
+use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened};
+use super::turn::random_id;
+use crate::config::{BrokerConfig, ListenAddress};
+use crate::metadata::{BrokerDefaults, DirectoryId, Incarnation};
+use crate::peer::{self, Arrivals, Call, LinkError, Peers, Reply, Request};
+use crate::runtime::{Instant, Progress, Storage, now, sleep, spawn};
+
+/// A node that has not said who it is after this long is taken to be away.
+pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
+/// An admission is a change of members.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Between two attempts of a start that waits for others.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Who this process is.
+pub(crate) struct Own {
+    pub config: Arc<BrokerConfig>,
+    pub directory: DirectoryId,
+    pub incarnation: Incarnation,
+    /// Where other nodes reach it.
+    pub address: ListenAddress,
+    /// None on a dedicated controller.
+    pub shards: u16,
+    pub progress: Progress,
+}
+
+/// Why a node did not become a part of its cluster.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EnterError {
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+    /// By the others, or because of them. The words name the remedy.
+    #[error("{0}")]
+    Refused(String),
+}
+
+pub(crate) struct Node {
+    own: Rc<Own>,
+    peers: Rc<Peers>,
+    /// As soon as the folder says so.
+    cluster_id: RefCell<Option<String>>,
+    controller: OnceCell<Controller>,
+}
+
+impl Node {
+    pub(crate) fn new(own: Own) -> Rc<Self> {
+        Rc::new(Self {
+            peers: Peers::new(&own.config),
+            own: Rc::new(own),
+            cluster_id: RefCell::default(),
+            controller: OnceCell::new(),
+        })
+    }
+
+    pub(crate) fn own(&self) -> &Own {
+        &self.own
+    }
+
+    /// Once this node takes part in its quorum.
+    pub(crate) fn controller(&self) -> Option<&Controller> {
+        self.controller.get()
+    }
+
+    /// Reads the metadata. An empty folder founds a cluster or joins one, however long it must wait for that.
+    /// `cluster_id` is what the folder, or the configuration, says.
+    pub(crate) async fn enter(
+        self: &Rc<Self>,
+        storage: Storage,
+        cluster_id: Option<String>,
+        arrivals: Arrivals,
+    ) -> Result<Controller, EnterError> {
+        let config = &self.own.config;
+        self.own.progress.begin("reading the metadata", 0);
+        let defaults = BrokerDefaults::from(&**config);
+        let interval = config.metadata_snapshot_interval_bytes;
+        let opened = MetadataStore::open(storage, self.member(), defaults, interval).await?;
+        self.cluster_id.replace(match &opened {
+            Opened::Store(store) => Some(store.cluster_id().to_owned()),
+            Opened::Empty(empty) => empty.former_cluster().map(str::to_owned),
+        });
+        spawn(Rc::clone(self).answer_peers(arrivals)).detach();
+
+        // It names no cluster, so that nodes of any answer it.
+        let asking = Peers::new(config);
+        let store = match opened {
+            Opened::Store(store) => {
+                self.check_neighbours(&asking, &store).await?;
+                *store
+            }
+            Opened::Empty(empty) => self.form(&asking, *empty, cluster_id).await?,
+        };
+        self.cluster_id.replace(Some(store.cluster_id().to_owned()));
+        self.peers.set_cluster_id(store.cluster_id());
+        let options = QuorumOptions::default();
+        let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
+        let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
+        Ok(self.controller.get_or_init(|| controller).clone())
+    }
+
+    fn member(&self) -> Member {
+        Member {
+            broker: self.own.config.broker_id,
+            directory: self.own.directory,
+            wants_vote: true,
+        }
+    }
+
+    fn identity(&self) -> Identity {
+        let controller = self.controller();
+        Identity {
+            broker: self.own.config.broker_id,
+            directory: self.own.directory,
+            incarnation: self.own.incarnation,
+            may_vote: self.own.config.is_controller(),
+            nodes: self.own.config.cluster_nodes.clone(),
+            cluster: self.cluster_id.borrow().clone().map(|id| Belonging {
+                id,
+                members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
+                controller: controller.and_then(|it| it.address_of(it.active()?)),
+            }),
+        }
+    }
+
+    async fn form(
+        &self,
+        asking: &Peers,
+        empty: EmptyStore,
+        cluster_id: Option<String>,
+    ) -> Result<MetadataStore, EnterError> {
+        let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
+        let mut waiting = Waiting::new(&self.own);
+        loop {
+            let listed = self.own.config.cluster_nodes.address(self.member().broker);
+            self.refuse_twin(asking, listed).await?;
+            let (me, asked) = (self.identity(), self.ask_others(asking).await);
+            match next_step(&me, wanted.as_deref(), &asked) {
+                Step::Found => {
+                    let id = wanted.unwrap_or_else(|| random_id().to_string());
+                    return Ok(empty.found(&id).await?);
+                }
+                Step::Join {
+                    cluster_id,
+                    controller,
+                } => {
+                    let join = Join {
+                        cluster_id,
+                        member: Member {
+                            directory: empty.directory(),
+                            wants_vote: wants_vote(&me, &asked),
+                            ..self.member()
+                        },
+                        folder: self.own.directory,
+                        address: self.own.address.clone(),
+                    };
+                    match asking.call_at(&controller, &join, JOIN_TIMEOUT).await {
+                        Ok(Ok(node)) => return Ok(empty.join(&join.cluster_id, node).await?),
+                        Ok(Err(error)) => waiting.after(error).await?,
+                        Err(error) => {
+                            let words =
+                                format!("waiting for the controller at {controller} ({error})");
+                            waiting.pause(words).await;
+                        }
+                    }
+                }
+                Step::Wait(words) => waiting.pause(words).await,
+                Step::Refuse(words) => return Err(EnterError::Refused(words)),
+            }
+        }
+    }
+
+    /// Before a folder that is a member's takes part: a copy of it would vote a second time, and the folder of a
+    /// broker that ran alone would stand beside the cluster that it was meant to join.
+    async fn check_neighbours(
+        &self,
+        asking: &Peers,
+        store: &MetadataStore,
+    ) -> Result<(), EnterError> {
+        let me = self.member().broker;
+        let listed = self.own.config.cluster_nodes.address(me);
+        if store.state().members.nodes.len() != 1 {
+            let image = store.image();
+            let registered = image.brokers.get(&me).map(|it| it.peer_address());
+            let before = registered.as_ref().filter(|it| Some(*it) != listed);
+            self.refuse_twin(asking, before).await?;
+            return self.refuse_twin(asking, listed).await;
+        }
+        let own = store.cluster_id();
+        for Asked { broker, answer, .. } in self.ask_others(asking).await {
+            let cluster = answer.ok().and_then(|it| it.cluster);
+            let Some(other) = cluster.filter(|it| it.id != own) else {
+                continue;
+            };
+            let words = format!(
+                "node {broker} belongs to cluster `{}`, and this data folder to cluster `{own}`: two clusters \
+                 cannot become one. Start the node that is to join with an empty data folder",
+                other.id
+            );
+            if other.members > 1 {
+                return Err(EnterError::Refused(words));
+            }
+            tracing::warn!("{words}");
+        }
+        Ok(())
+    }
+
+    /// Fails if another process answers there under this one's id.
+    async fn refuse_twin(
+        &self,
+        asking: &Peers,
+        address: Option<&ListenAddress>,
+    ) -> Result<(), EnterError> {
+        let Some(address) = address else {
+            return Ok(());
+        };
+        let me = self.member().broker;
+        match identify(asking, address).await {
+            Ok(there) if there.broker == me && there.incarnation != self.own.incarnation => {
+                Err(EnterError::Refused(id_in_use(me, address).to_string()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn ask_others(&self, asking: &Peers) -> Vec<Asked> {
+        let nodes = self.own.config.cluster_nodes.iter();
+        let others = nodes.filter(|(broker, _)| *broker != self.member().broker);
+        let asked = others.map(async |(broker, address)| Asked {
+            broker,
+            address: address.clone(),
+            answer: identify(asking, address)
+                .await
+                .map_err(|error| match error {
+                    LinkError::Refused(_) => "connection refused".to_owned(),
+                    error => error.to_string(),
+                }),
+        });
+        join_all(asked).await
+    }
+
+    async fn answer_peers(self: Rc<Self>, mut arrivals: Arrivals) {
+        while let Some(incoming) = arrivals.next().await {
+            let node = Rc::clone(&self);
+            let served = async move {
+                let answer = |request| Rc::clone(&node).answer(request);
+                let whose = peer::serve(Rc::clone(&node.peers), incoming, answer).await;
+                if let (Some(broker), Some(controller)) = (whose, node.controller()) {
+                    controller.look_for(broker).await;
+                }
+            };
+            spawn(served).detach();
+        }
+    }
+
+    async fn answer(self: Rc<Self>, request: Request) -> Reply {
+        match self.controller() {
+            _ if request.kind == Identify::KIND => {
+                request.answer::<Identify>(async |_| self.identity()).await
+            }
+            Some(controller) => controller.answer(request).await,
+            None => request.unknown(),
+        }
+    }
+}
+
+pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<Identity, LinkError> {
+    peers.call_at(at, &Identify {}, IDENTIFY_TIMEOUT).await
+}
+
+pub(super) fn id_in_use(id: BrokerId, by: &ListenAddress) -> ControllerError {
+    let address = by.to_string();
+    RegistrationError::IdInUse { id, address }.into()
+}
+
+/// A start that waits for others, and says why.
+pub(super) struct Waiting<'a> {
+    own: &'a Own,
+    told: String,
+    in_use_since: Option<Instant>,
+}
+
+impl<'a> Waiting<'a> {
+    pub(super) fn new(own: &'a Own) -> Self {
+        Self {
+            own,
+            told: String::new(),
+            in_use_since: None,
+        }
+    }
+
+    /// Pauses after an answer that may be another one next time, and fails after any other.
+    pub(super) async fn after(&mut self, error: ControllerError) -> Result<(), EnterError> {
+        let is_final = match &error {
+            // Whoever had the id may have died a moment ago.
+            ControllerError::Refused {
+                code: ErrorCode::DuplicateBrokerRegistration,
+                ..
+            } => {
+                let since = *self.in_use_since.get_or_insert_with(now);
+                since.elapsed() > self.own.config.broker_session_timeout * 2
+            }
+            ControllerError::Refused { code, .. } => !code.is_retriable(),
+            _ => false,
+        };
+        if is_final {
+            return Err(EnterError::Refused(error.to_string()));
+        }
+        self.pause(error.to_string()).await;
+        Ok(())
+    }
+
+    pub(super) async fn pause(&mut self, words: String) {
+        if words != self.told {
+            tracing::info!("{words}");
+            self.own.progress.wait(words.clone());
+            self.told = words;
+        }
+        sleep(PAUSE).await;
+    }
+}

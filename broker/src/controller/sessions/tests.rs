@@ -1,0 +1,138 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use corelog_protocol::TopicId;
+
+use super::*;
+use crate::config::ListenAddress;
+use crate::controller::store::NodeNumber;
+use crate::metadata::{BrokerDefaults, MetadataRecord};
+use crate::runtime::Simulator;
+
+const SESSION: Duration = Duration::from_secs(3);
+const ONE: BrokerId = BrokerId::new(1);
+const TWO: BrokerId = BrokerId::new(2);
+const REGISTERED_AT: i64 = 5;
+
+fn registered(id: BrokerId, fenced: bool) -> MetadataRecord {
+    MetadataRecord::BrokerRegistered(BrokerRegistration {
+        incarnation: Incarnation::new(7),
+        broker_epoch: REGISTERED_AT,
+        fenced,
+        ..BrokerRegistration::new(id, "h", 1, 1)
+    })
+}
+
+fn image(records: &[MetadataRecord]) -> MetadataImage {
+    let empty = MetadataImage::empty(BrokerDefaults::default());
+    empty.apply(records).unwrap()
+}
+
+fn beat(broker: BrokerId) -> Heartbeat {
+    Heartbeat {
+        broker,
+        node: NodeNumber::FIRST,
+        incarnation: Incarnation::new(7),
+        address: ListenAddress::new("h", 1),
+        version: String::new(),
+        applied: REGISTERED_AT,
+        deletions_finished: None,
+        trouble: None,
+    }
+}
+
+fn begun() -> (Sessions, Instant) {
+    let start = Simulator::new(0).now();
+    (Sessions::new(SESSION, start), start)
+}
+
+fn why_fenced(verdicts: Vec<Verdict>) -> String {
+    match &verdicts[..] {
+        [Verdict::Fence { why, .. }] => why.clone(),
+        _ => panic!("not one broker is fenced: {verdicts:?}"),
+    }
+}
+
+#[test]
+fn a_broker_is_unfenced_once_it_has_applied_its_registration() {
+    let ((mut sessions, now), image) = (begun(), image(&[registered(ONE, true)]));
+    let behind = Heartbeat {
+        applied: REGISTERED_AT - 1,
+        ..beat(ONE)
+    };
+    sessions.hear(behind, &image, now);
+    assert_eq!(sessions.verdicts(&image, now), []);
+    sessions.hear(beat(ONE), &image, now);
+    assert_eq!(sessions.verdicts(&image, now), [Verdict::Unfence(ONE)]);
+}
+
+#[test]
+fn silence_fences_after_a_session_that_a_new_controller_begins_anew() {
+    let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
+    sessions.hear(beat(ONE), &image, start);
+    assert_eq!(sessions.verdicts(&image, start + SESSION / 2), []);
+    assert!(why_fenced(sessions.verdicts(&image, start + SESSION)).contains("3000 ms"));
+    sessions.begin(start + SESSION);
+    assert_eq!(sessions.verdicts(&image, start + SESSION), []);
+    why_fenced(sessions.verdicts(&image, start + SESSION * 2));
+}
+
+#[test]
+fn a_broker_that_is_gone_is_fenced_at_once_by_a_new_controller_too() {
+    let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
+    sessions.hear(beat(ONE), &image, start);
+    sessions.note_gone(ONE, Incarnation::new(6));
+    assert_eq!(sessions.verdicts(&image, start), [], "an earlier start");
+    sessions.note_gone(ONE, Incarnation::new(7));
+    let later = start + SESSION / 3;
+    sessions.begin(later);
+    assert!(why_fenced(sessions.verdicts(&image, later)).contains("ended"));
+}
+
+#[test]
+fn a_broker_that_does_not_vouch_for_its_shards_is_fenced_and_stays_so() {
+    let (mut sessions, now) = begun();
+    let [live, fenced] = [false, true].map(|fenced| image(&[registered(ONE, fenced)]));
+    let troubled = Heartbeat {
+        trouble: Some("shard 1 hangs".to_owned()),
+        ..beat(ONE)
+    };
+    sessions.hear(troubled, &live, now);
+    assert_eq!(why_fenced(sessions.verdicts(&live, now)), "shard 1 hangs");
+    assert_eq!(sessions.verdicts(&fenced, now), []);
+}
+
+#[test]
+fn a_second_process_does_not_take_the_session_of_one_that_lives() {
+    let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
+    let second = Heartbeat {
+        incarnation: Incarnation::new(8),
+        ..beat(ONE)
+    };
+    assert!(sessions.hear(beat(ONE), &image, start));
+    assert!(!sessions.hear(second.clone(), &image, start));
+    assert!(sessions.hear(second, &image, start + SESSION));
+    why_fenced(sessions.verdicts(&image, start + SESSION));
+}
+
+#[test]
+fn deleted_topics_are_forgotten_as_far_as_all_registered_brokers_are_done_with_them() {
+    let deleted = MetadataRecord::TopicTombstone {
+        id: TopicId::from_bytes([1; 16]),
+        deleted_at: 10,
+    };
+    let image = image(&[registered(ONE, false), registered(TWO, false), deleted]);
+    let (mut sessions, now) = begun();
+    let mut verdicts_after = |broker, offset| {
+        let beat = Heartbeat {
+            deletions_finished: Some(offset),
+            ..beat(broker)
+        };
+        sessions.hear(beat, &image, now);
+        sessions.verdicts(&image, now)
+    };
+    assert_eq!(verdicts_after(ONE, 20), [], "broker 2 has said nothing");
+    assert_eq!(verdicts_after(TWO, 9), []);
+    let through_offset = 12;
+    let forget = Verdict::ForgetDeletedTopics { through_offset };
+    assert_eq!(verdicts_after(TWO, 12), [forget]);
+}

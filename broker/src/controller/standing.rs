@@ -1,0 +1,107 @@
+//! How this node sees its cluster: for `corelog cluster describe`, `/health` and `/metrics`.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use super::active::no_member;
+use super::cluster::{ClusterView, MemberView};
+use super::member::Controller;
+use super::quorum::{MemberState, Role};
+use crate::metrics::ClusterSnapshot;
+
+impl Controller {
+    pub(super) fn own_view(&self) -> ClusterView {
+        let (quorum, sessions) = (self.quorum.describe(), self.sessions.borrow());
+        let member = |state: &MemberState| {
+            let broker = state.member.broker;
+            let session = sessions
+                .last(broker)
+                .filter(|it| it.beat.node == state.number);
+            let heard = state.last_heard.max(session.map(|it| it.at));
+            let is_this = state.number == self.quorum.node();
+            MemberView {
+                broker,
+                directory: state.member.directory,
+                is_voter: state.is_voter,
+                address: self.address_of(broker),
+                holds: state.reached,
+                silent_for: match is_this {
+                    true => Some(Duration::ZERO),
+                    false => heard.map(|at| at.elapsed()),
+                },
+                version: session.map(|it| it.beat.version.clone()),
+                trouble: session.and_then(|it| it.beat.trouble.clone()),
+            }
+        };
+        let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
+        members.sort_by_key(|it| it.broker);
+        ClusterView {
+            seen_by: self.own.config.broker_id,
+            term: quorum.term,
+            controller: self.active(),
+            committed: quorum.committed.map_or(0, |it| it.index),
+            members,
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> ClusterSnapshot {
+        let (image, me) = (self.image(), self.own.config.broker_id);
+        let answered = self.answered.get();
+        let mut failures = Vec::new();
+        if let Some(error) = self.quorum.failed().now_or_never() {
+            failures.push(format!("the metadata is not written any more: {error}"));
+        }
+        if answered.is_some_and(|it| !it.is_member) {
+            failures.push(no_member(me));
+        }
+        let mut troubles = Vec::new();
+        match (self.active(), self.missed_voters()) {
+            (None, _) => troubles.push(self.why_no_controller()),
+            (Some(_), Some(missed)) => troubles.push(missed),
+            (Some(_), None) => {}
+        }
+        match image.brokers.get(&me) {
+            Some(own) if own.fenced => troubles.push(
+                "this broker is fenced and leads nothing; the controller's log says why".to_owned(),
+            ),
+            None if self.own.config.is_broker() => failures.push(
+                "this broker was removed from the cluster while it ran: start it again".to_owned(),
+            ),
+            _ => {}
+        }
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let offline = partitions.filter(|it| it.leader.is_none()).count() as u64;
+        let newest = answered.map_or(image.offset, |it| it.offset.max(image.offset));
+        let live = image.live_brokers().count() as u64;
+        ClusterSnapshot {
+            failures,
+            troubles,
+            is_controller: matches!(self.quorum.role(), Role::Leads { .. }),
+            lag_records: u64::try_from(newest.saturating_sub(self.applied.lowest())).unwrap_or(0),
+            live_brokers: live,
+            fenced_brokers: image.brokers.len() as u64 - live,
+            offline_partitions: offline,
+        }
+    }
+
+    pub(super) fn why_no_controller(&self) -> String {
+        let missed = self.missed_voters().map(|it| format!("; {it}"));
+        format!(
+            "the cluster has no controller, for which most of its voters must run and reach each other{}",
+            missed.unwrap_or_default()
+        )
+    }
+
+    fn missed_voters(&self) -> Option<String> {
+        let unreached = self.unreached.borrow();
+        let members = self.own_view().members.into_iter();
+        let missed = members.filter(|it| it.is_voter && unreached.contains(&it.broker));
+        let named = missed.map(|it| match it.address {
+            Some(address) => format!("voter {} at {address} does not answer", it.broker),
+            None => format!("voter {} is not in `cluster.nodes`", it.broker),
+        });
+        let named: Vec<String> = named.collect();
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+}

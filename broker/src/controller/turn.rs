@@ -1,0 +1,239 @@
+//! All that waits for the controller is decided in one turn, and becomes one entry of the log.
+//!
+//! Each piece of work sees the effects of those before it, on an image that nobody else sees and that is dropped
+//! with the turn. No answer leaves before the entry is committed; one that changes nothing waits until a majority has
+//! confirmed that this node still is the controller.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use corelog_protocol::{ErrorCode, TopicId};
+
+use super::cluster::ControllerError;
+use super::command::{Command, Outcome};
+use super::decide::brokers::{self, RegistrationError};
+use super::decide::{Rules, decide};
+use super::quorum::{ProposeError, Quorum, Role};
+use super::sessions::{Sessions, Verdict};
+use crate::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
+use crate::runtime::{now, oneshot, queue, random_u64};
+
+/// Pieces of work that may wait, and that one turn takes at most. At the bound, senders wait.
+pub(super) const TURN_JOBS: usize = 64;
+
+pub(super) enum Work {
+    Command(Command),
+    Register(BrokerRegistration),
+    /// The only member of its cluster registers, and serves at once.
+    RegisterAlone(BrokerRegistration),
+    /// Whatever the sessions ask for when its turn has come.
+    Sessions,
+}
+
+pub(super) struct Job {
+    pub work: Work,
+    pub reply: oneshot::Sender<Result<Done, ControllerError>>,
+}
+
+pub(super) struct Done {
+    /// Of a command.
+    pub outcome: Option<Outcome>,
+    /// Of the image behind the turn.
+    pub offset: i64,
+    pub has_changed: bool,
+}
+
+pub(super) struct Turns {
+    pub quorum: Quorum,
+    pub rules: Rules,
+    pub sessions: Rc<RefCell<Sessions>>,
+}
+
+/// The records of a turn so far, and the image that they are added to when somebody needs it.
+struct Draft<'a> {
+    image: Cow<'a, MetadataImage>,
+    records: Vec<MetadataRecord>,
+    /// So many of the records are in the image.
+    applied: usize,
+    /// To be told once they are true.
+    verdicts: Vec<Verdict>,
+}
+
+impl Turns {
+    /// Ends when nobody can hand work over any more.
+    pub(super) async fn take(self, mut waiting: queue::Receiver<Job>) {
+        while let Some(first) = waiting.recv().await {
+            let others = std::iter::from_fn(|| waiting.try_recv());
+            let jobs: Vec<Job> = [first].into_iter().chain(others).take(TURN_JOBS).collect();
+            match self.turn(&jobs).await {
+                // What a full disk has no room for must not keep a deletion from freeing some.
+                Err(ControllerError::Storage { .. }) if jobs.len() > 1 => {
+                    for job in jobs {
+                        let jobs = vec![job];
+                        let result = self.turn(&jobs).await;
+                        answer(jobs, result);
+                    }
+                }
+                result => answer(jobs, result),
+            }
+        }
+    }
+
+    /// One result for each job, or one error for all.
+    async fn turn(
+        &self,
+        jobs: &[Job],
+    ) -> Result<Vec<Result<Done, ControllerError>>, ControllerError> {
+        let Role::Leads { term } = self.quorum.role() else {
+            return Err(ControllerError::NoController);
+        };
+        let image = self.quorum.image();
+        let mut draft = Draft {
+            image: Cow::Borrowed(&image),
+            records: Vec::new(),
+            applied: 0,
+            verdicts: Vec::new(),
+        };
+        let mut decided = Vec::new();
+        for job in jobs {
+            let before = draft.records.len();
+            let outcome = self.decide(&mut draft, &job.work);
+            decided.push((outcome, draft.records.len() > before));
+        }
+        let offset = match &draft.records[..] {
+            [] => {
+                let confirmed = self.quorum.confirm(term).await;
+                confirmed.map_err(|_| ControllerError::NoController)?;
+                image.offset
+            }
+            records => {
+                let proposed = self.quorum.propose(term, image.offset, records);
+                proposed.await?.offset
+            }
+        };
+        draft.verdicts.iter().for_each(tell);
+        let done = |(outcome, has_changed): (Result<_, ControllerError>, bool)| {
+            Ok(Done {
+                outcome: outcome?,
+                offset,
+                has_changed,
+            })
+        };
+        Ok(decided.into_iter().map(done).collect())
+    }
+
+    fn decide(
+        &self,
+        draft: &mut Draft<'_>,
+        work: &Work,
+    ) -> Result<Option<Outcome>, ControllerError> {
+        let image = draft.image()?;
+        let records = match work {
+            Work::Command(command) => {
+                let decision = decide(&self.rules, image, command, &mut || new_topic_id(image));
+                draft.records.extend(decision.records);
+                return Ok(Some(decision.outcome));
+            }
+            Work::Register(broker) => brokers::register(image, broker.clone())?,
+            Work::RegisterAlone(broker) => brokers::register_alone(image, broker.clone()),
+            Work::Sessions => {
+                let verdicts = self.sessions.borrow().verdicts(image, now());
+                return verdicts
+                    .into_iter()
+                    .try_for_each(|verdict| draft.follow(verdict))
+                    .map(|()| None);
+            }
+        };
+        draft.records.extend(records);
+        Ok(None)
+    }
+}
+
+impl Draft<'_> {
+    /// A turn of one job copies no image here.
+    fn image(&mut self) -> Result<&MetadataImage, ControllerError> {
+        if self.applied < self.records.len() {
+            let next = self.image.apply(&self.records[self.applied..]);
+            self.image = Cow::Owned(next.map_err(|error| ControllerError::Storage {
+                message: error.to_string(),
+            })?);
+            self.applied = self.records.len();
+        }
+        Ok(&self.image)
+    }
+
+    fn follow(&mut self, verdict: Verdict) -> Result<(), ControllerError> {
+        let records = match verdict {
+            Verdict::Fence { broker, .. } => brokers::fence(self.image()?, broker),
+            Verdict::Unfence(broker) => brokers::unfence(self.image()?, broker),
+            Verdict::ForgetDeletedTopics { through_offset } => {
+                vec![MetadataRecord::DeletedTopicsForgotten { through_offset }]
+            }
+        };
+        self.records.extend(records);
+        self.verdicts.push(verdict);
+        Ok(())
+    }
+}
+
+/// Who asked may have gone away; the change stands.
+fn answer(jobs: Vec<Job>, result: Result<Vec<Result<Done, ControllerError>>, ControllerError>) {
+    if let Err(error @ ControllerError::Storage { .. }) = &result {
+        tracing::error!(%error, "a metadata change was refused");
+    }
+    let results = result.unwrap_or_else(|error| jobs.iter().map(|_| Err(error.clone())).collect());
+    for (job, result) in jobs.into_iter().zip(results) {
+        let _ = job.reply.send(result);
+    }
+}
+
+fn tell(verdict: &Verdict) {
+    match verdict {
+        Verdict::Fence { broker, why } => tracing::warn!("broker {broker} is fenced: {why}"),
+        Verdict::Unfence(broker) => tracing::info!("broker {broker} serves"),
+        Verdict::ForgetDeletedTopics { .. } => {}
+    }
+}
+
+/// One that no topic has or had.
+fn new_topic_id(image: &MetadataImage) -> TopicId {
+    let mut drawn = std::iter::repeat_with(random_id);
+    let free = drawn.find(|id| image.topic_by_id(*id).is_none() && !image.is_deleted(*id));
+    free.expect("there is no end to them")
+}
+
+/// A random UUID (version 4) that does not begin with `-` where it is shown: command lines would take it for an
+/// option. Kafka spells the ids of clusters as those of topics.
+pub(super) fn random_id() -> TopicId {
+    loop {
+        let random = (u128::from(random_u64()) << 64) | u128::from(random_u64());
+        let uuid = uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid();
+        let id = TopicId::from_uuid(uuid);
+        if !id.to_string().starts_with('-') {
+            return id;
+        }
+    }
+}
+
+impl From<ProposeError> for ControllerError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::NotLeader => Self::NoController,
+            ProposeError::Unknown => Self::Unanswered,
+            ProposeError::Storage(error) => Self::Storage {
+                message: error.to_string(),
+            },
+        }
+    }
+}
+
+impl From<RegistrationError> for ControllerError {
+    fn from(error: RegistrationError) -> Self {
+        let code = match error {
+            RegistrationError::IdInUse { .. } => ErrorCode::DuplicateBrokerRegistration,
+            _ => ErrorCode::InvalidRegistration,
+        };
+        Self::refused(code, error.to_string())
+    }
+}
