@@ -19,12 +19,14 @@ use super::turn::random_id;
 use crate::config::{BrokerConfig, ListenAddress};
 use crate::metadata::{BrokerDefaults, DirectoryId, Incarnation};
 use crate::peer::{self, Arrivals, Call, LinkError, Peers, Reply, Request};
-use crate::runtime::{Instant, Progress, Storage, now, sleep, spawn};
+use crate::runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 
 /// A node that has not said who it is after this long is taken to be away.
 pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 /// An admission is a change of members.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a call waits for this node to become a member.
+const ENTER_PATIENCE: Duration = Duration::from_millis(400);
 /// Between two attempts of a start that waits for others.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,6 +58,7 @@ pub(crate) struct Node {
     /// As soon as the folder says so.
     cluster_id: RefCell<Option<String>>,
     controller: OnceCell<Controller>,
+    has_entered: Event,
 }
 
 impl Node {
@@ -65,6 +68,7 @@ impl Node {
             own: Rc::new(own),
             cluster_id: RefCell::default(),
             controller: OnceCell::new(),
+            has_entered: Event::new(),
         })
     }
 
@@ -110,6 +114,7 @@ impl Node {
         let options = QuorumOptions::default();
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
+        self.has_entered.set();
         Ok(self.controller.get_or_init(|| controller).clone())
     }
 
@@ -268,12 +273,16 @@ impl Node {
     }
 
     async fn answer(self: Rc<Self>, request: Request) -> Reply {
+        if request.kind == Identify::KIND {
+            return request.answer::<Identify>(async |_| self.identity()).await;
+        }
+        // The controller calls a node that it has admitted before that has written its number down.
+        if !self.has_entered.is_set() {
+            let _ = timeout(ENTER_PATIENCE, self.has_entered.wait()).await;
+        }
         match self.controller() {
-            _ if request.kind == Identify::KIND => {
-                request.answer::<Identify>(async |_| self.identity()).await
-            }
             Some(controller) => controller.answer(request).await,
-            None => request.unknown(),
+            None => request.too_early("this node is no member of the cluster yet"),
         }
     }
 }

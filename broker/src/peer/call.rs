@@ -95,6 +95,11 @@ impl Request {
         }
     }
 
+    /// For a node that cannot answer yet.
+    pub(crate) fn too_early(self, why: &str) -> Reply {
+        Reply::error(ErrorCode::BrokerNotAvailable, why.to_owned())
+    }
+
     /// For a kind that this seat does not serve.
     pub(crate) fn unknown(self) -> Reply {
         let words = format!(
