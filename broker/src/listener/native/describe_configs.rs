@@ -12,6 +12,9 @@ use crate::metadata::SettingsOwner;
 use crate::partition::Refusal;
 use crate::shard::Router;
 
+/// How often one answer explains the settings of the broker.
+const EXPLAINED_TIMES: usize = 8;
+
 /// # Errors
 /// The request names more resources than one reply can describe.
 pub(super) fn answer(
@@ -29,11 +32,21 @@ pub(super) fn answer(
             format!("the request names {named} resources, one may name {most}: ask in several"),
         ));
     }
-    let resources = request
+    let mut resources: Vec<_> = request
         .resources
         .into_iter()
         .map(|resource| describe(router, config, resource))
         .collect();
+    // A request can name this broker again and again. All its explanations each time would not fit a frame.
+    let of_this_broker = resources
+        .iter_mut()
+        .filter(|it| it.kind == ConfigResourceKind::Broker && !it.configs.is_empty());
+    for setting in of_this_broker
+        .skip(EXPLAINED_TIMES)
+        .flat_map(|it| &mut it.configs)
+    {
+        setting.documentation.clear();
+    }
     Ok(DescribeConfigsResponse { resources })
 }
 
