@@ -26,9 +26,9 @@ use tempfile::TempDir;
 use super::{KafkaClient, stamped};
 use crate::harness::BrokerProcess;
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const LOGGERS: i8 = 8;
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+pub(super) const LOGGERS: i8 = 8;
 const GROUP: i8 = 32;
 
 fn topic<'a>(name: &'a str, partitions: i32) -> CreatableTopic<'a> {
@@ -174,7 +174,12 @@ fn topics_are_deleted_by_name_or_by_id() {
 }
 
 /// Value and source of a setting, and the sources of its synonyms.
-fn described(client: &mut KafkaClient, kind: i8, name: &str, key: &str) -> (String, i8, Vec<i8>) {
+pub(super) fn described(
+    client: &mut KafkaClient,
+    kind: i8,
+    name: &str,
+    key: &str,
+) -> (String, i8, Vec<i8>) {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: kind,
@@ -198,7 +203,7 @@ fn described(client: &mut KafkaClient, kind: i8, name: &str, key: &str) -> (Stri
     )
 }
 
-fn alter(
+pub(super) fn alter(
     client: &mut KafkaClient,
     kind: i8,
     name: &str,

@@ -3,6 +3,7 @@
 mod administration;
 mod bad_input;
 mod client;
+mod cluster;
 mod groups;
 mod nodes;
 mod offsets;
