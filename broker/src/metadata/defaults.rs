@@ -44,6 +44,19 @@ impl MetadataImage {
         self.cluster_defaults.as_ref()
     }
 
+    /// The settings in which this broker's configuration differs from the cluster's defaults, as `name=value` with
+    /// the value that counts.
+    pub(crate) fn overruled_defaults(&self) -> Vec<String> {
+        let Some(cluster) = &self.cluster_defaults else {
+            return Vec::new();
+        };
+        let in_force = TopicConfig::default().with_changed(cluster);
+        let differing = differences(&in_force, &self.started_with.topics);
+        differing
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect()
+    }
+
     /// What a broker would give its topics if these owners had other settings.
     pub(crate) fn defaults_with(
         &self,
@@ -78,12 +91,18 @@ impl MetadataImage {
 
 /// What a broker's configuration gives topics, where that is not the built-in default, under the broker's names.
 pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
-    let built_in = TopicConfig::default();
-    let differing = TopicConfig::KEYS.iter().filter_map(|key| {
-        let (name, value) = (key.broker_name?, key.get(&config.topic_defaults));
-        (value != key.get(&built_in)).then(|| (name.to_owned(), value))
-    });
-    differing.collect()
+    differences(&config.topic_defaults, &TopicConfig::default()).collect()
+}
+
+/// The settings of `config` that `other` has otherwise, under the broker's names.
+fn differences(
+    config: &TopicConfig,
+    other: &TopicConfig,
+) -> impl Iterator<Item = (String, String)> {
+    TopicConfig::KEYS.iter().filter_map(|key| {
+        let (name, value) = (key.broker_name?, key.get(config));
+        (value != key.get(other)).then(|| (name.to_owned(), value))
+    })
 }
 
 /// All settings in force of a topic that sets `configs` itself.

@@ -272,6 +272,7 @@ fn the_clusters_defaults_are_the_first_brokers_until_all_have_others() {
         (in_force(&there), there.digest()),
         (ByteSize::mib(5), image.digest())
     );
+    assert_eq!(there.overruled_defaults(), ["log.segment.bytes=5242880"]);
 
     let image = registered(&image, with_segments(1, 2, 9).0);
     assert_eq!(in_force(&image), ByteSize::mib(5));
