@@ -154,7 +154,7 @@ struct Creation<'a> {
 impl<'a> Creation<'a> {
     fn new(rules: &'a Rules, image: &'a MetadataImage, topics: &'a [NewTopic]) -> Self {
         let collisions = image
-            .topics()
+            .topics_by_id()
             .filter(|topic| may_collide(&topic.name))
             .map(|topic| (collision_key(&topic.name), topic.name.to_string()))
             .collect();
@@ -257,7 +257,10 @@ impl<'a> Creation<'a> {
 
 /// The partitions of all topics.
 fn held_partitions(image: &MetadataImage) -> usize {
-    image.topics().map(|topic| topic.partitions.len()).sum()
+    image
+        .topics_by_id()
+        .map(|topic| topic.partitions.len())
+        .sum()
 }
 
 /// Refuses a number of partitions that no topic may have.

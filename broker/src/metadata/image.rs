@@ -78,6 +78,11 @@ impl MetadataImage {
         self.topic_ids.values().map(|id| &self.topics[id])
     }
 
+    /// All topics in order of their ids, which spares a look-up for each.
+    pub(crate) fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.topics.values()
+    }
+
     #[cfg(test)]
     pub(crate) fn partition(
         &self,

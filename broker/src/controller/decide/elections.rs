@@ -9,7 +9,7 @@ pub(super) fn elect(
     image: &MetadataImage,
     is_live: impl Fn(BrokerId) -> bool,
 ) -> Vec<MetadataRecord> {
-    let of_topics = image.topics().filter_map(|topic| {
+    let of_topics = image.topics_by_id().filter_map(|topic| {
         let partitions = topic.indexed_partitions();
         let changes =
             partitions.filter_map(|(index, partition)| settle(index, partition, &is_live));

@@ -28,7 +28,7 @@ impl<'a> Placement<'a> {
         let mut placement = Self { image, brokers };
         // A broker alone gets everything, whatever it holds.
         if placement.brokers.len() > 1 {
-            for topic in image.topics() {
+            for topic in image.topics_by_id() {
                 placement.count(&topic.partitions);
             }
         }
