@@ -139,6 +139,14 @@ async fn begin(
         controller.register(registration).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
+    let overruled = controller.image().overruled_defaults();
+    if !overruled.is_empty() {
+        tracing::warn!(
+            "topics get the cluster's defaults, not this broker's: {}. A default changes when every broker has been \
+             started with the new value",
+            overruled.join(", ")
+        );
+    }
     Ok(())
 }
 

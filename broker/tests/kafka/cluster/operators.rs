@@ -120,6 +120,10 @@ fn brokers_share_their_defaults_and_take_settings_for_each_other(cluster: &Clust
         shared
     );
 
+    let overruled = if shared == "1000000" { 3 } else { 1 };
+    let warning = format!("not this broker's: log.retention.ms={shared}");
+    until(|| cluster.broker(overruled).said().contains(&warning));
+
     let change = [("log.retention.ms", 0, Some("7000"))];
     assert_eq!(
         with_controller(|| alter(&mut first, BROKER, "3", &change)),
