@@ -70,7 +70,9 @@ use canary::{Canary, is_planted};
 
 /// One partition of one topic, named by the topic's id: a topic deleted and created again under
 /// the same name is another topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub struct TopicPartition {
     /// The topic.
     pub topic_id: TopicId,

@@ -1,9 +1,11 @@
-//! What a partition is told about transactions. All of it may cross the mesh.
+//! What a partition is told about transactions. All of it may cross the mesh, and what has serde's traits the
+//! network: there the names of its fields are a part of the format.
 
 use std::fmt;
 use std::sync::Arc;
 
 use corelog_protocol::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, TransactionOutcome};
+use serde::{Deserialize, Serialize};
 
 use super::request::Refusal;
 use crate::runtime::Instant;
@@ -12,7 +14,7 @@ use crate::runtime::Instant;
 const ID_BYTES_MAX: usize = 1024;
 
 /// The name under which one producer after the other writes transactions. Cheap to clone.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct TransactionalId(Arc<str>);
 
 impl TransactionalId {
@@ -45,7 +47,7 @@ impl fmt::Display for TransactionalId {
 }
 
 /// A producer in one of its epochs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
@@ -77,7 +79,7 @@ pub(crate) struct Sender {
 }
 
 /// The end of a transaction, for one of its partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marker {
     /// Whose transaction it ends: one of exactly this epoch, and no other.
     pub producer: Identity,

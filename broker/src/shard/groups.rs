@@ -1,4 +1,5 @@
-//! The coordinators of a shard, and the way from a group to its own: here, or one hop away.
+//! The coordinators of a shard, and the way from a group to its own: here, or one hop away. A client that
+//! asks the wrong broker is told the right one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashSet};
@@ -60,7 +61,7 @@ pub(super) struct Groups {
 #[derive(Debug)]
 pub(crate) struct GroupOutcome {
     pub result: Result<Answer, Refusal>,
-    /// Where to send the next command for this group: set when this one reached the wrong shard.
+    /// Where to send the next command for this group: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
 }
 
@@ -201,6 +202,12 @@ impl Router {
                 };
             }
         };
+        if place.broker != self.broker_id() {
+            return GroupOutcome {
+                result: Err(place.not_here()),
+                hint: Some(place.route()),
+            };
+        }
         let partition = place.partition;
         if place.shard == self.shard_id() {
             let answer = self
@@ -268,6 +275,10 @@ fn not_enlisted(refusal: Refusal) -> Refusal {
         ErrorCode::NotEnoughReplicas
         | ErrorCode::NotLeaderOrFollower
         | ErrorCode::KafkaStorageError
+        // It is the transaction's coordinator that has moved, or has not heard of the topic yet.
+        | ErrorCode::NotCoordinator
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::UnknownTopicOrPartition
         | ErrorCode::ConcurrentTransactions => Refusal {
             code: ErrorCode::CoordinatorLoadInProgress,
             ..refusal

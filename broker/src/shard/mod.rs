@@ -32,6 +32,7 @@ mod ownership;
 #[cfg(test)]
 mod ownership_tests;
 mod partitions;
+mod peers;
 mod pending_produce;
 mod postponed;
 mod producer_ids;

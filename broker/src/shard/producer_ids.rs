@@ -4,13 +4,13 @@
 //! block one by one and asks for the next block when none is left. What is left of a block at a stop is
 //! never given out: there are enough.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::Router;
 use super::state::ShardState;
-use crate::controller::{Command, Outcome, ProducerIdBlock};
+use crate::controller::{Command, ControllerError, Outcome, ProducerIdBlock};
 use crate::partition::Refusal;
 use crate::runtime::Semaphore;
 
@@ -22,6 +22,8 @@ pub(super) struct ProducerIds {
     block: Cell<ProducerIdBlock>,
     /// Held by who asks the controller: the others want ids of the same block.
     asking: Semaphore,
+    /// How often that has failed, and why the last time.
+    failures: RefCell<(u64, Option<Refusal>)>,
 }
 
 impl Default for ProducerIds {
@@ -29,6 +31,7 @@ impl Default for ProducerIds {
         Self {
             block: Cell::default(),
             asking: Semaphore::new(1),
+            failures: RefCell::default(),
         }
     }
 }
@@ -55,18 +58,29 @@ impl ShardState {
         if let Some(id) = ids.take() {
             return Ok(id);
         }
+        let failures = ids.failures.borrow().0;
         let _asking = ids.asking.acquire(1).await;
         loop {
             // Who asked before may have brought a block for all who waited.
             if let Some(id) = ids.take() {
                 return Ok(id);
             }
+            // Or a failure: else the last in line would wait for the time-outs of all before it.
+            if let (since, Some(refusal)) = &*ids.failures.borrow()
+                && *since > failures
+            {
+                return Err(refusal.clone());
+            }
             let block = match self.control(Command::AllocateProducerIds).await {
                 Ok(Outcome::AllocateProducerIds(block)) => block,
                 Ok(other) => {
                     unreachable!("the controller answers a command with its kind: {other:?}")
                 }
-                Err(error) => return Err(Refusal::new(error.code(), error.to_string())),
+                Err(error) => {
+                    let refusal = no_block(&error);
+                    ids.failures.replace((failures + 1, Some(refusal.clone())));
+                    return Err(refusal);
+                }
             };
             let none_left = "the cluster has given out all producer ids there are";
             let block =
@@ -84,19 +98,36 @@ impl Router {
         current: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<(ProducerId, ProducerEpoch), Refusal> {
         if let Some((id, epoch)) = current {
-            if id >= self.image().next_producer_id {
-                return Err(Refusal::new(
-                    ErrorCode::UnknownProducerId,
-                    format!("this cluster has not given out producer id {id}: ask for a new one"),
-                ));
-            }
-            if let Some(next) = next_epoch(epoch) {
-                return Ok((id, next));
+            let image = self.image();
+            match next_epoch(epoch) {
+                Some(next) if id < image.next_producer_id => return Ok((id, next)),
+                // Another broker may have given it out of a block that this one has not heard of yet. Nobody can
+                // tell that from an id that was made up, and a new id serves either.
+                _ if id < image.next_producer_id || image.brokers.len() > 1 => {}
+                _ => {
+                    return Err(Refusal::new(
+                        ErrorCode::UnknownProducerId,
+                        format!(
+                            "this cluster has not given out producer id {id}: ask for a new one"
+                        ),
+                    ));
+                }
             }
         }
         let id = self.shard.next_producer_id().await?;
         Ok((id, ProducerEpoch::ZERO))
     }
+}
+
+/// Producers know nothing of controllers. Kafka tells them the same while it waits for a block.
+fn no_block(error: &ControllerError) -> Refusal {
+    let code = match error {
+        ControllerError::NoController { .. } | ControllerError::Unanswered { .. } => {
+            ErrorCode::CoordinatorLoadInProgress
+        }
+        _ => error.code(),
+    };
+    Refusal::new(code, error.to_string())
 }
 
 fn next_epoch(epoch: ProducerEpoch) -> Option<ProducerEpoch> {

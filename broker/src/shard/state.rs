@@ -19,6 +19,7 @@ use super::housekeeping::keep_house;
 use super::message::ShardMessage;
 use super::ownership::{OwnedPartition, Owner};
 use super::partitions::{Partitions, Slot};
+use super::peers::OtherBrokers;
 use super::postponed::Postponed;
 use super::producer_ids::ProducerIds;
 use super::sent::SentElsewhere;
@@ -77,6 +78,7 @@ pub(crate) struct ShardState {
     pub(super) sent_elsewhere: SentElsewhere,
     pub(super) mailbox_commands: usize,
     pub(super) hand_offs: HandOffs,
+    pub(super) others: OtherBrokers,
     pub(super) producer_ids: ProducerIds,
     /// What its partitions want to know of the coordinators of transactions.
     pub(super) questions: Rc<Questions>,
@@ -143,6 +145,7 @@ impl ShardState {
             sent_elsewhere: SentElsewhere::default(),
             mailbox_commands: parts.mailbox_commands,
             hand_offs: HandOffs::default(),
+            others: OtherBrokers::default(),
             producer_ids: ProducerIds::default(),
             questions: Rc::default(),
             housekeeping: RefCell::default(),

@@ -1,6 +1,7 @@
 //! What a coordinator is asked about one transactional id, and what it answers.
 
 use corelog_protocol::{TransactionOutcome, TransactionState};
+use serde::{Deserialize, Serialize};
 
 use crate::log::TopicPartition;
 use crate::partition::{Identity, Protocol, TransactionalId};
@@ -59,7 +60,7 @@ pub(crate) enum Scope {
 }
 
 /// Where a transactional id stands.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub transactional_id: TransactionalId,
     /// While a transaction is being ended: the producer as its markers leave it.

@@ -5,8 +5,7 @@ use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, RouteHint, ShardId};
 use super::unavailable;
 use crate::controller::{self, NewTopic};
 use crate::log::TopicPartition;
-use crate::metadata::shard_of;
-use crate::partition::{Leader, Refusal};
+use crate::partition::Refusal;
 use crate::shard::Router;
 use crate::shard::partitions::Slot;
 use crate::shard::state::ShardState;
@@ -21,6 +20,21 @@ pub(crate) struct CoordinatorPlace {
     pub shard: ShardId,
     /// The coordinator's ledger.
     pub partition: TopicPartition,
+}
+
+impl CoordinatorPlace {
+    pub(in crate::shard) fn route(self) -> RouteHint {
+        RouteHint {
+            broker: self.broker,
+            shard: self.shard,
+        }
+    }
+
+    /// For a client that has asked another broker.
+    pub(in crate::shard) fn not_here(self) -> Refusal {
+        let words = format!("the coordinator is on broker {}: ask there", self.broker);
+        Refusal::new(ErrorCode::NotCoordinator, words)
+    }
 }
 
 /// How Java's hash of a key is rid of its sign.
@@ -66,24 +80,17 @@ impl ShardState {
             return Err(unavailable(&format!("topic {name} is not there yet")));
         };
         let partition = partition_of(key, topic.partitions.len(), spread);
-        let id = TopicPartition {
+        let ledger = TopicPartition {
             topic_id: topic.id,
             partition,
         };
-        let leader = topic
-            .partition(partition)
-            .map(|state| self.owner().leader(&image, id, state));
-        let (broker, shard) = match leader {
-            Some(Leader::This) => (self.broker_id, shard_of(topic.id, partition, self.shards)),
-            Some(Leader::Other(RouteHint { broker, shard })) => (broker, shard),
-            Some(Leader::Nobody) | None => {
-                return Err(unavailable(&format!("{name}-{partition} has no leader")));
-            }
+        let Some(RouteHint { broker, shard }) = self.leader_of(&image, ledger) else {
+            return Err(unavailable(&format!("{name}-{partition} has no leader")));
         };
         Ok(CoordinatorPlace {
             broker,
             shard,
-            partition: id,
+            partition: ledger,
         })
     }
 
@@ -127,7 +134,7 @@ impl Router {
         };
         match self.control(command).await {
             Ok(controller::Outcome::CreateTopics(created)) => match created.into_iter().next() {
-                // Another shard was faster.
+                // Another shard or broker was faster.
                 Some(Err(error)) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
                 Some(Err(error)) => Err(refuse(error.message)),
                 _ => Ok(()),

@@ -1,17 +1,21 @@
 //! Takes markers to the partitions whose transactions they end.
 
-use corelog_protocol::{ErrorCode, ShardId};
+use std::fmt;
+
+use corelog_protocol::{ErrorCode, RouteHint, ShardId};
 use futures_util::future::join_all;
 
+use super::calls::{CALL_TIMEOUT, WriteMarkers};
 use crate::log::TopicPartition;
 use crate::partition::{Marker, Refusal};
+use crate::peer::LinkError;
 use crate::shard::message::ShardMessage;
 use crate::shard::router::Router;
 use crate::shard::serve::local;
 use crate::shard::state::ShardState;
 
 impl Router {
-    /// Has one shard write markers, with one message. The answers come in their order: `Ok` when no crash
+    /// Has one shard of this broker write markers, with one message. The answers come in their order: `Ok` when no crash
     /// can open the transaction in that partition again.
     pub(crate) async fn end_transactions(
         &self,
@@ -29,6 +33,38 @@ impl Router {
             let gone = "the shard that owns the partition is stopping";
             vec![Err(Refusal::new(ErrorCode::NotLeaderOrFollower, gone)); count]
         })
+    }
+
+    /// As [`Router::end_transactions`], for the coordinator of `ledger` and a shard of another broker. There a marker
+    /// may still be written after its refusal, but not after one that is sent later: see [`rounds`](super::rounds).
+    pub(super) async fn end_transactions_at(
+        &self,
+        to: RouteHint,
+        ledger: TopicPartition,
+        markers: Vec<(TopicPartition, Marker)>,
+    ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+        let refusal = |what: &dyn fmt::Display| {
+            let words = format!("broker {} has not confirmed it: {what}", to.broker);
+            Refusal::new(ErrorCode::NetworkException, words)
+        };
+        let rounds = &self.shard.transactions.rounds;
+        let round = rounds.present(ledger, &self.image());
+        let call = WriteMarkers {
+            ledger,
+            round: round.ok_or_else(|| refusal(&"the coordinator's partition is gone"))?,
+            markers,
+        };
+        let answer = self.shard.call(to, &call, CALL_TIMEOUT).await;
+        if answer.as_ref().is_err_and(LinkError::may_have_arrived) {
+            rounds.begin_next();
+        }
+        let written = answer.map_err(|error| refusal(&error))??.into_iter();
+        match written.len() == call.markers.len() {
+            true => Ok(written.map(|it| it.map_err(Refusal::from)).collect()),
+            false => Err(refusal(
+                &"its answer is not about the markers that were sent",
+            )),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::calls::Wish;
 use crate::log::TopicPartition;
 use crate::partition::{
     Claim, Identity, Origin, Protocol, Question, Refusal, Sender, TransactionalId,
@@ -11,7 +12,6 @@ use crate::runtime::spawn;
 use crate::shard::router::Router;
 use crate::shard::serve::local;
 use crate::shard::state::ShardState;
-use crate::transaction::Command;
 
 /// Runs for ever. The partitions that one request brings into a transaction are enlisted together,
 /// with one record.
@@ -36,23 +36,15 @@ pub(in crate::shard) async fn answer_questions(router: Router) {
 
 /// The producer says that it has enlisted the partition itself.
 async fn verify(router: Router, question: Question) {
-    let command = Command::Verify {
-        producer: question.producer,
-        partition: question.topic_partition,
-    };
     let id = question.sender.transactional_id.clone();
-    let reply = router.transaction(id, command).await;
-    question.answer(&reply.result.map(drop));
+    let wish = Wish::Verify(question.topic_partition);
+    let answer = router.ask_coordinator(id, question.producer, wish).await;
+    question.answer(&answer);
 }
 
 async fn enlist(router: Router, id: TransactionalId, producer: Identity, questions: Vec<Question>) {
-    let command = Command::Enlist {
-        producer,
-        partitions: questions.iter().map(|it| it.topic_partition).collect(),
-        protocol: Protocol::V2,
-        connected: questions[0].sender.connected,
-    };
-    let answer = router.transaction(id, command).await.result.map(drop);
+    let wish = Wish::Enlist(questions.iter().map(|it| it.topic_partition).collect());
+    let answer = router.ask_coordinator(id, producer, wish).await;
     for question in questions {
         question.answer(&answer);
     }

@@ -8,12 +8,13 @@ use std::time::Duration;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 
 use super::Listing;
+use super::calls::Wish;
 use crate::log::TopicPartition;
 use crate::metadata::shard_of;
 use crate::partition::{Identity, Marker, Partition, Refusal};
 use crate::runtime::unix_millis;
 use crate::shard::router::Router;
-use crate::transaction::{Command, Description, Scope};
+use crate::transaction::Description;
 
 /// How long beyond the longest time-out a transaction is left alone, as Kafka's late transactions are.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
@@ -32,8 +33,7 @@ impl Router {
             None => self.abort_hanging(partition, producer, since).await,
             Some(owner) if owner.state == TransactionState::Ongoing => {
                 let id = owner.transactional_id.clone();
-                let reply = self.transaction(id, Command::Abort { producer }).await;
-                reply.result.map(drop)
+                self.ask_coordinator(id, producer, Wish::Abort).await
             }
             Some(owner) => Err(Refusal::new(
                 ErrorCode::ConcurrentTransactions,
@@ -66,12 +66,6 @@ impl Router {
             }
         }
         Ok(())
-    }
-
-    /// The transactions that coordinators will end in a partition.
-    async fn open_in(&self, partition: TopicPartition) -> Listing {
-        let passes = |it: &Description| it.partitions.contains(&partition);
-        self.listing(Scope::Open, passes).await
     }
 
     /// The transaction was open at `since` before the coordinators were asked, and none of them knew it.

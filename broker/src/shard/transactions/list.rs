@@ -1,11 +1,18 @@
 //! The transactional ids of all coordinators.
 
-use corelog_protocol::ShardId;
+use std::collections::BTreeSet;
 
+use corelog_protocol::{RouteHint, ShardId};
+use futures_util::future::join_all;
+
+use super::calls::OpenIn;
 use super::serve::Request;
 use super::stopping;
+use crate::log::TopicPartition;
+use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::partition::Refusal;
 use crate::runtime::yield_now;
+use crate::shard::ledger::unavailable;
 use crate::shard::message::ShardMessage;
 use crate::shard::router::Router;
 use crate::shard::state::ShardState;
@@ -18,6 +25,8 @@ const IDS_PER_TURN: u64 = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     pub(super) ids: Vec<Description>,
+    /// Those whose coordinators have answered.
+    pub(super) ledgers: Vec<TopicPartition>,
     /// Why one of them has said nothing. Then an id that is not listed may exist all the same.
     pub(super) gap: Option<Refusal>,
 }
@@ -33,7 +42,10 @@ impl ShardState {
                 Err(refusal) => Err(refusal),
             };
             match listed {
-                Ok(ids) => listing.ids.extend(ids),
+                Ok(ids) => {
+                    listing.ids.extend(ids);
+                    listing.ledgers.push(ledger);
+                }
                 Err(refusal) => listing.gap = listing.gap.or(Some(refusal)),
             }
         }
@@ -47,7 +59,7 @@ impl Router {
         &self,
         passes: impl Fn(&Description) -> bool,
     ) -> Result<Vec<Description>, Refusal> {
-        let Listing { mut ids, gap } = self.listing(Scope::All, passes).await;
+        let Listing { mut ids, gap, .. } = self.listing(Scope::All, passes).await;
         if let Some(refusal) = gap {
             return Err(refusal);
         }
@@ -55,16 +67,59 @@ impl Router {
         Ok(ids)
     }
 
-    /// Asks one shard after the other, and keeps of each only what passes.
-    pub(super) async fn listing(
-        &self,
-        scope: Scope,
-        passes: impl Fn(&Description) -> bool,
-    ) -> Listing {
+    /// The transactions that the coordinators of the whole cluster will end in a partition. Images differ from shard
+    /// to shard, so it counts who has answered, not who was asked.
+    pub(super) async fn open_in(&self, partition: TopicPartition) -> Listing {
+        let passes = |it: &Description| it.partitions.contains(&partition);
+        let mut listing = self.listing(Scope::Open, passes).await;
+        let image = self.image();
+        let Some(topic) = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal) else {
+            return listing;
+        };
+        let ledgers = topic
+            .indexed_partitions()
+            .map(|(partition, _)| TopicPartition {
+                topic_id: topic.id,
+                partition,
+            });
+        let mut silent: BTreeSet<_> = ledgers.collect();
+        let leaders = silent
+            .iter()
+            .filter_map(|it| self.shard.leader_of(&image, *it));
+        let others = leaders.filter(|it| it.broker != self.broker_id());
+        let others: BTreeSet<_> = others.map(|it| (it.broker, it.shard)).collect();
+        let call = OpenIn { partition };
+        let ask = |(broker, shard)| self.ask_another_broker(RouteHint { broker, shard }, &call);
+        for answer in join_all(others.into_iter().map(ask)).await {
+            match answer {
+                Ok(open) => {
+                    listing.ids.extend(open.ids);
+                    listing.ledgers.extend(open.ledgers);
+                }
+                Err(refusal) => listing.gap = listing.gap.or(Some(refusal)),
+            }
+        }
+        for ledger in &listing.ledgers {
+            silent.remove(ledger);
+        }
+        listing.gap = silent.first().map(|ledger| {
+            listing.gap.take().unwrap_or_else(|| {
+                let number = ledger.partition;
+                unavailable(&format!(
+                    "the coordinator of {TRANSACTIONS_TOPIC}-{number} is away or loading"
+                ))
+            })
+        });
+        listing
+    }
+
+    /// Asks one shard of this broker after the other, and keeps of each only what passes.
+    async fn listing(&self, scope: Scope, passes: impl Fn(&Description) -> bool) -> Listing {
         let _turn = self.shard.transactions.listing.acquire(1).await;
         let mut listing = Listing::default();
         for shard in (0..self.shards()).map(ShardId::new) {
-            let Listing { ids, gap } = self.listing_of(shard, scope).await;
+            let Listing { ids, ledgers, gap } = self.listing_of(shard, scope).await;
+            listing.ledgers.extend(ledgers);
             listing.gap = listing.gap.or(gap);
             for (number, it) in (1..).zip(ids) {
                 if number % IDS_PER_TURN == 0 {
@@ -86,8 +141,8 @@ impl Router {
         forwarder.room().await;
         let answer = forwarder.send(|reply| ShardMessage::ListTransactions { scope, reply });
         answer.await.unwrap_or_else(|| Listing {
-            ids: Vec::new(),
             gap: Some(stopping()),
+            ..Listing::default()
         })
     }
 }

@@ -1,31 +1,35 @@
 //! Brings the markers of decided transactions to their partitions, until each has its own.
 //!
-//! All that one turn has for a core goes there in one message, and shares a flush. A marker is sent again
-//! only after it was refused, so none is under way once its transaction is complete: it could end the next
-//! one, which by the first protocol has the same epoch.
+//! All that one turn has for a core, of this broker or another, goes there in one message, and shares a flush. No
+//! marker may be written once its transaction is complete: it could end the next one, which by the first protocol has
+//! the same epoch. On this broker a marker is sent again only after it was refused; for others see
+//! [`rounds`](super::rounds).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use corelog_protocol::ShardId;
+use corelog_protocol::{BrokerId, ErrorCode, RouteHint, ShardId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use crate::log::TopicPartition;
-use crate::metadata::shard_of;
+use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::{Marker, Refusal, TransactionalId};
 use crate::runtime::{Instant, Task, now, spawn};
 use crate::shard::Router;
+use crate::shard::state::ShardState;
 use crate::transaction::Ending;
 
 /// The pause after a first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// Keeps a call at about a megabyte, whatever a load has found.
+const MARKERS_PER_CALL: usize = 8192;
 
 /// The markers of one coordinator. There are no more than its transactions have partitions.
-#[derive(Default)]
 pub(super) struct Markers {
+    ledger: TopicPartition,
     under_way: FuturesUnordered<Task<Vec<Attempt>>>,
     /// By when they are sent again.
     refused: BTreeMap<Instant, Vec<Errand>>,
@@ -44,14 +48,34 @@ struct Errand {
 
 type Attempt = (Errand, Result<(), Refusal>);
 
+/// Where a marker goes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Destination {
+    Here(ShardId),
+    There(BrokerId, ShardId),
+    /// Its partition has no leader.
+    Nowhere,
+}
+
 impl Markers {
+    pub(super) fn new(ledger: TopicPartition, shard: &ShardState) -> Self {
+        // The coordinator before this one may have left calls behind.
+        shard.transactions.rounds.begin_next();
+        Self {
+            ledger,
+            under_way: FuturesUnordered::new(),
+            refused: BTreeMap::new(),
+            written: VecDeque::new(),
+        }
+    }
+
     /// Sends the markers of these endings, and those whose pause is over.
     pub(super) fn send(&mut self, endings: Vec<Ending>, router: &Router) {
-        let mut by_shard = BTreeMap::<ShardId, Vec<Errand>>::new();
+        let image = router.image();
+        let mut together = BTreeMap::<Destination, Vec<Errand>>::new();
         let mut add = |errand: Errand| {
-            let id = errand.partition;
-            let shard = shard_of(id.topic_id, id.partition, router.shards());
-            by_shard.entry(shard).or_default().push(errand);
+            let to = destination(errand.partition, &image, &router.shard);
+            together.entry(to).or_default().push(errand);
         };
         for ending in endings {
             for partition in ending.partitions {
@@ -66,9 +90,15 @@ impl Markers {
         while let Some(due) = self.refused.first_entry().filter(|it| *it.key() <= now()) {
             due.remove().into_iter().for_each(&mut add);
         }
-        for (shard, errands) in by_shard {
-            let attempt = attempt(router.clone(), shard, errands);
-            self.under_way.push(spawn(attempt));
+        for (to, mut errands) in together {
+            let begin = |errands| {
+                let attempt = attempt(router.clone(), self.ledger, to, errands);
+                self.under_way.push(spawn(attempt));
+            };
+            while matches!(to, Destination::There(..)) && errands.len() > MARKERS_PER_CALL {
+                begin(errands.split_off(errands.len() - MARKERS_PER_CALL));
+            }
+            begin(errands);
         }
     }
 
@@ -98,7 +128,7 @@ impl Markers {
         self.written.pop_front()
     }
 
-    /// Returns when none is under way.
+    /// Returns when none is under way on this broker.
     pub(super) async fn settle(mut self) {
         while self.under_way.next().await.is_some() {}
     }
@@ -120,9 +150,36 @@ impl Markers {
     }
 }
 
-async fn attempt(router: Router, shard: ShardId, errands: Vec<Errand>) -> Vec<Attempt> {
-    let markers = errands.iter().map(|it| (it.partition, it.marker));
-    let results = router.end_transactions(shard, markers.collect()).await;
+fn destination(id: TopicPartition, image: &MetadataImage, from: &ShardState) -> Destination {
+    match from.leader_of(image, id) {
+        Some(to) if to.broker == from.broker_id => Destination::Here(to.shard),
+        Some(to) => Destination::There(to.broker, to.shard),
+        None if image.topic_by_id(id.topic_id).is_some() => Destination::Nowhere,
+        // Its topic was deleted. The shard that may still have it open says when it is gone.
+        None => Destination::Here(shard_of(id.topic_id, id.partition, from.shards)),
+    }
+}
+
+async fn attempt(
+    router: Router,
+    ledger: TopicPartition,
+    to: Destination,
+    errands: Vec<Errand>,
+) -> Vec<Attempt> {
+    let markers = errands.iter().map(|it| (it.partition, it.marker)).collect();
+    let results = match to {
+        Destination::Here(shard) => Ok(router.end_transactions(shard, markers).await),
+        Destination::There(broker, shard) => {
+            let to = RouteHint { broker, shard };
+            // Apart, or every attempt would carry the memory of this future.
+            Box::pin(router.end_transactions_at(to, ledger, markers)).await
+        }
+        Destination::Nowhere => Err(Refusal::new(
+            ErrorCode::LeaderNotAvailable,
+            "the partition has no leader: start the broker that holds it",
+        )),
+    };
+    let results = results.unwrap_or_else(|refusal| vec![Err(refusal); errands.len()]);
     assert_eq!(results.len(), errands.len(), "each marker has an answer");
     errands.into_iter().zip(results).collect()
 }

@@ -11,15 +11,19 @@
 //! | `markers` | a coordinator's markers, until each is written |
 //! | `end` | markers on the core that owns their partitions |
 //! | `enlist` | what partitions ask the coordinators |
+//! | `calls` | what crosses to other brokers |
+//! | `rounds` | why a marker that comes late from another broker ends nothing |
 //! | `list` | the ids of all coordinators |
 //! | `hanging` | open transactions that no coordinator knows |
 
+mod calls;
 mod end;
 mod enlist;
 mod hanging;
 mod list;
 mod load;
 mod markers;
+mod rounds;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -30,6 +34,7 @@ use std::rc::{Rc, Weak};
 
 use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
 
+pub(super) use calls::answer_call;
 pub(super) use enlist::answer_questions;
 pub(super) use list::Listing;
 
@@ -43,6 +48,7 @@ use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::{Partition, Refusal, TransactionalId};
 use crate::runtime::{Instant, Semaphore, now, unix_millis};
 use crate::transaction::{Answer, Command, Moment, TransactionConfig};
+use rounds::Rounds;
 use serve::Request;
 
 /// The coordinators of one shard.
@@ -54,13 +60,14 @@ pub(super) struct Transactions {
     has_ended_one: Cell<bool>,
     /// A listing copies the ids of whole shards, so those who ask on this one take turns.
     listing: Semaphore,
+    rounds: Rounds,
 }
 
 /// The answer about one transactional id.
 #[derive(Debug)]
 pub(crate) struct TransactionReply {
     pub result: Result<Answer, Refusal>,
-    /// Where to send the next command for this id: set when this one reached the wrong shard.
+    /// Where to send the next command for this id: set when this one reached the wrong shard or broker.
     pub hint: Option<RouteHint>,
 }
 
@@ -100,6 +107,7 @@ impl Transactions {
             coordinators: RefCell::default(),
             has_ended_one: Cell::new(false),
             listing: Semaphore::new(1),
+            rounds: Rounds::default(),
         }
     }
 
@@ -208,17 +216,31 @@ impl ShardState {
 }
 
 impl Router {
-    /// Has a command carried out. Answers when the outcome is durable.
+    /// Has a client's command carried out, if its coordinator is on this broker. Answers when the outcome is durable.
     pub(crate) async fn transaction(
         &self,
         id: TransactionalId,
         command: Command,
     ) -> TransactionReply {
-        let here = |result| TransactionReply { result, hint: None };
-        let place = match self.transaction_coordinator(&id).await {
-            Ok(place) => place,
-            Err(refusal) => return here(Err(refusal)),
+        let (refusal, hint) = match self.transaction_coordinator(&id).await {
+            Ok(place) if place.broker == self.broker_id() => {
+                return self.transaction_at(place, id, command).await;
+            }
+            Ok(place) => (place.not_here(), Some(place.route())),
+            Err(refusal) => (refusal, None),
         };
+        let result = Err(refusal);
+        TransactionReply { result, hint }
+    }
+
+    /// `place` is on this broker.
+    async fn transaction_at(
+        &self,
+        place: CoordinatorPlace,
+        id: TransactionalId,
+        command: Command,
+    ) -> TransactionReply {
+        let here = |result| TransactionReply { result, hint: None };
         let ledger = place.partition;
         if place.shard == self.shard_id() {
             return here(self.shard.coordinate_transaction(ledger, id, command).await);

@@ -68,6 +68,10 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
     let load = async || load(&environment, has_served.get()).await;
     let serve = async |machine, requests: &mut Requests<Request>| {
         has_served.set(true);
+        let shard = environment.shard.upgrade();
+        let Some(markers) = shard.map(|shard| Markers::new(environment.id, &shard)) else {
+            return End::Closed;
+        };
         let serving = Serving {
             environment: &environment,
             machine,
@@ -76,7 +80,7 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
                 environment.epoch,
                 Rc::clone(&environment.partition),
             ),
-            markers: Markers::default(),
+            markers,
             asking_for_id: None,
             alarm: Alarm::default(),
         };

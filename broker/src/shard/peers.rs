@@ -1,0 +1,93 @@
+//! The shards of other brokers, as this one calls them and is called.
+//!
+//! Their addresses come from the image, when they are needed: a broker that is alone does nothing here.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, RouteHint};
+
+use super::state::ShardState;
+use super::{Shard, transactions};
+use crate::config::BrokerConfig;
+use crate::log::TopicPartition;
+use crate::metadata::{MetadataImage, shard_of};
+use crate::peer::{self, Arrivals, Call, LinkError, Peers, Seat};
+use crate::runtime::spawn;
+
+#[derive(Default)]
+pub(super) struct OtherBrokers {
+    peers: OnceCell<Rc<Peers>>,
+    /// The offset of the image whose addresses `peers` has, and its brokers.
+    offset: Cell<Option<i64>>,
+    known: RefCell<Vec<BrokerId>>,
+}
+
+impl Shard {
+    /// From now on this shard calls those of other brokers, and answers their calls.
+    pub(crate) fn meet_peers(&self, config: &BrokerConfig, mut arrivals: Arrivals) {
+        let router = self.router();
+        router.shard.others.peers.get_or_init(|| Peers::new(config));
+        let welcome = async move {
+            while let Some(incoming) = arrivals.next().await
+                && let Some(peers) = router.shard.peers()
+            {
+                let router = router.clone();
+                let answer = move |request| transactions::answer_call(router.clone(), request);
+                spawn(peer::serve(peers, incoming, answer)).detach();
+            }
+        };
+        spawn(welcome).detach();
+    }
+}
+
+impl ShardState {
+    /// The broker that leads a partition, and its shard there.
+    pub(super) fn leader_of(&self, image: &MetadataImage, id: TopicPartition) -> Option<RouteHint> {
+        let topic = image.topic_by_id(id.topic_id)?;
+        let broker = topic.partition(id.partition)?.leader?;
+        let shards = match broker == self.broker_id {
+            true => self.shards,
+            false => image.brokers.get(&broker)?.shards,
+        };
+        let shard = shard_of(id.topic_id, id.partition, shards);
+        Some(RouteHint { broker, shard })
+    }
+
+    /// Asks a shard of another broker.
+    pub(super) async fn call<C: Call>(
+        &self,
+        to: RouteHint,
+        call: &C,
+        timeout: Duration,
+    ) -> Result<C::Answer, LinkError> {
+        let starting = || LinkError::NotSent("this broker is starting".to_owned());
+        let peers = self.peers().ok_or_else(starting)?;
+        peers
+            .call(to.broker, Seat::Shard(to.shard), call, timeout)
+            .await
+    }
+
+    /// With the addresses of the present image.
+    fn peers(&self) -> Option<Rc<Peers>> {
+        let OtherBrokers {
+            peers,
+            offset,
+            known,
+        } = &self.others;
+        let (peers, image) = (peers.get()?, self.image());
+        if offset.replace(Some(image.offset)) != Some(image.offset) {
+            peers.set_cluster_id(&image.cluster_id);
+            for broker in known.replace(image.brokers.keys().copied().collect()) {
+                if !image.brokers.contains_key(&broker) {
+                    peers.forget(broker);
+                }
+            }
+            for broker in image.brokers.values() {
+                peers.learn(broker.id, broker.peer_address());
+            }
+        }
+        Some(Rc::clone(peers))
+    }
+}

@@ -1,0 +1,197 @@
+//! What shards of different brokers ask each other about transactions.
+//!
+//! Any of these calls may be carried out after its caller has given up. That is safe for each:
+//!
+//! | call | when it comes late |
+//! |---|---|
+//! | `Verify`, [`OpenIn`] | changes nothing |
+//! | `Enlist` | is of the second protocol, whose every end raises the epoch: it finds its own transaction, or is fenced |
+//! | `Abort` | aborts a whole transaction of that producer and fences it, as a time-out would |
+//! | [`WriteMarkers`] | could end the next transaction of the first protocol, and is kept out by its [`Round`] |
+
+use std::time::Duration;
+
+use corelog_protocol::{ErrorCode, RouteHint};
+use serde::{Deserialize, Serialize};
+
+use super::rounds::Round;
+use crate::log::TopicPartition;
+use crate::partition::{Identity, Marker, Protocol, Refusal, TransactionalId};
+use crate::peer::{Call, Reply, Request};
+use crate::runtime::now;
+use crate::shard::Router;
+use crate::shard::ledger::unavailable;
+use crate::transaction::{Command, Description, Scope};
+
+/// Enough for a flush on a busy disk, and well within the time that a client gives a produce.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a partition's broker wants of a transaction's coordinator.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Wish {
+    /// By the second protocol.
+    Enlist(Vec<TopicPartition>),
+    Verify(TopicPartition),
+    Abort,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AskCoordinator {
+    pub(super) ledger: TopicPartition,
+    pub(super) id: TransactionalId,
+    pub(super) producer: Identity,
+    pub(super) wish: Wish,
+}
+
+impl Call for AskCoordinator {
+    const KIND: u16 = 40;
+    type Answer = Result<(), Refused>;
+}
+
+/// From the coordinator of `ledger`, for partitions of the shard that is called.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct WriteMarkers {
+    pub(super) ledger: TopicPartition,
+    pub(super) round: Round,
+    pub(super) markers: Vec<(TopicPartition, Marker)>,
+}
+
+impl Call for WriteMarkers {
+    const KIND: u16 = 41;
+    /// One for each marker, or a refusal of all.
+    type Answer = Result<Vec<Result<(), Refused>>, Refused>;
+}
+
+/// The transactions that the coordinators of a shard will end in a partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct OpenIn {
+    pub(super) partition: TopicPartition,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Open {
+    /// Without their partitions.
+    pub(super) ids: Vec<Description>,
+    /// Those whose coordinators have answered.
+    pub(super) ledgers: Vec<TopicPartition>,
+}
+
+impl Call for OpenIn {
+    const KIND: u16 = 42;
+    type Answer = Open;
+}
+
+/// A [`Refusal`] between brokers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Refused {
+    code: ErrorCode,
+    message: String,
+}
+
+impl From<Refusal> for Refused {
+    fn from(refusal: Refusal) -> Self {
+        Self {
+            code: refusal.code,
+            message: refusal.message.into_owned(),
+        }
+    }
+}
+
+impl From<Refused> for Refusal {
+    fn from(refused: Refused) -> Self {
+        Self::new(refused.code, refused.message)
+    }
+}
+
+impl Wish {
+    fn command(self, producer: Identity) -> Command {
+        match self {
+            Self::Enlist(partitions) => Command::Enlist {
+                producer,
+                partitions,
+                protocol: Protocol::V2,
+                // Only the first protocol looks at it.
+                connected: now(),
+            },
+            Self::Verify(partition) => Command::Verify {
+                producer,
+                partition,
+            },
+            Self::Abort => Command::Abort { producer },
+        }
+    }
+}
+
+impl Router {
+    /// Asks the coordinator of a transactional id, on whichever broker it is.
+    pub(super) async fn ask_coordinator(
+        &self,
+        id: TransactionalId,
+        producer: Identity,
+        wish: Wish,
+    ) -> Result<(), Refusal> {
+        let place = self.transaction_coordinator(&id).await?;
+        if place.broker == self.broker_id() {
+            let reply = self.transaction_at(place, id, wish.command(producer)).await;
+            return reply.result.map(drop);
+        }
+        let call = AskCoordinator {
+            ledger: place.partition,
+            id,
+            producer,
+            wish,
+        };
+        // Apart, or every question would carry the memory of this future.
+        let answer = Box::pin(self.ask_another_broker(place.route(), &call)).await?;
+        answer.map_err(Refusal::from)
+    }
+
+    /// Where no answer comes, the refusal is one after which clients try again.
+    pub(super) async fn ask_another_broker<C: Call>(
+        &self,
+        to: RouteHint,
+        call: &C,
+    ) -> Result<C::Answer, Refusal> {
+        let answer = self.shard.call(to, call, CALL_TIMEOUT).await;
+        answer.map_err(|error| {
+            unavailable(&format!("broker {} cannot be reached: {error}", to.broker))
+        })
+    }
+}
+
+/// Carries out the call of another broker's shard.
+pub(in crate::shard) async fn answer_call(router: Router, request: Request) -> Reply {
+    let shard = &router.shard;
+    match request.kind {
+        AskCoordinator::KIND => {
+            let answer = async |call: AskCoordinator| {
+                let command = call.wish.command(call.producer);
+                let answer = shard.coordinate_transaction(call.ledger, call.id, command);
+                answer.await.map(drop).map_err(Refused::from)
+            };
+            request.answer(answer).await
+        }
+        WriteMarkers::KIND => {
+            let answer = async |call: WriteMarkers| {
+                let rounds = &shard.transactions.rounds;
+                let _writing = rounds.admit(call.ledger, call.round, &shard.image())?;
+                let written = shard.write_markers(call.markers).await.into_iter();
+                Ok(written.map(|it| it.map_err(Refused::from)).collect())
+            };
+            request.answer(answer).await
+        }
+        OpenIn::KIND => {
+            let answer = async |call: OpenIn| {
+                let mut listing = shard.list_transactions(Scope::Open).await;
+                let ids = &mut listing.ids;
+                ids.retain_mut(|it| std::mem::take(&mut it.partitions).contains(&call.partition));
+                Open {
+                    ids: listing.ids,
+                    ledgers: listing.ledgers,
+                }
+            };
+            request.answer(answer).await
+        }
+        _ => request.unknown(),
+    }
+}
