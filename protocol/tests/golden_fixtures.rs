@@ -10,10 +10,12 @@ mod samples;
 use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
+use corelog_protocol::native::peers::*;
 use corelog_protocol::native::*;
 use corelog_protocol::record::*;
 use corelog_protocol::{
-    Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    BrokerId, Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, ShardId,
+    Timestamp,
 };
 use kafka_protocol::records::RecordBatchEncoder;
 
@@ -52,6 +54,53 @@ fn golden<M: Message + PartialEq + std::fmt::Debug>(name: &str, kind: FrameKind,
     assert_eq!(frame.header.api_key(), Some(M::api(kind)), "{name}");
     assert_eq!(M::decode(&frame.metadata), Ok(message), "{name}");
     assert!(encoded == committed, "{name} is encoded differently");
+}
+
+/// As [`golden`], for a message between nodes.
+#[track_caller]
+fn golden_between_nodes<M: PeerMessage + PartialEq + std::fmt::Debug>(
+    name: &str,
+    kind: FrameKind,
+    message: M,
+) {
+    let (metadata, limits) = (message.encode(), FrameLimits::default());
+    let header = FrameHeader::for_frame(kind, M::API, 0x0102_0304, &metadata, 0, &limits).unwrap();
+    let encoded = [&header.encode()[..], &metadata].concat();
+    let committed = fixture(name, || encoded.clone());
+    let frame = split(&committed);
+    assert_eq!(frame.header.api_key(), None, "{name} has a client's API");
+    assert_eq!(M::decode(&frame.metadata), Ok(message), "{name}");
+    assert!(encoded == committed, "{name} is encoded differently");
+}
+
+#[test]
+fn frames_between_nodes_keep_their_bytes() {
+    use FrameKind::{Request, Response};
+    let hello = PeerHello {
+        min_version: 1,
+        max_version: 2,
+        from: BrokerId::new(3),
+        to: Some(BrokerId::ZERO),
+        shard: Some(ShardId::new(0)),
+        cluster_id: Some("red".to_owned()),
+        nonce: (0..16).collect(),
+    };
+    golden_between_nodes("peer_hello.bin", Request, hello);
+    let nonce = (16..32).collect();
+    golden_between_nodes(
+        "peer_challenge.bin",
+        Response,
+        PeerChallenge { version: 1, nonce },
+    );
+    let proof = (32..64).collect();
+    golden_between_nodes("peer_proof.bin", Request, PeerProof { proof });
+    let call = PeerCall {
+        kind: 41,
+        cluster_id: Some("red".to_owned()),
+        body_crc: 0x0506_0708,
+    };
+    golden_between_nodes("peer_call.bin", Request, call);
+    golden_between_nodes("peer_answer.bin", Response, PeerAnswer { body_crc: 9 });
 }
 
 #[test]

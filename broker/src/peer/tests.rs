@@ -1,1 +1,0 @@
-//! Nodes that call each other on a simulated network.

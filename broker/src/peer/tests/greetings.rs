@@ -1,0 +1,255 @@
+//! Who is let in, and what the others are told.
+
+use std::slice;
+
+use bytes::BytesMut;
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::peers::{PeerCall, PeerChallenge, PeerHello, PeerMessage, PeerProof};
+use corelog_protocol::native::{Frame, FrameHeader, FrameKind, HelloRequest, encode_frame};
+
+use super::super::greeting::GREETING_TIMEOUT;
+use super::super::serve::UNGREETED;
+use super::super::wire::{self, CALLS, Reader};
+use super::*;
+use crate::config::Secret;
+use crate::runtime::{Connection, WriteHalf};
+
+fn with_secret(id: i32, secret: Option<&str>) -> BrokerConfig {
+    BrokerConfig {
+        cluster_secret: secret.map(Secret::new),
+        ..config(id)
+    }
+}
+
+/// One end of a connection, frame by frame.
+struct ByHand(Reader, WriteHalf);
+
+impl ByHand {
+    fn new(socket: Connection) -> Self {
+        let (reader, writer) = wire::split(socket, BytesMut::new());
+        Self(reader, writer)
+    }
+
+    async fn connect() -> Self {
+        Self::new(Connection::connect(socket_of(1)).await.unwrap())
+    }
+
+    async fn accept(listener: &Listener) -> Self {
+        Self::new(listener.accept().await.unwrap().into_connection().unwrap())
+    }
+
+    async fn send(&mut self, kind: FrameKind, message: &impl PeerMessage) {
+        self.write(wire::frame(kind, 0, message, &[])).await;
+    }
+
+    async fn write(&mut self, bytes: Bytes) {
+        wire::write(&mut self.1, slice::from_ref(&bytes).iter())
+            .await
+            .unwrap();
+    }
+
+    /// `None` once it is closed.
+    async fn receive(&mut self) -> Option<Frame> {
+        self.0.next(&CALLS, &Cell::new(0)).await.ok()
+    }
+
+    async fn refusal(&mut self) -> ErrorCode {
+        let frame = self.receive().await.unwrap();
+        wire::response::<PeerProof>(&frame)
+            .unwrap()
+            .unwrap_err()
+            .code
+    }
+}
+
+fn hello() -> PeerHello {
+    PeerHello {
+        min_version: 1,
+        max_version: 1,
+        from: TWO,
+        to: None,
+        shard: None,
+        cluster_id: None,
+        nonce: vec![1; 16],
+    }
+}
+
+#[test]
+fn both_nodes_need_the_same_secret() {
+    for (one, two, words) in [
+        (
+            Some("a"),
+            Some("b"),
+            "nodes 1 and 2 have different secrets: give every node the same",
+        ),
+        (Some("a"), None, "node 1 has a secret, and node 2 has none"),
+        (None, Some("a"), "node 2 has a secret, and node 1 has none"),
+    ] {
+        Pair::run_with(
+            1,
+            with_secret(1, one),
+            with_secret(2, two),
+            async move |pair| {
+                assert_turned_away(pair.ping().await, words);
+                assert_eq!(pair.seen.calls.get(), 0);
+            },
+        );
+    }
+}
+
+/// Node 2 dials an address where somebody else listens, who has no secret: the caller's own proof is all it has.
+#[test]
+fn a_proof_is_good_for_one_side_of_one_connection() {
+    let secret = Some("a");
+    Pair::run_with(
+        1,
+        with_secret(1, secret),
+        with_secret(2, secret),
+        async |pair| {
+            let listener = Listener::bind(socket_of(2)).unwrap();
+            let without_secret = spawn(async move {
+                let mut caller = ByHand::accept(&listener).await;
+                let hello = PeerHello::decode(&caller.receive().await.unwrap().metadata).unwrap();
+                let nonce = vec![1; 16];
+                caller
+                    .send(FrameKind::Response, &PeerChallenge { version: 1, nonce })
+                    .await;
+                let proof = PeerProof::decode(&caller.receive().await.unwrap().metadata).unwrap();
+                caller.send(FrameKind::Response, &proof).await;
+                assert_eq!(caller.receive().await, None, "it gets no call");
+                (hello, proof)
+            });
+            let answer = pair
+                .peers
+                .call_at(&address_of(2), &Echo::default(), SECOND)
+                .await;
+            assert_turned_away(answer, "does not know the secret");
+
+            let (hello, proof) = without_secret.await;
+            let mut again = ByHand::connect().await;
+            again.send(FrameKind::Request, &hello).await;
+            again.receive().await.unwrap();
+            again.send(FrameKind::Request, &proof).await;
+            assert_eq!(again.refusal().await, ErrorCode::ClusterAuthorizationFailed);
+            pair.ping().await.unwrap();
+        },
+    );
+}
+
+#[test]
+fn a_node_that_is_not_listed_needs_the_secret_or_to_be_known() {
+    let alone = |secret| BrokerConfig {
+        cluster_nodes: Default::default(),
+        ..with_secret(1, secret)
+    };
+    Pair::run_with(1, alone(None), config(2), async |pair| {
+        let words = "node 2 connects from 10.0.0.2, which node 1 does not know as the address of a node: add it to `cluster.nodes`";
+        assert_turned_away(pair.ping().await, words);
+        pair.theirs.learn(TWO, address_of(2));
+        pair.ping().await.unwrap();
+    });
+    Pair::run_with(
+        1,
+        alone(Some("a")),
+        with_secret(2, Some("a")),
+        async |pair| pair.ping().await.unwrap(),
+    );
+}
+
+#[test]
+fn another_cluster_is_turned_away_also_over_a_connection_that_stands() {
+    Pair::run(1, async |pair| {
+        pair.theirs.set_cluster_id("red");
+        pair.ping().await.unwrap();
+        pair.peers.set_cluster_id("blue");
+        let words = "node 1 belongs to cluster red, and node 2 to cluster blue";
+        assert_turned_away(pair.ping().await, words);
+        assert_turned_away(
+            pair.peers
+                .call_at(&address_of(1), &Echo::default(), SECOND)
+                .await,
+            words,
+        );
+        assert_eq!(pair.seen.calls.get(), 1);
+    });
+}
+
+#[test]
+fn another_node_or_shard_than_the_one_meant_says_so() {
+    Pair::run(1, async |pair| {
+        let (three, echo) = (BrokerId::new(3), Echo::default());
+        pair.peers.learn(three, address_of(1));
+        let answer = pair.peers.call(three, Seat::Metadata, &echo, SECOND).await;
+        assert_turned_away(answer, "node 2 looks for node 3 where node 1 is");
+        let answer = pair
+            .peers
+            .call(ONE, Seat::Shard(ShardId::new(2)), &echo, SECOND)
+            .await;
+        assert_turned_away(answer, "node 1 has no shard 2");
+    });
+}
+
+#[test]
+fn a_client_and_another_version_are_told_what_is_wrong() {
+    Pair::run(1, async |_pair| {
+        let mut client = ByHand::connect().await;
+        client
+            .write(encode_frame(FrameKind::Request, 1, &HelloRequest::default(), 0).unwrap())
+            .await;
+        assert_eq!(client.refusal().await, ErrorCode::MismatchedEndpointType);
+
+        let mut later = ByHand::connect().await;
+        let hello = PeerHello {
+            min_version: 2,
+            max_version: 3,
+            ..hello()
+        };
+        later.send(FrameKind::Request, &hello).await;
+        assert_eq!(later.refusal().await, ErrorCode::UnsupportedVersion);
+    });
+}
+
+#[test]
+fn nothing_but_a_proof_is_taken_after_the_hello() {
+    let call = PeerCall {
+        kind: Echo::KIND,
+        cluster_id: None,
+        body_crc: 0,
+    };
+    let large = FrameHeader::for_frame(FrameKind::Request, PeerProof::API, 0, &[], 1 << 20, &CALLS);
+    let large = Bytes::copy_from_slice(&large.unwrap().encode());
+    for bytes in [wire::frame(FrameKind::Request, 0, &call, &[]), large] {
+        Pair::run(1, async move |pair| {
+            let mut stranger = ByHand::connect().await;
+            stranger.send(FrameKind::Request, &hello()).await;
+            stranger.receive().await.unwrap();
+            stranger.write(bytes).await;
+            assert_eq!(stranger.receive().await, None);
+            assert!(pair.world.age() < SECOND, "it is not waited for");
+            assert_eq!(pair.seen.calls.get(), 0);
+        });
+    }
+}
+
+#[test]
+fn greetings_that_stall_keep_no_node_out_and_end_in_time() {
+    Pair::run(1, async |pair| {
+        let mut stalled = Vec::new();
+        for _ in 0..UNGREETED + 10 {
+            let (silent, mut halfway) = (ByHand::connect().await, ByHand::connect().await);
+            halfway.send(FrameKind::Request, &hello()).await;
+            halfway.receive().await.unwrap();
+            stalled.extend([silent, halfway]);
+        }
+        pair.ping().await.unwrap();
+        assert_eq!(
+            *pair.seen.ended.borrow(),
+            [None; 11],
+            "the oldest have made room"
+        );
+        for mut connection in stalled {
+            assert_eq!(connection.receive().await, None);
+        }
+        assert!(pair.world.age() < 3 * GREETING_TIMEOUT);
+    });
+}

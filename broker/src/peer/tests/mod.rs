@@ -1,0 +1,167 @@
+//! Nodes that call each other in a simulated world.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod greetings;
+mod links;
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_protocol::{BrokerId, ShardId};
+use serde::{Deserialize, Serialize};
+
+use super::*;
+use crate::config::{BrokerConfig, ListenAddress};
+use crate::runtime::sim::{Machine, World};
+use crate::runtime::{Listener, sleep, spawn};
+
+const SECOND: Duration = Duration::from_secs(1);
+const ONE: BrokerId = BrokerId::new(1);
+const TWO: BrokerId = BrokerId::new(2);
+
+/// Is answered after a while, with its bytes and the shard that had it.
+#[derive(Default, Serialize, Deserialize)]
+struct Echo {
+    bytes: Bytes,
+    after: Duration,
+}
+
+impl Call for Echo {
+    const KIND: u16 = 1000;
+    type Answer = (Bytes, Option<ShardId>);
+}
+
+fn after(after: Duration) -> Echo {
+    Echo {
+        after,
+        ..Echo::default()
+    }
+}
+
+fn socket_of(machine: u8) -> SocketAddr {
+    ([10, 0, 0, machine], 9190).into()
+}
+
+fn address_of(machine: u8) -> ListenAddress {
+    socket_of(machine).into()
+}
+
+/// Of a cluster that lists the first two machines.
+fn config(id: i32) -> BrokerConfig {
+    BrokerConfig {
+        broker_id: BrokerId::new(id),
+        cluster_nodes: "1@10.0.0.1:9190,2@10.0.0.2:9190".parse().unwrap(),
+        ..BrokerConfig::default()
+    }
+}
+
+/// What a node that is called has seen.
+#[derive(Default)]
+struct Seen {
+    connections: Cell<usize>,
+    calls: Cell<usize>,
+    /// Whose connections have ended.
+    ended: RefCell<Vec<Option<BrokerId>>>,
+}
+
+/// Starts a node of two shards that echoes.
+async fn start(machine: &Machine, config: BrokerConfig) -> (Rc<Peers>, Rc<Seen>) {
+    let socket = SocketAddr::new(machine.address(), 9190);
+    let start = async move {
+        let (peers, seen) = (Peers::new(&config), Rc::<Seen>::default());
+        let (door, Seats { metadata, shards }) = door(2);
+        spawn(accept(Listener::bind(socket).unwrap(), door)).detach();
+        for arrivals in shards.into_iter().chain([metadata]) {
+            spawn(welcome(arrivals, Rc::clone(&peers), Rc::clone(&seen))).detach();
+        }
+        (peers, seen)
+    };
+    machine.run(start).await.unwrap()
+}
+
+async fn welcome(mut arrivals: Arrivals, peers: Rc<Peers>, seen: Rc<Seen>) {
+    while let Some(incoming) = arrivals.next().await {
+        seen.connections.update(|count| count + 1);
+        let (peers, seen, seat) = (Rc::clone(&peers), Rc::clone(&seen), incoming.seat);
+        let serving = async move {
+            let whose = serve(peers, incoming, |request| {
+                seen.calls.update(|count| count + 1);
+                echo(request, seat)
+            });
+            let whose = whose.await;
+            seen.ended.borrow_mut().push(whose);
+        };
+        spawn(serving).detach();
+    }
+}
+
+async fn echo(request: Request, seat: Seat) -> Reply {
+    if request.kind != Echo::KIND {
+        return request.unknown();
+    }
+    let echo = async |echo: Echo| {
+        sleep(echo.after).await;
+        (echo.bytes, seat.shard())
+    };
+    request.answer(echo).await
+}
+
+/// Node 1 echoes, and the story is told on the machine of node 2.
+struct Pair {
+    world: World,
+    called: Machine,
+    caller: Machine,
+    /// Those of node 1.
+    theirs: Rc<Peers>,
+    seen: Rc<Seen>,
+    peers: Rc<Peers>,
+}
+
+impl Pair {
+    fn run(seed: u64, story: impl AsyncFnOnce(Self) + 'static) {
+        Self::run_with(seed, config(1), config(2), story);
+    }
+
+    fn run_with(
+        seed: u64,
+        one: BrokerConfig,
+        two: BrokerConfig,
+        story: impl AsyncFnOnce(Self) + 'static,
+    ) {
+        World::run(seed, async |world| {
+            let (called, caller) = (world.add_machine(), world.add_machine());
+            let (theirs, seen) = start(&called, one).await;
+            let pair = Self {
+                world,
+                called,
+                caller: caller.clone(),
+                theirs,
+                seen,
+                peers: Peers::new(&two),
+            };
+            caller.run(story(pair)).await.unwrap();
+        });
+    }
+
+    async fn call(&self, echo: &Echo) -> Result<(), LinkError> {
+        let answer = self.peers.call(ONE, Seat::Metadata, echo, SECOND).await?;
+        assert_eq!(answer, (echo.bytes.clone(), None));
+        Ok(())
+    }
+
+    async fn ping(&self) -> Result<(), LinkError> {
+        self.call(&Echo::default()).await
+    }
+}
+
+#[track_caller]
+fn assert_turned_away<T: std::fmt::Debug>(result: Result<T, LinkError>, words: &str) {
+    match result {
+        Err(LinkError::TurnedAway(why)) => assert!(why.contains(words), "{why}"),
+        other => panic!("not turned away with `{words}`: {other:?}"),
+    }
+}
