@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
-    ShardId, Timestamp, TopicId, TransactionOutcome,
+    ShardId, Timestamp, TopicId, TransactionOutcome, TransactionState,
 };
 
 macro_rules! as_number {
@@ -42,6 +42,7 @@ as_number! {
     // A later version may know more codes.
     ErrorCode(i16): code, |code| Some(Self::from_code(code).unwrap_or(Self::UnknownServerError));
     TransactionOutcome(i16): id, Self::from_id;
+    TransactionState(i8): id, Self::from_id;
 }
 
 /// The two halves of the UUID, the more significant first, as Kafka's `Uuid` has them.

@@ -13,6 +13,7 @@ use super::{Shard, transactions};
 use crate::config::BrokerConfig;
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, shard_of};
+use crate::partition::Leader;
 use crate::peer::{self, Arrivals, Call, LinkError, Peers, Seat};
 use crate::runtime::spawn;
 
@@ -45,14 +46,15 @@ impl Shard {
 impl ShardState {
     /// The broker that leads a partition, and its shard there.
     pub(super) fn leader_of(&self, image: &MetadataImage, id: TopicPartition) -> Option<RouteHint> {
-        let topic = image.topic_by_id(id.topic_id)?;
-        let broker = topic.partition(id.partition)?.leader?;
-        let shards = match broker == self.broker_id {
-            true => self.shards,
-            false => image.brokers.get(&broker)?.shards,
-        };
-        let shard = shard_of(id.topic_id, id.partition, shards);
-        Some(RouteHint { broker, shard })
+        let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;
+        match self.owner().leader(image, id, state) {
+            Leader::This => Some(RouteHint {
+                broker: self.broker_id,
+                shard: shard_of(id.topic_id, id.partition, self.shards),
+            }),
+            Leader::Other(route) => Some(route),
+            Leader::Nobody => None,
+        }
     }
 
     /// Asks a shard of another broker.

@@ -7,6 +7,8 @@ canaries! {
     MarkersBeforePrepareIsDurable,
     /// An End of the first protocol counts, whatever connection brought it.
     LateEndTaken,
+    /// Markers from another broker are written, whatever their round.
+    LateMarkerTaken,
     /// A fence, or an End of the second protocol, leaves the epoch as it is.
     EpochNotRaised,
 }

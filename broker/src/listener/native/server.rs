@@ -4,7 +4,6 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use corelog_protocol::native::Encoder;
 
 use super::connection::Connection;
@@ -12,9 +11,9 @@ use super::entrance::Entrance;
 use crate::config::BrokerConfig;
 use crate::listener::ReceiveBudget;
 use crate::listener::options::ListenerOptions;
-use crate::listener::server::{self, Origin, adopt, sweep};
+use crate::listener::server::{self, adopt, sweep};
 use crate::peer::Door;
-use crate::runtime::{self, Listener, Task};
+use crate::runtime::{self, Task};
 use crate::shard::{ConnectionLimit, Listening, Router};
 
 /// What the native connections of a core share.
@@ -62,18 +61,6 @@ impl NativeListener {
     /// core of the broker. `limit` counts the connections of all listeners.
     pub(crate) fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
         entrance.admit(Rc::clone(&self.server), limit);
-    }
-
-    /// Accepts connections until [`NativeListener::stop`]. On one core of the broker. `limit` counts those of all
-    /// listeners.
-    pub(crate) async fn accept(&self, listener: Listener, limit: Rc<ConnectionLimit>) {
-        let server = &self.server;
-        let welcome = |socket| {
-            if let Some((permit, refusal)) = server.admit(&limit) {
-                server.serve(socket, BytesMut::new(), permit, Origin::Accepted, refusal);
-            }
-        };
-        server.accept(listener, welcome).await;
     }
 
     /// Tells every connection, lets it finish what is under way, and returns when all are closed.

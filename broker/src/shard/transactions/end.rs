@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use corelog_protocol::{ErrorCode, RouteHint, ShardId};
+use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use futures_util::future::join_all;
 
 use super::calls::{CALL_TIMEOUT, WriteMarkers};
@@ -35,12 +35,13 @@ impl Router {
         })
     }
 
-    /// As [`Router::end_transactions`], for the coordinator of `ledger` and a shard of another broker. There a marker
+    /// As [`Router::end_transactions`], for a shard of another broker, by the coordinator of a ledger in one of its
+    /// epochs. There a marker
     /// may still be written after its refusal, but not after one that is sent later: see [`rounds`](super::rounds).
     pub(super) async fn end_transactions_at(
         &self,
         to: RouteHint,
-        ledger: TopicPartition,
+        (ledger, epoch): (TopicPartition, LeaderEpoch),
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         let refusal = |what: &dyn fmt::Display| {
@@ -48,10 +49,9 @@ impl Router {
             Refusal::new(ErrorCode::NetworkException, words)
         };
         let rounds = &self.shard.transactions.rounds;
-        let round = rounds.present(ledger, &self.image());
         let call = WriteMarkers {
             ledger,
-            round: round.ok_or_else(|| refusal(&"the coordinator's partition is gone"))?,
+            round: rounds.present(epoch),
             markers,
         };
         let answer = self.shard.call(to, &call, CALL_TIMEOUT).await;

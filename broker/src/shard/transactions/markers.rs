@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, ErrorCode, RouteHint, ShardId};
+use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -29,7 +29,8 @@ const MARKERS_PER_CALL: usize = 8192;
 
 /// The markers of one coordinator. There are no more than its transactions have partitions.
 pub(super) struct Markers {
-    ledger: TopicPartition,
+    /// With the epoch in which the coordinator was loaded.
+    ledger: (TopicPartition, LeaderEpoch),
     under_way: FuturesUnordered<Task<Vec<Attempt>>>,
     /// By when they are sent again.
     refused: BTreeMap<Instant, Vec<Errand>>,
@@ -58,7 +59,7 @@ enum Destination {
 }
 
 impl Markers {
-    pub(super) fn new(ledger: TopicPartition, shard: &ShardState) -> Self {
+    pub(super) fn new(ledger: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
         // The coordinator before this one may have left calls behind.
         shard.transactions.rounds.begin_next();
         Self {
@@ -162,7 +163,7 @@ fn destination(id: TopicPartition, image: &MetadataImage, from: &ShardState) -> 
 
 async fn attempt(
     router: Router,
-    ledger: TopicPartition,
+    ledger: (TopicPartition, LeaderEpoch),
     to: Destination,
     errands: Vec<Errand>,
 ) -> Vec<Attempt> {

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::log::TopicPartition;
 use crate::metadata::MetadataImage;
 use crate::partition::Refusal;
+use crate::transaction::canary::{Canary, is_planted};
 
 /// Ordered by its epoch first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,12 +47,10 @@ struct Seen {
 }
 
 impl Rounds {
-    /// For a call of the coordinator of `ledger`; `None` if the image has no such partition.
-    pub(super) fn present(&self, ledger: TopicPartition, image: &MetadataImage) -> Option<Round> {
-        Some(Round {
-            epoch: epoch_of(ledger, image)?,
-            number: self.number.get(),
-        })
+    /// For a call of a coordinator that was loaded in this epoch.
+    pub(super) fn present(&self, epoch: LeaderEpoch) -> Round {
+        let number = self.number.get();
+        Round { epoch, number }
     }
 
     /// To be called before a marker is sent again of which nobody knows what became of it.
@@ -87,18 +86,17 @@ impl Rounds {
             latest: round,
             writing: Rc::new(round),
         });
-        if round < seen.latest {
+        if round < seen.latest && !is_planted(Canary::LateMarkerTaken) {
             let late = "the coordinator has sent later markers meanwhile";
             return Err(Refusal::new(ErrorCode::TransactionCoordinatorFenced, late));
         }
         seen.latest = round;
-        match Rc::get_mut(&mut seen.writing) {
-            Some(idle) => *idle = round,
-            None if *seen.writing == round => {}
-            None => {
+        if *seen.writing != round {
+            if Rc::strong_count(&seen.writing) > 1 {
                 let busy = "the partition's broker still writes markers that were sent before";
                 return Err(Refusal::new(ErrorCode::ConcurrentTransactions, busy));
             }
+            seen.writing = Rc::new(round);
         }
         Ok(Rc::clone(&seen.writing))
     }

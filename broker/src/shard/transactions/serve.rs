@@ -68,8 +68,11 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
     let load = async || load(&environment, has_served.get()).await;
     let serve = async |machine, requests: &mut Requests<Request>| {
         has_served.set(true);
-        let shard = environment.shard.upgrade();
-        let Some(markers) = shard.map(|shard| Markers::new(environment.id, &shard)) else {
+        let (shard, ledger) = (
+            environment.shard.upgrade(),
+            (environment.id, environment.epoch),
+        );
+        let Some(markers) = shard.map(|shard| Markers::new(ledger, &shard)) else {
             return End::Closed;
         };
         let serving = Serving {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod across_brokers;
 mod hanging;
 
 use std::cell::{Cell, RefCell};
@@ -16,8 +17,8 @@ use std::time::Duration;
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{
-    Compression, ErrorCode, PartitionIndex, ProducerId, Sequence, ShardId, Timestamp, TopicId,
-    TransactionState,
+    BrokerId, Compression, ErrorCode, PartitionIndex, ProducerId, Sequence, ShardId, Timestamp,
+    TopicId, TransactionState,
 };
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
@@ -25,7 +26,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::config::BrokerConfig;
 use crate::controller::ProducerIdBlock;
-use crate::log::{JournalOptions, LogOptions, ShardLog, TopicPartition, recover};
+use crate::log::{JournalOptions, KnownTopics, LogOptions, ShardLog, TopicPartition, recover};
 use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
 use crate::partition::{Identity, Protocol, Refusal, Sender, TransactionalId};
 use crate::runtime::sim::{Fault, Operation, seeds};
@@ -86,9 +87,31 @@ impl Broker {
         state: &OneTopic,
         transactions: TransactionConfig,
     ) -> Self {
+        let image = image_with(&state.image());
+        Self::start_as(disk, life, BROKER, image, transactions).await
+    }
+
+    async fn start_as(
+        disk: &SimulatedDisk,
+        life: i64,
+        broker_id: BrokerId,
+        image: MetadataImage,
+        transactions: TransactionConfig,
+    ) -> Self {
         let storage = Storage::simulated(disk.clone());
-        let mut known = DATA.known();
-        known.partitions.extend(state.known().partitions);
+        let mut known = KnownTopics::default();
+        for topic in image.topics() {
+            let all = topic.indexed_partitions();
+            for (partition, _) in all.filter(|(_, it)| it.replicas.contains(&broker_id)) {
+                let id = TopicPartition {
+                    topic_id: topic.id,
+                    partition,
+                };
+                known
+                    .partitions
+                    .insert(id, topic.partition_folder(partition));
+            }
+        }
         let recovered = recover(&storage, &known).await.unwrap();
         let pool = BufferPool::new(4 << 20);
         let options = LogOptions {
@@ -106,7 +129,7 @@ impl Broker {
         let shard = Shard::new(ShardParts {
             id,
             shards: 1,
-            broker_id: BROKER,
+            broker_id,
             incarnation: INCARNATION,
             mesh: Mesh::new(1, 16).pop().unwrap(),
             log: log.await.unwrap(),
@@ -124,7 +147,7 @@ impl Broker {
             first: ProducerId::new(life * 1000),
             left: 1000,
         });
-        let image = Arc::new(image_with(&state.image()));
+        let image = Arc::new(image);
         let progress = Progress::default();
         shard.open_partitions(image, &recovered, &progress).await;
         drop(shard.serve());
@@ -244,6 +267,10 @@ impl Broker {
 }
 
 fn batch_of(key: &str, producer: Option<Identity>) -> bytes::Bytes {
+    batch_at(key, producer, Sequence::ZERO)
+}
+
+fn batch_at(key: &str, producer: Option<Identity>, base_sequence: Sequence) -> bytes::Bytes {
     let mut batch = BatchBuilder::new(Compression::None, 128);
     let timestamp = Timestamp::new(unix_millis());
     let appended = batch.append(timestamp, Some(key.as_bytes()), None, &[]);
@@ -251,7 +278,7 @@ fn batch_of(key: &str, producer: Option<Identity>) -> bytes::Bytes {
     batch.finish(producer.map(|producer| ProducerStamp {
         id: producer.id,
         epoch: producer.epoch,
-        base_sequence: Sequence::ZERO,
+        base_sequence,
         transactional: true,
     }))
 }

@@ -9,14 +9,16 @@ use corelog_protocol::{ShardId, TopicId};
 
 use crate::config::BrokerConfig;
 use crate::group::coordinator::CoordinatorConfig;
+use crate::listener::Entrance;
 use crate::listener::native::NativeListener;
 use crate::listener::{ListenerOptions, ReceiveBudget};
 use crate::log::{JournalOptions, LogOptions, ShardLog, recover};
 use crate::metadata::BrokerDefaults;
 use crate::metrics::ShardMetrics;
+use crate::peer;
 use crate::runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, spawn, timeout};
 use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
-use crate::shard::{ConnectionLimit, OffsetsTopicOptions, Shard, ShardParts};
+use crate::shard::{OffsetsTopicOptions, Shard, ShardParts};
 
 pub(super) const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 pub(super) const PARTITIONS: i32 = 3;
@@ -39,6 +41,7 @@ pub(super) fn address() -> SocketAddr {
 pub(super) struct Broker {
     shard: Shard,
     listener: NativeListener,
+    _entrance: Entrance,
     log: ShardLog,
     metrics: Rc<ShardMetrics>,
     pool: BufferPool,
@@ -84,12 +87,12 @@ impl Broker {
             ReceiveBudget::new(options.receive_budget, Rc::clone(shard.router().metrics()));
         let listener = NativeListener::start(shard.router(), options, config, budget);
         let socket = Listener::bind(address()).unwrap();
-        let accepting = listener.clone();
-        let limit = Rc::<ConnectionLimit>::default();
-        spawn(async move { accepting.accept(socket, limit).await }).detach();
+        let entrance = Entrance::open(socket, peer::door(1).0, &native_options());
+        listener.admit(&entrance, Rc::default());
         Self {
             shard,
             listener,
+            _entrance: entrance,
             log,
             metrics,
             pool,

@@ -1,0 +1,292 @@
+//! A coordinator on one machine, and one of its transactions' two partitions on another.
+
+use std::net::SocketAddr;
+
+use corelog_protocol::ProducerEpoch;
+
+use super::*;
+use crate::metadata::{BrokerRegistration, PartitionImage};
+use crate::peer;
+use crate::runtime::sim::{Machine, World};
+use crate::runtime::{Listener, spawn};
+
+const OTHER: BrokerId = BrokerId::new(2);
+const NEAR: TopicPartition = BOTH[0];
+const FAR: TopicPartition = BOTH[1];
+const SECOND: Duration = Duration::from_secs(1);
+
+fn image() -> MetadataImage {
+    let mut records = image_with(&STATE.image()).to_records();
+    for record in &mut records {
+        if let MetadataRecord::TopicCreated { id, partitions, .. } = record
+            && *id == DATA.id
+        {
+            partitions[1] = PartitionImage::on(&[OTHER]);
+        }
+    }
+    records.retain(|it| matches!(it, MetadataRecord::TopicCreated { .. }));
+    let registered = [BROKER, OTHER].map(|id| {
+        MetadataRecord::BrokerRegistered(BrokerRegistration {
+            incarnation: INCARNATION,
+            ..BrokerRegistration::new(id, &format!("10.0.0.{id}"), 9190, 1)
+        })
+    });
+    let empty = MetadataImage::empty(BrokerDefaults::default());
+    empty.apply(registered.iter().chain(&records)).unwrap()
+}
+
+/// A broker on a machine of its own. The coordinator is on the first.
+struct Node {
+    machine: Machine,
+    broker: Rc<Broker>,
+}
+
+impl Node {
+    async fn start(machine: Machine, id: BrokerId) -> Self {
+        let (disk, address) = (machine.disk(), machine.address());
+        let start = async move {
+            let broker =
+                Broker::start_as(&disk, 0, id, image(), TransactionConfig::default()).await;
+            let config = BrokerConfig {
+                broker_id: id,
+                ..BrokerConfig::default()
+            };
+            let (door, mut seats) = peer::door(1);
+            let listener = Listener::bind(SocketAddr::new(address, 9190)).unwrap();
+            spawn(peer::accept(listener, door)).detach();
+            broker.shard.meet_peers(&config, seats.shards.remove(0));
+            Rc::new(broker)
+        };
+        let broker = machine.run(start).await.unwrap();
+        Self { machine, broker }
+    }
+
+    async fn run<T: 'static>(&self, work: impl AsyncFnOnce(&Broker) -> T + 'static) -> T {
+        let broker = Rc::clone(&self.broker);
+        self.machine
+            .run(async move { work(&broker).await })
+            .await
+            .unwrap()
+    }
+
+    async fn init(&self) -> Identity {
+        self.run(async |it| it.init("a").await.unwrap()).await
+    }
+
+    /// The producer's record of that number in the partition.
+    async fn write(
+        &self,
+        to: TopicPartition,
+        (producer, protocol): (Identity, Protocol),
+        number: i32,
+    ) -> Result<(), ErrorCode> {
+        let write = async move |broker: &Broker| {
+            let sender = Sender {
+                transactional_id: "a".try_into().unwrap(),
+                protocol,
+                connected: now(),
+            };
+            let batch = batch_at(&number.to_string(), Some(producer), Sequence::new(number));
+            let outcome = broker
+                .router
+                .produce(append_of(to, batch), Some(sender))
+                .await;
+            outcome.result.map(drop).map_err(|refusal| refusal.code)
+        };
+        self.run(write).await
+    }
+
+    /// As a producer of the first protocol does.
+    async fn enlist(&self, producer: Identity) {
+        let enlist = async move |broker: &Broker| {
+            let enlist = Command::Enlist {
+                producer,
+                partitions: vec![FAR],
+                protocol: Protocol::V1,
+                connected: now(),
+            };
+            broker.ask("a", enlist).await.unwrap();
+        };
+        self.run(enlist).await;
+    }
+
+    async fn end(&self, (producer, protocol): (Identity, Protocol), outcome: TransactionOutcome) {
+        let end = async move |broker: &Broker| {
+            let end = Command::End {
+                producer,
+                outcome,
+                protocol,
+                connected: now(),
+            };
+            broker.ask("a", end).await.unwrap();
+        };
+        self.run(end).await;
+    }
+
+    async fn reaches(&self, state: TransactionState) -> Description {
+        self.run(async move |it| it.reaches(state).await).await
+    }
+
+    async fn committed(&self, id: TopicPartition) -> Vec<String> {
+        self.run(async move |it| it.committed(id).await.into_iter().collect())
+            .await
+    }
+
+    async fn abort(&self, producer: Identity) -> Result<(), ErrorCode> {
+        let abort = async move |it: &Broker| it.router.abort_transaction(FAR, producer).await;
+        self.run(abort).await.map_err(|refusal| refusal.code)
+    }
+}
+
+fn with_two_brokers(seed: u64, story: impl AsyncFnOnce(&World, Node, Node)) {
+    World::run(seed, async |world| {
+        let near = Node::start(world.add_machine(), BROKER).await;
+        let far = Node::start(world.add_machine(), OTHER).await;
+        story(&world, near, far).await;
+    });
+}
+
+#[test]
+fn a_transaction_spans_brokers_and_a_client_is_sent_to_its_coordinator() {
+    with_two_brokers(1, async |_, near, far| {
+        let by = (near.init().await, Protocol::V2);
+        near.write(NEAR, by, 0).await.unwrap();
+        far.write(FAR, by, 0).await.unwrap();
+        near.end(by, Commit).await;
+        near.reaches(TransactionState::CompleteCommit).await;
+        assert_eq!(near.committed(NEAR).await, ["0"]);
+        assert_eq!(far.committed(FAR).await, ["0"]);
+
+        let describe = async |it: &Broker| {
+            it.router
+                .transaction("a".try_into().unwrap(), Command::Describe)
+                .await
+        };
+        let reply = far.run(describe).await;
+        assert_eq!(reply.result.unwrap_err().code, ErrorCode::NotCoordinator);
+        assert_eq!(reply.hint.unwrap().broker, BROKER);
+    });
+}
+
+#[test]
+fn a_batch_needs_its_coordinator_and_is_sent_again_while_that_is_away() {
+    with_two_brokers(1, async |world, near, far| {
+        let by = (near.init().await, Protocol::V1);
+        assert_eq!(far.write(FAR, by, 0).await, Err(ErrorCode::InvalidTxnState));
+        near.enlist(by.0).await;
+        world.cut(&near.machine, &far.machine);
+        assert_eq!(
+            far.write(FAR, by, 0).await,
+            Err(ErrorCode::NotEnoughReplicas)
+        );
+        world.heal_all();
+        assert_eq!(far.write(FAR, by, 0).await, Ok(()));
+    });
+}
+
+/// The partition's broker loses its power between the last record and the commit, and is away for longer than the
+/// transaction's time-out. The commit stands, and reaches it.
+#[test]
+fn a_commit_waits_for_a_broker_that_is_away() {
+    with_two_brokers(1, async |_, near, far| {
+        let by = (near.init().await, Protocol::V2);
+        near.write(NEAR, by, 0).await.unwrap();
+        far.write(FAR, by, 0).await.unwrap();
+        far.machine.cut_power();
+        near.end(by, Commit).await;
+        sleep(2 * TIMEOUT).await;
+        let waiting = near.reaches(TransactionState::PrepareCommit).await;
+        assert_eq!(waiting.partitions, [FAR]);
+        let far = Node::start(far.machine, OTHER).await;
+        near.reaches(TransactionState::CompleteCommit).await;
+        assert_eq!(far.committed(FAR).await, ["0"]);
+    });
+}
+
+/// A commit's marker hangs in the network. The coordinator sends it again, and the producer, of the first protocol,
+/// begins its next transaction. Then the first marker arrives. That transaction is aborted, and must stay unseen.
+fn delay_a_marker() {
+    with_two_brokers(1, async |world, near, far| {
+        let by = (near.init().await, Protocol::V1);
+        let begin = async |number| {
+            near.enlist(by.0).await;
+            far.write(FAR, by, number).await.unwrap();
+        };
+        begin(0).await;
+        near.end(by, Commit).await;
+        near.reaches(TransactionState::CompleteCommit).await;
+
+        begin(1).await;
+        world.delay(&near.machine, &far.machine, 9 * SECOND);
+        near.end(by, Commit).await;
+        sleep(SECOND).await;
+        world.heal_all();
+        near.reaches(TransactionState::CompleteCommit).await;
+
+        begin(2).await;
+        sleep(9 * SECOND).await;
+        near.end(by, Abort).await;
+        near.reaches(TransactionState::CompleteAbort).await;
+        assert_eq!(far.committed(FAR).await, ["0", "1"], "torn");
+    });
+}
+
+#[test]
+fn a_marker_that_comes_late_does_not_end_the_next_transaction() {
+    delay_a_marker();
+    let _planted = plant(Canary::LateMarkerTaken);
+    let caught = catch_unwind(delay_a_marker).expect_err("the marker does come late");
+    assert!(caught.downcast_ref::<String>().unwrap().contains("torn"));
+}
+
+/// While the coordinator cannot be asked, nobody knows that the transaction is hanging: it is not.
+#[test]
+fn an_operator_aborts_through_the_coordinator_and_nothing_without_it() {
+    with_two_brokers(1, async |world, near, far| {
+        let by = (near.init().await, Protocol::V2);
+        near.write(NEAR, by, 0).await.unwrap();
+        far.write(FAR, by, 0).await.unwrap();
+        world.cut(&near.machine, &far.machine);
+        assert_eq!(
+            far.abort(by.0).await,
+            Err(ErrorCode::CoordinatorNotAvailable)
+        );
+        world.heal_all();
+        assert_eq!(far.abort(by.0).await, Ok(()));
+        near.reaches(TransactionState::CompleteAbort).await;
+        assert!(near.committed(NEAR).await.is_empty());
+        assert!(far.committed(FAR).await.is_empty());
+    });
+}
+
+#[test]
+fn a_transaction_whose_coordinator_has_lost_its_disk_is_aborted_as_hanging() {
+    with_two_brokers(1, async |_, near, far| {
+        let by = (near.init().await, Protocol::V2);
+        far.write(FAR, by, 0).await.unwrap();
+        near.machine.kill();
+        sleep(SECOND).await;
+        near.machine.replace_disk();
+        let _near = Node::start(near.machine, BROKER).await;
+        sleep(SECOND).await;
+        assert_eq!(far.abort(by.0).await, Ok(()));
+        assert!(far.committed(FAR).await.is_empty());
+        assert_eq!(
+            far.broker
+                .router
+                .metrics()
+                .transactions_hanging_aborted
+                .get(),
+            1
+        );
+    });
+}
+
+#[test]
+fn a_producer_id_of_a_block_that_is_not_known_here_yet_is_not_refused() {
+    with_two_brokers(1, async |_, _near, far| {
+        let theirs = (ProducerId::new(5000), ProducerEpoch::new(3));
+        let next = far.run(async move |it| it.router.init_producer_id(Some(theirs)).await);
+        assert_eq!(next.await, Ok((ProducerId::ZERO, ProducerEpoch::ZERO)));
+    });
+}
