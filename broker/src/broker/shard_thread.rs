@@ -182,7 +182,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
         }
     };
     let mut stops = shard.serve();
-    drop(arrivals);
+    shard.meet_peers(&config, arrivals);
     shard.follow(images);
     if config.log_cleaner_enable {
         shard.compact_logs(config.log_cleaner_backoff);

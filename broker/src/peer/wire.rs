@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::peers::PeerMessage;
 use corelog_protocol::native::{
     DecodeError, Encoder, ErrorResponse, Frame, FrameError, FrameHeader, FrameKind, FrameLimits,
-    Message, decode_frame,
+    decode_frame,
 };
 
 use crate::runtime::{self, Connection, ReadHalf, WriteHalf};

@@ -195,3 +195,50 @@ pub(in crate::shard) async fn answer_call(router: Router, request: Request) -> R
         _ => request.unknown(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use serde::de::DeserializeOwned;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[track_caller]
+    fn assert_kept<T: Serialize + DeserializeOwned>(sent: Value) {
+        let read: T = rmp_serde::from_slice(&rmp_serde::to_vec(&sent).unwrap()).unwrap();
+        let written: Value =
+            rmp_serde::from_slice(&rmp_serde::to_vec_named(&read).unwrap()).unwrap();
+        assert_eq!(written, sent);
+    }
+
+    /// A change that fails here keeps brokers of two versions from understanding each other.
+    #[test]
+    fn calls_and_answers_keep_their_names() {
+        let partition = json!({"topic_id": [1, 2], "partition": 3});
+        let producer = json!({"id": 4, "epoch": 5});
+        for wish in [
+            json!({"Enlist": [partition]}),
+            json!({"Verify": partition}),
+            json!("Abort"),
+        ] {
+            let call = json!({"ledger": partition, "id": "a", "producer": producer, "wish": wish});
+            assert_kept::<AskCoordinator>(call);
+        }
+        let marker =
+            json!({"producer": producer, "epoch_after": 6, "outcome": 1, "coordinator_epoch": 7});
+        let round = json!({"epoch": 7, "number": 8});
+        assert_kept::<WriteMarkers>(
+            json!({"ledger": partition, "round": round, "markers": [[partition, marker]]}),
+        );
+        let refused = json!({"Err": {"code": 6, "message": "words"}});
+        assert_kept::<<WriteMarkers as Call>::Answer>(json!({"Ok": [{"Ok": null}, refused]}));
+        assert_kept::<OpenIn>(json!({"partition": partition}));
+        let open = json!({
+            "transactional_id": "a", "producer": producer, "state": 1,
+            "timeout_ms": 9, "started_ms": 10, "partitions": []
+        });
+        assert_kept::<Open>(json!({"ids": [open], "ledgers": [partition]}));
+    }
+}

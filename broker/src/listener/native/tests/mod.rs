@@ -4,5 +4,6 @@
 
 mod bad_network;
 mod client;
+mod entrance;
 mod model;
 mod rig;

@@ -16,7 +16,7 @@ use crate::log::{JournalOptions, LogOptions, ShardLog, recover};
 use crate::metadata::BrokerDefaults;
 use crate::metrics::ShardMetrics;
 use crate::peer;
-use crate::runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, spawn, timeout};
+use crate::runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, timeout};
 use crate::shard::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::shard::{OffsetsTopicOptions, Shard, ShardParts};
 
@@ -50,6 +50,16 @@ pub(super) struct Broker {
 impl Broker {
     /// Recovers what the disk holds, where nothing may be suspect, and serves it.
     pub(super) async fn start(storage: Storage) -> Self {
+        let (socket, options) = (Listener::bind(address()).unwrap(), native_options());
+        let entrance = Entrance::open(socket, peer::door(1).0, &options);
+        Self::start_behind(storage, entrance, options).await
+    }
+
+    pub(super) async fn start_behind(
+        storage: Storage,
+        entrance: Entrance,
+        options: ListenerOptions,
+    ) -> Self {
         let topics = ONLY.known();
         let recovered = recover(&storage, &topics).await.unwrap();
         assert!(recovered.suspects.is_empty(), "{:?}", recovered.suspects);
@@ -82,12 +92,9 @@ impl Broker {
             .open_partitions(Arc::new(ONLY.image()), &recovered, &progress)
             .await;
         let config = Arc::new(BrokerConfig::default());
-        let options = native_options();
         let budget =
             ReceiveBudget::new(options.receive_budget, Rc::clone(shard.router().metrics()));
         let listener = NativeListener::start(shard.router(), options, config, budget);
-        let socket = Listener::bind(address()).unwrap();
-        let entrance = Entrance::open(socket, peer::door(1).0, &native_options());
         listener.admit(&entrance, Rc::default());
         Self {
             shard,
@@ -105,6 +112,11 @@ impl Broker {
 
     pub(super) fn lending_limit(&self) -> usize {
         self.log.lending().limit()
+    }
+
+    /// The first step of a stop.
+    pub(super) async fn stop_clients(&self) {
+        self.listener.stop().await;
     }
 
     /// A clean stop, which may not hang, and after which nothing is held.

@@ -89,7 +89,7 @@ impl Node {
             let batch = batch_at(&number.to_string(), Some(producer), Sequence::new(number));
             let outcome = broker
                 .router
-                .produce(append_of(to, batch), Some(sender))
+                .produce(append_of(to, None, batch), Some(sender))
                 .await;
             outcome.result.map(drop).map_err(|refusal| refusal.code)
         };
@@ -234,8 +234,9 @@ fn delay_a_marker() {
 #[test]
 fn a_marker_that_comes_late_does_not_end_the_next_transaction() {
     delay_a_marker();
-    let _planted = plant(Canary::LateMarkerTaken);
+    plant(Some(Canary::LateMarkerTaken));
     let caught = catch_unwind(delay_a_marker).expect_err("the marker does come late");
+    plant(None);
     assert!(caught.downcast_ref::<String>().unwrap().contains("torn"));
 }
 
