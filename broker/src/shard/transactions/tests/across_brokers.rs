@@ -172,7 +172,10 @@ fn a_transaction_spans_brokers_and_a_client_is_sent_to_its_coordinator() {
 fn a_batch_needs_its_coordinator_and_is_sent_again_while_that_is_away() {
     with_two_brokers(1, async |world, near, far| {
         let by = (near.init().await, Protocol::V1);
-        assert_eq!(far.write(FAR, by, 0).await, Err(ErrorCode::InvalidTxnState));
+        assert_eq!(
+            far.write(FAR, by, 0).await,
+            Err(ErrorCode::TransactionAbortable)
+        );
         near.enlist(by.0).await;
         world.cut(&near.machine, &far.machine);
         assert_eq!(
