@@ -248,7 +248,10 @@ impl Admin {
         loop {
             let left = whole.saturating_sub(start.elapsed());
             let mut sent = false;
-            let asking = destination.ask(&self.cluster, request, &mut sent);
+            let asking = async {
+                self.cluster.refresh_if_old().await?;
+                destination.ask(&self.cluster, request, &mut sent).await
+            };
             let called = tokio::time::timeout(left, asking).await;
             let answer_lost = sent
                 && match &called {

@@ -55,6 +55,8 @@ impl Admin {
         let response = self
             .call("describing the cluster", &request, Repeat::Harmless)
             .await?;
+        let live = response.brokers.iter().map(|broker| broker.id);
+        self.cluster.keep_up_with(live.collect()).await;
         let mut brokers = response.brokers;
         brokers.sort_by_key(|broker| broker.id);
         Ok(ClusterDescription {
@@ -73,6 +75,10 @@ impl Admin {
         let response = self
             .call("describing the quorum", &request, Repeat::Harmless)
             .await?;
+        let live = response.brokers.iter().filter(|broker| !broker.fenced);
+        self.cluster
+            .keep_up_with(live.map(|broker| broker.id).collect())
+            .await;
         Ok(ClusterStatus {
             cluster_id: response.cluster_id,
             controller: response.controller,

@@ -64,6 +64,28 @@ impl Cluster {
             .await
     }
 
+    /// Some answer has named these brokers as live. Those that are new are worth knowing before the others are gone.
+    pub(crate) async fn keep_up_with(&self, live: Vec<BrokerId>) {
+        let image = self.image();
+        if live
+            .iter()
+            .any(|broker| !image.brokers.contains_key(broker))
+        {
+            // Whoever needs them asks again.
+            drop(tokio::time::timeout(SILENCE, self.refresh(image.version)).await);
+        }
+    }
+
+    /// For a client in which no task refreshes the metadata.
+    pub(crate) async fn refresh_if_old(&self) -> Result<(), RequestError> {
+        let image = self.image();
+        let max_age = self.settings.metadata_max_age;
+        if image.received.is_some_and(|at| at.elapsed() >= max_age) {
+            self.refresh(image.version).await?;
+        }
+        Ok(())
+    }
+
     /// Has further requests go to another broker, if one is soon connected to.
     pub(super) async fn turn_from(&self, broker: BrokerId) {
         drop(tokio::time::timeout(SILENCE, self.another_than(broker)).await);

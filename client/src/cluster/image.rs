@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use corelog_protocol::native::{BrokerInfo, MetadataResponse, PartitionMetadata, TopicMetadata};
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ShardId, TopicId};
+use tokio::time::Instant;
 
 use crate::record::TopicPartition;
 
@@ -26,6 +27,8 @@ impl fmt::Display for Node {
 pub(crate) struct ClusterImage {
     /// Counts the refreshes of this client; 0 before the first.
     pub(crate) version: u64,
+    /// When the last of them ended.
+    pub(super) received: Option<Instant>,
     pub(crate) cluster_id: String,
     pub(crate) brokers: HashMap<BrokerId, BrokerInfo>,
     pub(crate) topics: HashMap<Arc<str>, Arc<Topic>>,
@@ -86,10 +89,11 @@ impl ClusterImage {
     /// must not turn clients back to a leader that has gone.
     pub(crate) fn updated(&self, response: MetadataResponse) -> Self {
         let taken_at = (response.metadata_epoch, response.metadata_offset);
-        let version = self.version + 1;
+        let (version, received) = (self.version + 1, Some(Instant::now()));
         if self.version > 0 && response.cluster_id == self.cluster_id && taken_at < self.taken_at {
             return Self {
                 version,
+                received,
                 ..self.clone()
             };
         }
@@ -106,6 +110,7 @@ impl ClusterImage {
         }
         Self {
             version,
+            received,
             cluster_id: response.cluster_id,
             brokers: response
                 .brokers

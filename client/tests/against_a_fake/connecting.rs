@@ -194,3 +194,22 @@ async fn a_refused_hello_gives_the_brokers_words() {
     );
     assert_eq!(broker.state().seen.hellos.len(), 1, "it is not tried again");
 }
+
+/// The story: one broker of the list hangs. Its port takes connections, and nothing answers on them.
+#[tokio::test]
+async fn a_silent_address_of_the_list_holds_nobody_up() {
+    let broker = FakeBroker::start(&[]).await;
+    let mut servers = vec![broker.address.to_string()];
+    let mut silent = Vec::new();
+    // So many that one of them is as good as sure to be dialled first.
+    for _ in 0..7 {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        servers.push(listener.local_addr().unwrap().to_string());
+        silent.push(listener);
+    }
+    let config = (broker.config().set("bootstrap.servers", servers.join(",")))
+        .set("socket.connection.setup.timeout.ms", 600_000)
+        .set("request.timeout.ms", 600_000);
+    let connected = tokio::time::timeout(Duration::from_secs(60), Admin::new(&config)).await;
+    assert!(connected.is_ok_and(|admin| admin.is_ok()));
+}
