@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::{kind_name, state_name};
 use crate::args::Format;
+use crate::cluster::AWAY;
 use crate::existing;
 use crate::output;
 use crate::table::Table;
@@ -113,13 +114,15 @@ async fn progress_of(
         .collect();
     let partitions: BTreeSet<&TopicPartition> =
         committed.keys().chain(owners.keys().copied()).collect();
+    let away = leaderless(admin, &partitions).await?;
     let queries: Vec<(TopicPartition, OffsetQuery)> = partitions
         .iter()
+        .filter(|partition| !away.contains(partition))
         .map(|partition| ((*partition).clone(), OffsetQuery::Latest))
         .collect();
     let mut ends = admin.list_offsets_each(&queries).await;
     let mut offsets = Vec::with_capacity(partitions.len());
-    let mut unknown = Vec::new();
+    let mut unknown: Vec<String> = away.iter().map(|it| format!("{it}: {AWAY}")).collect();
     for partition in partitions {
         let end = match ends.remove(partition) {
             Some(Ok(end)) => end.map(|end| end.offset),
@@ -127,7 +130,7 @@ async fn progress_of(
             Some(Err(ConsumeError::NoSuchPartition { .. })) => continue,
             // The rest can be told all the same.
             Some(Err(error)) => {
-                unknown.push(error);
+                unknown.push(error.to_string());
                 None
             }
             None => None,
@@ -154,6 +157,22 @@ async fn progress_of(
         anyhow!("group {group}: the end of {count} partitions is not known: {first}")
     });
     Ok((described, unknown))
+}
+
+/// Those of the partitions whose brokers are away: their ends are not waited for.
+async fn leaderless(
+    admin: &Admin,
+    partitions: &BTreeSet<&TopicPartition>,
+) -> Result<BTreeSet<TopicPartition>, AdminError> {
+    let topics: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+    let topics = Vec::from_iter(topics);
+    let mut away = BTreeSet::new();
+    for (topic, known) in topics.iter().zip(admin.list_partitions(&topics).await?) {
+        let known = known.into_iter().flatten().filter(|it| it.leader.is_none());
+        away.extend(known.map(|it| TopicPartition::new(*topic, it.partition)));
+    }
+    away.retain(|partition| partitions.contains(partition));
+    Ok(away)
 }
 
 impl Progress {

@@ -1,11 +1,13 @@
 //! What is amiss in a cluster, and what to do about it.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::{Broker, Member, Overview, State};
 use crate::cluster::listed;
 
-/// Partitions that a finding names; the JSON lists all.
+/// Topics that a finding names; the JSON lists all partitions.
 const NAMED: usize = 8;
 /// A dedicated controller that was not heard for so long counts as away.
 const SILENT_MS: u64 = 3_000;
@@ -83,19 +85,22 @@ fn is_away(overview: &Overview, member: &Member) -> bool {
 
 fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     let (id, address) = (broker.id, broker.address());
-    let offline = overview
+    let mut offline: BTreeMap<&str, usize> = BTreeMap::new();
+    for partition in overview
         .offline
         .iter()
-        .filter(|it| it.replicas.contains(&id));
-    let offline: Vec<String> = offline
-        .map(|it| format!("{}-{}", it.topic, it.partition))
-        .collect();
+        .filter(|it| it.replicas.contains(&id))
+    {
+        *offline.entry(&partition.topic).or_default() += 1;
+    }
+    let named = offline.iter().take(NAMED);
+    let named = listed(named.map(|(topic, count)| format!("{count} of {topic}")));
     let partitions = match offline.len() {
         0 => "no partition waits for it".to_owned(),
-        count @ ..=NAMED => format!("{count} partitions wait for it: {}", listed(&offline)),
-        count => format!(
-            "{count} partitions wait for it: {}, ...",
-            listed(&offline[..NAMED])
+        1..=NAMED => format!("partitions that wait for it: {named}"),
+        topics => format!(
+            "partitions that wait for it: {named}, and of {} more topics",
+            topics - NAMED
         ),
     };
     if broker.state == State::Unreachable {
@@ -194,7 +199,7 @@ mod tests {
             "{told:?}"
         );
         assert!(
-            told[1].contains("wait for it: orders-2: start it again"),
+            told[1].contains("wait for it: 1 of orders: start it again"),
             "{told:?}"
         );
         assert!(
