@@ -1,5 +1,11 @@
 //! Clusters of real broker processes. A cluster is dear, so each test goes through several checks with one.
 
+mod coordinators;
+mod dead_brokers;
+mod forming;
+mod lost_quorum;
+mod members;
 mod processes;
+mod users;
 
 pub(crate) use processes::Cluster;

@@ -142,7 +142,7 @@ fn spawn(
 
 /// The broker that `CORELOG_TEST_BROKER` names, as for the broker's own tests. Otherwise cargo builds it next to this binary
 /// where that was not done yet: it is another package's.
-fn broker_binary() -> &'static Path {
+pub(crate) fn broker_binary() -> &'static Path {
     static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
         if let Some(path) = std::env::var_os("CORELOG_TEST_BROKER") {
             return path.into();

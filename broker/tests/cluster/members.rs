@@ -1,0 +1,120 @@
+//! A cluster grows from one broker, changes its voters, and replaces a disk.
+
+use corelog_client::{AdminError, BrokerId};
+
+use super::Cluster;
+use super::users::{ALL as THREE, Operator, Traffic, eventually};
+
+const FOUR: [i32; 4] = [1, 2, 3, 4];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_brokers_join_one_that_has_data_and_a_fourth_takes_a_vote_over() {
+    let mut cluster = Cluster::plan(&[], "");
+    cluster.run(&[1]);
+    let operator = Operator::of(&cluster).await;
+    let alone = operator.sees(&[1], &[1]).await;
+    let mut old = Traffic::begin(&cluster, "old", 2).await;
+    told(
+        operator.0.remove_voter(BrokerId::new(1)).await,
+        "the only voter",
+    );
+
+    // It runs on, with the configuration of a single broker.
+    cluster.list(&THREE);
+    cluster.run(&[2]);
+    operator.sees(&[1, 2], &[1]).await;
+    cluster.run(&[3]);
+    assert_eq!(
+        operator.sees(&THREE, &THREE).await.cluster_id,
+        alone.cluster_id
+    );
+    old.flows_without(&[]).await;
+    let mut new = Traffic::begin(&cluster, "new", 6).await;
+    assert!(
+        THREE.iter().all(|id| new.homes.contains(id)),
+        "{:?}",
+        new.homes
+    );
+
+    told(operator.0.add_voter(BrokerId::new(4)).await, "no member");
+    cluster.list(&FOUR);
+    cluster.run(&[4]);
+    operator.sees(&FOUR, &THREE).await;
+    let add = async || operator.0.add_voter(BrokerId::new(4)).await.is_ok();
+    eventually("the fourth has caught up and votes", add).await;
+    let leaving = operator.controller().await;
+    operator
+        .0
+        .remove_voter(BrokerId::new(leaving))
+        .await
+        .unwrap();
+    let voters: Vec<i32> = FOUR.into_iter().filter(|id| *id != leaving).collect();
+    operator.sees(&FOUR, &voters).await;
+
+    // Of the old voters one is left: only the new ones have a majority.
+    cluster.kill(leaving);
+    cluster.kill(voters[0]);
+    operator.sees(&voters[1..], &voters).await;
+    operator.create("decided-by-the-new-voters", 2).await;
+    cluster.run(&[leaving, voters[0]]);
+    operator.sees(&FOUR, &voters).await;
+    old.flows_without(&[]).await;
+    new.flows_without(&[]).await;
+    old.is_whole_without(&cluster, &[]).await;
+}
+
+/// The story: a disk is replaced, and the broker comes back under its id with an empty folder. If it led its old
+/// partitions, they would begin at offset 0 again, and nobody would have been told that records are lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given_up() {
+    let mut cluster = Cluster::plan(&THREE, "");
+    cluster.run(&[3, 2, 1]);
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&THREE, &THREE).await;
+    let homes = Traffic::begin(&cluster, "orders", 6).await.homes;
+    let third = BrokerId::new(3);
+    told(operator.0.abandon_broker(third).await, "is running");
+
+    cluster.kill(3);
+    cluster.wipe(3);
+    operator.sees(&[1, 2], &THREE).await;
+    cluster.spawn(3, &[]);
+    let refused = cluster.refusal_of(3);
+    let remedy = "`corelog broker remove 3 --abandon-partitions`";
+    assert!(refused.errors.contains(remedy), "{refused:?}");
+    told(operator.0.remove_broker(third).await, remedy);
+
+    assert_eq!(operator.0.abandon_broker(third).await.unwrap(), 2);
+    eventually(
+        "its partitions begin anew, and the others are as they were",
+        async || {
+            let partitions = operator.describes("orders").await.into_iter();
+            let ends = partitions.map(|(leader, end)| leader.map(|_| end));
+            ends.eq(homes
+                .iter()
+                .map(|&home| Some(if home == 3 { 0 } else { 20 })))
+        },
+    )
+    .await;
+
+    cluster.run(&[3]);
+    eventually(
+        "the new disk has taken the place of the old one",
+        async || {
+            let members = operator.sees(&THREE, &THREE).await.members;
+            members.len() == 3 && members[2].holds == members[0].holds
+        },
+    )
+    .await;
+    // It votes: without it, the one that is left would decide nothing.
+    cluster.kill(1);
+    operator.sees(&[2, 3], &THREE).await;
+    let later = Traffic::begin(&cluster, "later", 4).await;
+    assert!(later.homes.contains(&3), "{:?}", later.homes);
+}
+
+#[track_caller]
+fn told<T: std::fmt::Debug>(outcome: Result<T, AdminError>, words: &str) {
+    let refusal = outcome.unwrap_err().to_string();
+    assert!(refusal.contains(words), "{refusal}");
+}

@@ -1,0 +1,283 @@
+//! A cluster on one machine, as `corelog cluster start` runs it, and the commands that look at it and change it.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod harness;
+
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use harness::{Running, broker_binary, corelog};
+use serde_json::{Value, json};
+
+/// `corelog cluster start`, under way.
+struct Cluster {
+    command: Running,
+    /// What it has last said of its brokers.
+    told: Value,
+}
+
+/// On an address of 127.0.0.0/8 that is this test's own, so that nobody takes a port while its broker is away.
+fn start_command(folder: &Path, test: u8, more: &[&str]) -> Command {
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let host = format!("127.{high}.{low}.{test}");
+    let mut command = corelog(&["cluster", "start", "--free-ports", "--host", &host]);
+    command.arg("--data-dir").arg(folder);
+    command.arg("--program").arg(broker_binary());
+    command.args(["--set", "journal.file.bytes=4MiB"]);
+    command.args(more).stderr(Stdio::piped());
+    command
+}
+
+impl Cluster {
+    fn start(folder: &Path, test: u8, more: &[&str]) -> Self {
+        let mut command = start_command(folder, test, more);
+        command.args(["--format", "json"]);
+        let mut command = Running::start(command);
+        let told = serde_json::from_str(&command.next_line()).unwrap();
+        Self { command, told }
+    }
+
+    fn corelog(&self, arguments: &[&str]) -> Command {
+        let mut command = corelog(arguments);
+        command.args(["--brokers", self.told["native"].as_str().unwrap()]);
+        command
+    }
+
+    fn output(&self, arguments: &[&str]) -> Output {
+        self.corelog(arguments).output().unwrap()
+    }
+
+    fn run(&self, arguments: &[&str]) -> String {
+        let output = self.output(arguments);
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn refuses(&self, arguments: &[&str], words: &str) {
+        let output = self.output(arguments);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(words),
+            "{output:?}"
+        );
+    }
+
+    /// Describes the cluster until its brokers are in these states, and it has a controller or none.
+    fn described(&self, states: &[&str], has_controller: bool) -> Value {
+        let mut last = Value::Null;
+        let holds = eventually(|| {
+            last = serde_json::from_str(&self.run(&["cluster", "describe", "--format", "json"]))
+                .unwrap();
+            column(&last["brokers"], "state") == states
+                && last["controller"].is_null() != has_controller
+        });
+        assert!(holds, "{last}");
+        last
+    }
+
+    fn pids(&self) -> Vec<Value> {
+        column(&self.told["brokers"], "pid")
+    }
+
+    fn kill(&mut self, id: usize) {
+        signal("KILL", &self.pids()[id - 1]);
+        let mut said = self.command.next_error();
+        while !said.contains("has ended") {
+            said = self.command.next_error();
+        }
+        assert!(said.contains(&format!("broker {id} has ended")), "{said}");
+        assert!(
+            said.contains(&format!("kill -USR1 {}", self.told["pid"])),
+            "{said}"
+        );
+    }
+
+    fn start_again(&mut self) {
+        signal("USR1", &self.told["pid"]);
+        self.told = serde_json::from_str(&self.command.next_line()).unwrap();
+    }
+
+    fn lines_of(&self, topic: &str) -> Vec<u32> {
+        let read = self.run(&["consume", topic, "-o", "beginning", "-e"]);
+        let mut lines: Vec<u32> = read.lines().map(|line| line.parse().unwrap()).collect();
+        lines.sort_unstable();
+        lines
+    }
+
+    fn produce(&self, topic: &str, lines: std::ops::Range<u32>) {
+        let arguments = ["produce", topic, "-q", "-X", "partitioner=round_robin"];
+        let mut producing = Running::start(self.corelog(&arguments));
+        producing.feed(
+            lines
+                .map(|line| format!("{line}\n"))
+                .collect::<String>()
+                .as_bytes(),
+        );
+        producing.finish();
+    }
+}
+
+fn column(rows: &Value, field: &str) -> Vec<Value> {
+    let rows = rows.as_array().unwrap().iter();
+    rows.map(|row| row[field].clone()).collect()
+}
+
+fn signal(name: &str, pid: &Value) {
+    let sent = Command::new("kill")
+        .args([format!("-{name}"), pid.to_string()])
+        .status();
+    assert!(sent.unwrap().success());
+}
+
+/// A process that has ended may wait a while for somebody to take notice.
+fn runs(pid: &Value) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+fn eventually(mut holds: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while Instant::now() < deadline {
+        if holds() {
+            return true;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    false
+}
+
+#[test]
+fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), 2, &[]);
+    cluster.described(&["live"; 3], true);
+    cluster.run(&["topic", "create", "orders", "-p", "6"]);
+    cluster.produce("orders", 0..60);
+    let whole = cluster.described(&["live"; 3], true);
+    assert_eq!(column(&whole["brokers"], "leaders"), [2, 2, 2]);
+    assert_eq!(column(&whole["quorum"]["members"], "voter"), [true; 3]);
+    assert!(
+        column(&whole["brokers"], "size_bytes")
+            .iter()
+            .all(|it| *it != 0)
+    );
+    assert_eq!(whole["findings"], json!([]));
+    let twice = start_command(folder.path(), 2, &[]).output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&twice.stderr).contains("runs already"),
+        "{twice:?}"
+    );
+
+    cluster.kill(2);
+    let without = cluster.described(&["live", "fenced", "live"], true);
+    assert_eq!(
+        column(&without["offline"], "replicas"),
+        [json!([2]), json!([2])]
+    );
+    let text = cluster.run(&["cluster", "describe"]);
+    assert!(
+        text.contains("is fenced; partitions that wait for it: 2 of orders"),
+        "{text}"
+    );
+    cluster.refuses(&["topic", "offsets", "orders"], "its broker is away");
+    cluster.produce("orders", 60..120);
+
+    cluster.kill(3);
+    let lost = cluster.described(&["live", "fenced", "unreachable"], false);
+    assert_eq!(lost["partitions_without_leader"], 4);
+    let missed = "voters that are away: 2, 3";
+    assert!(eventually(|| cluster
+        .run(&["cluster", "describe"])
+        .contains(missed)));
+
+    let addresses = cluster.told["kafka"].clone();
+    cluster.start_again();
+    assert_eq!(cluster.told["kafka"], addresses);
+    let pids = cluster.pids();
+    cluster.command.interrupt();
+    cluster.command.wait();
+    assert!(!pids.iter().any(runs));
+
+    let cluster = Cluster::start(folder.path(), 2, &["--brokers", "3"]);
+    assert_eq!(
+        cluster.described(&["live"; 3], true)["cluster_id"],
+        whole["cluster_id"]
+    );
+    assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..120));
+    signal("KILL", &cluster.told["pid"]);
+    assert!(
+        eventually(|| !cluster.pids().iter().any(runs)),
+        "a broker outlives the command"
+    );
+}
+
+#[test]
+fn voters_are_changed_and_a_broker_is_removed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), 3, &["--brokers", "4"]);
+    cluster.described(&["live"; 4], true);
+    cluster.run(&["topic", "create", "orders", "-p", "4"]);
+    assert_eq!(
+        cluster.run(&["cluster", "voters", "add", "4"]),
+        "voters: 1, 2, 3, 4\n"
+    );
+    cluster.refuses(&["cluster", "voters", "add", "7"], "no member");
+    cluster.refuses(&["broker", "remove", "3"], "is running");
+
+    cluster.kill(3);
+    cluster.described(&["live", "live", "fenced", "live"], true);
+    cluster.refuses(&["broker", "remove", "3"], "--abandon-partitions");
+    let removed = cluster.run(&["broker", "remove", "3", "--abandon-partitions"]);
+    assert!(removed.contains("begin anew, empty: 1"), "{removed}");
+    assert!(
+        removed.contains("corelog cluster voters remove 3"),
+        "{removed}"
+    );
+    assert_eq!(
+        cluster.run(&["cluster", "voters", "remove", "3"]),
+        "voters: 1, 2, 4\n"
+    );
+    assert!(eventually(|| cluster
+        .output(&["broker", "remove", "3"])
+        .status
+        .success()));
+
+    let left = cluster.described(&["live"; 3], true);
+    assert_eq!(column(&left["quorum"]["members"], "id"), [1, 2, 4]);
+    assert_eq!(left["findings"], json!([]));
+    cluster.produce("orders", 0..8);
+    assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..8));
+}
+
+#[test]
+fn a_start_that_cannot_work_says_why() {
+    let folder = tempfile::tempdir().unwrap();
+    let told = |folder: &Path, more: &[&str], code: i32, words: &str| {
+        let output = start_command(folder, 4, more).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(words),
+            "{output:?}"
+        );
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    };
+    let new = folder.path().join("new");
+    told(&new, &["--brokers", "0"], 2, "from 1 to 9");
+    told(&new, &["--set", "num.partition=3"], 2, "num.partitions");
+    assert!(!new.exists());
+
+    let mut once = Running::start(start_command(&new, 4, &["--brokers", "2"]));
+    assert!(once.next_line().starts_with("2 brokers serve"));
+    once.interrupt();
+    assert!(
+        once.wait()
+            .iter()
+            .any(|line| line.contains("export CORELOG_BROKERS="))
+    );
+    told(&new, &["--brokers", "3"], 2, "has 2 brokers");
+    told(folder.path(), &[], 1, "is not empty");
+    // Broker 2 finds a file in the place of its folder.
+    std::fs::remove_dir_all(new.join("broker-2")).unwrap();
+    std::fs::write(new.join("broker-2"), "").unwrap();
+    told(&new, &[], 1, "broker 2 did not start");
+}
