@@ -58,10 +58,11 @@ struct EntryLine {
     next_offset: i64,
     log_start: i64,
     data_crc: u32,
+    has_gaps: bool,
 }
 
 impl EntryLine {
-    fn of(entry: &JournalEntry) -> EntryLine {
+    fn of(entry: &JournalEntry, has_gaps: bool) -> EntryLine {
         EntryLine {
             entry: entry.kind,
             topic_id: entry.topic_partition.topic_id.to_string(),
@@ -74,6 +75,7 @@ impl EntryLine {
             next_offset: entry.next_offset.get(),
             log_start: entry.log_start.get(),
             data_crc: entry.data_crc,
+            has_gaps,
         }
     }
 }
@@ -95,7 +97,11 @@ impl Display for EntryLine {
             self.next_offset,
             self.log_start,
             self.data_crc
-        )
+        )?;
+        if self.has_gaps {
+            write!(f, " hasGaps: true")?;
+        }
+        Ok(())
     }
 }
 
@@ -159,9 +165,9 @@ fn dump_group(
             && crc32c::crc32c(&body) == group.body_crc(),
     };
     lines.item("group", &line)?;
-    for entry in group.entries(&body) {
+    for (entry, has_gaps) in group.entries(&body).zip(group.gaps(&body)) {
         match entry {
-            Some((entry, _)) => lines.item("entry", &EntryLine::of(&entry))?,
+            Some((entry, _)) => lines.item("entry", &EntryLine::of(&entry, has_gaps))?,
             // A group that an older one was overwritten by in part, or one that is damaged:
             // `verify` tells them apart.
             None => lines.remark("its other entries are not whole")?,

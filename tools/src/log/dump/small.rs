@@ -5,8 +5,8 @@ use std::path::Path;
 
 use corelog_broker::log::TopicPartition;
 use corelog_broker::log::inspect::{
-    Checkpoint, PartitionPlace, ProducerTransactions, RememberedProducer, offset_entries,
-    saved_blocks, time_entries,
+    Checkpoint, PartitionPlace, ProducerTransactions, RememberedProducer, ReplicaMarks,
+    offset_entries, saved_blocks, time_entries,
 };
 use serde::Serialize;
 
@@ -138,10 +138,12 @@ struct PlaceLine {
     block_crc: u32,
     epochs: Vec<(i32, i64)>,
     producers: usize,
+    high_watermark: i64,
+    dropped_tombstones_end: i64,
 }
 
 impl PlaceLine {
-    fn of(id: &TopicPartition, place: &PartitionPlace) -> PlaceLine {
+    fn of(id: &TopicPartition, place: &PartitionPlace, marks: ReplicaMarks) -> PlaceLine {
         let epochs = place.epochs.iter();
         PlaceLine {
             topic_id: id.topic_id.to_string(),
@@ -156,6 +158,8 @@ impl PlaceLine {
                 .map(|(epoch, offset)| (epoch.get(), offset.get()))
                 .collect(),
             producers: place.producers.list().len(),
+            high_watermark: marks.high_watermark.get(),
+            dropped_tombstones_end: marks.dropped_tombstones_end.get(),
         }
     }
 }
@@ -165,7 +169,7 @@ impl Display for PlaceLine {
         write!(
             f,
             "partition: {}-{} logStart: {} nextOffset: {} segment: {} position: {} appliedSequence: {} \
-             blockCrc: {:#010x} epochs: {:?} producers: {}",
+             blockCrc: {:#010x} epochs: {:?} producers: {} highWatermark: {} droppedTombstonesEnd: {}",
             self.topic_id,
             self.partition,
             self.log_start,
@@ -175,7 +179,9 @@ impl Display for PlaceLine {
             self.applied_sequence,
             self.block_crc,
             self.epochs,
-            self.producers
+            self.producers,
+            self.high_watermark,
+            self.dropped_tombstones_end
         )
     }
 }
@@ -247,9 +253,11 @@ pub(super) fn checkpoint(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
     let Some(bytes) = read(path, LARGEST_CHECKPOINT, lines)? else {
         return Ok(());
     };
-    let checkpoint = match Checkpoint::decode(&bytes) {
-        Ok(checkpoint) => checkpoint,
-        Err(problem) => return Ok(lines.damage(&format!("the checkpoint is {problem}"))?),
+    let (checkpoint, marks) = match (Checkpoint::decode(&bytes), ReplicaMarks::decode(&bytes)) {
+        (Ok(checkpoint), Ok(marks)) => (checkpoint, marks),
+        (Err(problem), _) | (_, Err(problem)) => {
+            return Ok(lines.damage(&format!("the checkpoint is {problem}"))?);
+        }
     };
     let line = CheckpointLine {
         generation: checkpoint.generation,
@@ -261,7 +269,7 @@ pub(super) fn checkpoint(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
     };
     lines.item("checkpoint", &line)?;
     for (id, place) in &checkpoint.partitions {
-        lines.item("partition", &PlaceLine::of(id, place))?;
+        lines.item("partition", &PlaceLine::of(id, place, marks[id]))?;
         let by_producer = place.producers.transactions_by_producer();
         for producer in place.producers.list() {
             let transactions = by_producer[&producer.id];

@@ -374,8 +374,10 @@ impl Repair<'_> {
         if checkpoints.suspicion(id).is_none() {
             // Nobody knows of it: a broker takes over what is there. Or all is as it is known.
             let Some(known) = known else { return Ok(()) };
-            let stands = (segment_base, position, standing.next_offset);
-            if stands == (known.segment_base, known.position, known.next_offset) {
+            // A log that was cut back into a gap ends behind its last batch.
+            if (segment_base, position) == (known.segment_base, known.position)
+                && standing.next_offset <= known.next_offset
+            {
                 return Ok(());
             }
         }

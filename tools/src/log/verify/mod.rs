@@ -1,6 +1,7 @@
 //! `corelog log verify`.
 
 mod aborted;
+mod epochs;
 pub(crate) mod finding;
 pub(crate) mod index;
 pub(crate) mod journal;

@@ -8,18 +8,17 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::{LeaderEpoch, Offset};
 use serde::Serialize;
 
-use super::aborted;
 use super::finding::{Finding, Findings, Severity};
 use super::index::IndexCheck;
 use super::journal::Known;
 use super::progress::Progress;
+use super::{aborted, epochs};
 use crate::log::aborted_list::{ListCheck, Transactions};
 use crate::log::batch_search::{Search, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream, Broken};
 use crate::log::headers::{self, HeaderCheck, Headers};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::sequential::SequentialFile;
-use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded};
 use crate::log::swap::{Fate, SettledLog, Swap};
 
 /// The most that a batch is decompressed to.
@@ -94,7 +93,10 @@ impl PartitionCheck<'_> {
             self.segment(segment, number == last);
         }
         self.end(folder, log.segments.last());
-        self.leader_epochs(&folder.path);
+        let place = self.known.place;
+        if let Some(finding) = epochs::finding(&folder.path, &self.epochs, place) {
+            self.findings.add(finding.mended_by(&self.mend));
+        }
     }
 
     /// A segment that waits to take the place of others.
@@ -373,7 +375,8 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// The checkpoint's cut lies between two batches, and it knows the offset there.
+    /// The checkpoint's cut lies between two batches, and it knows the offset there: a higher one than the
+    /// batches if the log was cut back into a gap.
     fn check_cut(&mut self, segment: &SegmentFile, batch: &Batch) {
         let Some(place) = self.known.place else {
             return;
@@ -386,7 +389,7 @@ impl PartitionCheck<'_> {
                 "the checkpoint says that {} bytes are whole, which ends inside a batch",
                 place.position
             )
-        } else if batch.end() == place.position && batch.next_offset() != place.next_offset {
+        } else if batch.end() == place.position && batch.next_offset() > place.next_offset {
             format!(
                 "the checkpoint says that the log ends at offset {}, and the batches at {}",
                 place.next_offset,
@@ -417,6 +420,9 @@ impl PartitionCheck<'_> {
     /// Offsets are missing between two segments, or before where the checkpoint says the log goes
     /// on.
     fn hole(&mut self, file: &Path, from: Offset, to: Offset) {
+        if self.known.log_start().is_some_and(|start| to <= start) {
+            return; // what lies before is about to be removed
+        }
         let by_the_journal = "the journal says what belongs there";
         // Of what we close, each segment ends where the next one begins, cleaned or not.
         let (to, is_damage, why) = match self.known.place {
@@ -493,28 +499,6 @@ impl PartitionCheck<'_> {
             }
         }
         None
-    }
-
-    /// Kafka's `leader-epoch-checkpoint` against the batches.
-    fn leader_epochs(&mut self, folder: &Path) {
-        let path = folder.join("leader-epoch-checkpoint");
-        let bytes = match read_bounded(&path, LARGEST_TEXT) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
-            Err(error) => {
-                let finding = Finding::damage(&path, format!("it cannot be read: {error}"));
-                self.findings.add(finding.mended_by(&self.mend));
-                return;
-            }
-        };
-        let problem = match leader_epochs(&bytes) {
-            Err(problem) => Some(problem),
-            Ok(entries) => epochs_contradicted(&entries, &self.epochs),
-        };
-        if let Some(problem) = problem {
-            let finding = Finding::damage(&path, problem);
-            self.findings.add(finding.mended_by(&self.mend));
-        }
     }
 }
 

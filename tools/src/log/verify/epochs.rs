@@ -1,0 +1,43 @@
+//! Kafka's `leader-epoch-checkpoint` against the batches.
+
+use std::path::Path;
+
+use corelog_broker::log::inspect::PartitionPlace;
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::finding::Finding;
+use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded};
+
+/// What is wrong with the file in `folder`. `batches` has each of their epochs, with its first and its next
+/// offset.
+pub(super) fn finding(
+    folder: &Path,
+    batches: &[(LeaderEpoch, Offset, Offset)],
+    place: Option<&PartitionPlace>,
+) -> Option<Finding> {
+    let path = folder.join("leader-epoch-checkpoint");
+    let entries = match read_bounded(&path, LARGEST_TEXT) {
+        Ok(bytes) => leader_epochs(&bytes),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+        Err(error) => Err(format!("it cannot be read: {error}")),
+    };
+    let problem = match entries {
+        Ok(entries) => epochs_contradicted(&entries, batches)?,
+        Err(problem) => return Some(Finding::damage(&path, problem)),
+    };
+    // The file is written seldom, and a follower's epochs change with every cut.
+    Some(match place.is_some_and(|place| agrees(place, batches)) {
+        true => {
+            let why = "it is out of date, and the broker goes by its checkpoint, which is right";
+            Finding::note(&path, format!("{problem}: {why}"))
+        }
+        false => Finding::damage(&path, problem),
+    })
+}
+
+/// An epoch that had no batch at the checkpoint may have given way to a lower one since.
+fn agrees(place: &PartitionPlace, batches: &[(LeaderEpoch, Offset, Offset)]) -> bool {
+    let epochs = &place.epochs;
+    let written = epochs.partition_point(|(_, first)| *first < place.next_offset);
+    epochs_contradicted(&epochs[..written], batches).is_none()
+}

@@ -1,0 +1,128 @@
+//! `corelog log` on what a follower leaves: batches with gaps, cuts, and logs that began anew.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod log_folder;
+
+use std::fs;
+use std::path::Path;
+
+use corelog_broker::log::{
+    KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog, TopicPartition, recover,
+};
+use corelog_broker::runtime::{BufferPool, ExecutorOptions, Storage, launch_shard};
+use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ShardId, TopicId};
+use log_folder::{assert_damage, batches, flip, log, segment, verify};
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// A data folder with one partition, after these steps and a clean stop.
+fn folder_after(steps: impl AsyncFnOnce(&PartitionLog) + Send + 'static) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path().to_owned();
+    let run = move || async move {
+        let storage = Storage::real(root).await.unwrap();
+        let id = TopicPartition {
+            topic_id: TopicId::from_bytes([1; 16]),
+            partition: PartitionIndex::new(0),
+        };
+        let topics = KnownTopics {
+            partitions: [(id, "events-0".to_owned())].into(),
+            ..KnownTopics::default()
+        };
+        let generation = recover(&storage, &topics).await.unwrap().generation;
+        let (pool, mut options) = (BufferPool::new(32 << 20), LogOptions::default());
+        options.journal.file_bytes = 1 << 20;
+        let shard = ShardLog::start(storage, pool, options, ShardId::new(0), generation);
+        let shard = shard.await.unwrap();
+        let log = shard.open_partition(id, "events-0", LogConfig::default(), None);
+        steps(&log.await.unwrap()).await;
+        shard.close().await.unwrap();
+    };
+    let shard = launch_shard(ExecutorOptions::default(), run).unwrap();
+    shard.join().unwrap();
+    folder
+}
+
+/// Offsets 0 to 19 of epoch 1, and 50 to 69 of epoch 3.
+async fn copy_with_a_gap(log: &PartitionLog) {
+    let copied = [batches(0, 20, 1), batches(50, 70, 3)].concat();
+    log.append_as_is(&copied).await.unwrap();
+}
+
+fn dumped(path: &Path, kind: &str) -> Vec<Value> {
+    let output = log(&["dump", "--format", "json"], path).stdout;
+    let lines = serde_json::Deserializer::from_slice(&output).into_iter::<Value>();
+    let lines = lines.map(Result::unwrap);
+    lines.filter(|line| line["kind"] == kind).collect()
+}
+
+#[track_caller]
+fn assert_is_well(folder: &Path) {
+    let (code, report) = verify(folder);
+    assert_eq!(code, 0, "{report:#}");
+    let accept = ["repair", "--partition", "events-0", "--accept", "--apply"];
+    let checkpoint = || fs::read(folder.join("journal/shard-0.checkpoint")).unwrap();
+    let before = checkpoint();
+    let output = log(&accept, folder);
+    assert!(output.status.success(), "{output:?}");
+    assert!(checkpoint() == before, "{output:?}");
+}
+
+#[test]
+fn gaps_the_high_watermark_and_dropped_tombstones_are_shown() {
+    let folder = folder_after(async |log| {
+        log.note_dropped_tombstones(Offset::new(45));
+        copy_with_a_gap(log).await;
+        log.set_high_watermark(Offset::new(60));
+    });
+    let journal = folder.path().join("journal");
+    let partitions = dumped(&journal.join("shard-0.checkpoint"), "partition");
+    assert_eq!(partitions[0]["high_watermark"], 60);
+    assert_eq!(partitions[0]["dropped_tombstones_end"], 45);
+    let entries = dumped(&journal.join("shard-0-0.journal"), "entry");
+    assert_eq!(entries[0]["has_gaps"], true);
+    assert_is_well(folder.path());
+}
+
+#[test]
+fn a_log_that_was_cut_back_into_a_gap_is_well() {
+    let folder = folder_after(async |log| {
+        copy_with_a_gap(log).await;
+        log.truncate(Offset::new(35)).await.unwrap();
+    });
+    assert_is_well(folder.path());
+}
+
+#[test]
+fn offsets_that_are_missing_before_the_log_start_are_no_damage() {
+    let folder = folder_after(async |log| {
+        log.append_as_is(&batches(0, 20, 1)).await.unwrap();
+        log.start_anew_at(Offset::new(500)).await.unwrap();
+        log.append_as_is(&batches(500, 520, 2)).await.unwrap();
+    });
+    // As a crash leaves it that comes before its removal.
+    let partition = folder.path().join("data/events-0");
+    fs::write(segment(&partition, 0), batches(0, 20, 1)).unwrap();
+    let (code, report) = verify(folder.path());
+    assert_eq!(code, 0, "{report:#}");
+}
+
+#[test]
+fn a_file_of_epochs_that_lags_is_no_damage_unless_the_checkpoint_agrees_with_it() {
+    let folder = folder_after(async |log| {
+        copy_with_a_gap(log).await;
+        log.note_epoch(LeaderEpoch::new(7));
+    });
+    assert_is_well(folder.path());
+    let partition = folder.path().join("data/events-0");
+    let file = partition.join("leader-epoch-checkpoint");
+    let whole = fs::read(&file).unwrap();
+    fs::write(&file, "0\n2\n1 0\n2 10\n").unwrap();
+    let (code, report) = verify(folder.path());
+    assert_eq!((code, &report["notes"]), (0, &1.into()), "{report:#}");
+    fs::write(&file, whole).unwrap();
+    // The epoch of the third batch becomes 1.
+    let third = batches(0, 20, 1).len();
+    flip(&segment(&partition, 0), third + 15, 1);
+    assert_damage(folder.path(), "leader-epoch-checkpoint", "epoch 3 begins");
+}
