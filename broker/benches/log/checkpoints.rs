@@ -1,12 +1,11 @@
 //! Appends while checkpoints of 1,000 dirty partitions run.
 
 use std::path::PathBuf;
-use std::rc::Rc;
 
-use corelog_broker::log::{LogConfig, PartitionLog};
+use corelog_broker::log::LogConfig;
 
 use crate::latency::while_running;
-use crate::rig::{append, median, open, record, until_durable};
+use crate::rig::{dirty, median, open};
 
 const PARTITIONS: i32 = 1000;
 const ROUNDS: usize = 7;
@@ -46,17 +45,4 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
         median(without),
         median(ratios),
     ))
-}
-
-/// Appends a record to each.
-async fn dirty(logs: &[Rc<PartitionLog>]) -> anyhow::Result<()> {
-    let batch = record(1024);
-    let mut ends = Vec::new();
-    for log in logs {
-        ends.push(append(log, &batch).await?);
-    }
-    for (log, end) in logs.iter().zip(ends) {
-        until_durable(log, end).await;
-    }
-    Ok(())
 }

@@ -8,6 +8,7 @@
 //!   run, against the same load without;
 //! * `deletion`: the same while a log start moves up and segments are deleted;
 //! * `compaction`: bytes of a log that one core compacts in a second, and the same while it compacts;
+//! * `truncation`: how long a cut waits for its checkpoint, on an idle core and on a busy one;
 //! * `opening`: how long 10,000 partitions with 100 GB (sparse) take to open, and their memory.
 //!
 //! The logs lie in the target folder, because the system's temporary directory may be memory, without
@@ -20,6 +21,7 @@ mod latency;
 mod opening;
 mod partitions;
 mod rig;
+mod truncation;
 
 use std::path::PathBuf;
 
@@ -45,6 +47,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_wanted("compaction") {
         println!("{}", on_a_shard(compaction::run)?);
+    }
+    if is_wanted("truncation") {
+        println!("{}", on_a_shard(truncation::run)?);
     }
     if is_wanted("opening") {
         println!("{}", opening::run()?);

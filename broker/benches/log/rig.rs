@@ -92,6 +92,19 @@ pub(crate) async fn until_durable(log: &PartitionLog, end: Offset) {
     }
 }
 
+/// Appends a record to each, durably.
+pub(crate) async fn dirty(logs: &[Rc<PartitionLog>]) -> anyhow::Result<()> {
+    let batch = record(1024);
+    let mut ends = Vec::new();
+    for log in logs {
+        ends.push(append(log, &batch).await?);
+    }
+    for (log, end) in logs.iter().zip(ends) {
+        until_durable(log, end).await;
+    }
+    Ok(())
+}
+
 /// Appends to the logs in turn for this long, and returns the appends a second until all were durable.
 /// As in a broker, an append that waits for room in its own segment holds up no other partition: each
 /// appender has a share of the logs.
