@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::log::partition::PartitionLog;
-use crate::log::partition::folder::{EPOCH_CHECKPOINT, encode_epochs};
 use crate::log::segments::{LoadedIndexes, Segment};
 use crate::runtime::Storage;
 
@@ -29,8 +28,7 @@ pub(super) async fn write(
             indexed.push(segment);
         }
     }
-    let epochs = encode_epochs(log.state().epochs());
-    files.push((log.folder().join(EPOCH_CHECKPOINT), epochs.into_bytes()));
+    files.push(log.epochs_file());
     if is_written(log.folder(), storage.write_caches(files).await) {
         for segment in indexed.into_iter().filter(|segment| segment.is_sealed()) {
             indexes.note_use(segment);

@@ -37,6 +37,9 @@ impl PartitionLog {
     }
 
     async fn append_stretches(&self, batches: &[u8]) -> Result<Timestamp, AppendError> {
+        if self.state().would_hide_dropped_tombstones() {
+            self.resources.checkpoints.anew().await?;
+        }
         let (mut rest, mut max_timestamp) = (batches, Timestamp::NONE);
         while let Ok((first, _)) = BatchView::parse(rest) {
             if self.state().is_out_of_reach(&first) {

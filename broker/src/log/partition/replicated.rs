@@ -1,9 +1,12 @@
 //! What a log keeps because there are other copies of it: leader epochs, the high watermark, and how far
 //! compaction has dropped tombstones (`broker/docs/decisions/0022-what-a-log-keeps-for-its-replica.md`).
 
+use std::path::PathBuf;
+
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::PartitionLog;
+use super::folder::{EPOCH_CHECKPOINT, encode_epochs};
 use crate::log::canary::{Canary, is_planted};
 
 impl PartitionLog {
@@ -11,6 +14,12 @@ impl PartitionLog {
     /// one may have no record: see [`PartitionLog::note_epoch`].
     pub fn with_epochs<T>(&self, look: impl FnOnce(&[(LeaderEpoch, Offset)]) -> T) -> T {
         look(self.state().epochs())
+    }
+
+    /// The path of its `leader-epoch-checkpoint`, and what belongs there.
+    pub(crate) fn epochs_file(&self) -> (PathBuf, Vec<u8>) {
+        let text = self.with_epochs(encode_epochs);
+        (self.folder().join(EPOCH_CHECKPOINT), text.into_bytes())
     }
 
     /// A leader takes over: its epoch begins at the log end, unless the log knows one as high. Nothing is
@@ -41,7 +50,7 @@ impl PartitionLog {
     }
 
     /// Raises [`PartitionLog::dropped_tombstones_end`] to that of the log that this one is a copy of. It is
-    /// durable with the next checkpoint.
+    /// durable before a batch from below it is appended.
     pub fn note_dropped_tombstones(&self, end: Offset) {
         self.state_mut().note_dropped_tombstones(end);
     }

@@ -1,4 +1,4 @@
-//! Going on at a later offset, in a segment of that name.
+//! Going on at another offset, in a segment of that name.
 //!
 //! A checkpoint makes that durable, as it does a truncation: the journal only knows of segments that begin
 //! where the one before ends.
@@ -11,8 +11,8 @@ use super::{LogState, PartitionLog};
 use crate::log::LogFailure;
 
 impl PartitionLog {
-    /// Moves the log end up to `offset`, durably, with whatever else `change` does to the log at that
-    /// moment. Between appends, by whoever holds `rearranging`.
+    /// Moves the log end to `offset`, durably, with whatever else `change` does to the log at that
+    /// moment; down only if it has no closed segment. Between appends, by whoever holds `rearranging`.
     pub(crate) async fn go_on_at(
         &self,
         offset: Offset,

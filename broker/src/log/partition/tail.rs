@@ -362,6 +362,12 @@ impl Tail {
         batches.get(batches.partition_point(|batch| batch.next_offset <= offset))
     }
 
+    /// The segment of one of its batches, and the position there.
+    pub(crate) fn place_of(&self, batch: &BatchPlace) -> Option<(&Rc<Segment>, u64)> {
+        let chunk = &self.chunks[self.chunk_at(batch.start)?];
+        Some((&chunk.segment, chunk.position + (batch.start - chunk.start)))
+    }
+
     /// Where the next batch begins: behind those whose bytes are still to come.
     pub(crate) fn next_batch_start(&self) -> u64 {
         self.batches.back().map_or(0, BatchPlace::end).max(self.end)

@@ -16,7 +16,7 @@ use crate::runtime::ReadBuffer;
 pub(super) enum Found {
     /// Whole batches, and the offset behind them.
     Batches(Vec<ReadBuffer>, Offset),
-    /// Compaction left nothing from there to the end of the segment's file; the log goes on here.
+    /// The file has nothing from there on, for offsets were left out; the read goes on here.
     Gap(Offset),
     /// Nothing that the reader may have.
     Nothing,
@@ -78,6 +78,9 @@ impl PartitionLog {
             },
         };
         let position = ahead.position;
+        if let Some(offset) = self.in_tail_at(span, position, bounds.from) {
+            return Ok(Found::Gap(offset));
+        }
         ahead.gather(window).await;
         if ahead.here.len() < HOP_BYTES {
             ahead.forget();
@@ -127,14 +130,27 @@ impl PartitionLog {
         if span.end == span.segment.size() {
             return next_segment.map_or(Found::Nothing, Found::Gap);
         }
-        // The log once ended in a gap, and what came then is in the tail, unless it has left it meanwhile.
+        // The log once ended in a gap, and what came then is in the tail, unless it was written meanwhile.
         let is_as_it_was = self.span_of(from).is_some_and(|now| {
             Rc::ptr_eq(&now.segment, &span.segment) && (now.end, now.cuts) == (span.end, span.cuts)
         });
-        match state.tail().batch_from(from) {
-            Some(batch) if is_as_it_was => Found::Gap(batch.follows()),
-            _ => Found::Nothing,
+        if !is_as_it_was {
+            return Found::Gap(from);
         }
+        let next = state.tail().batch_from(from);
+        next.map_or(Found::Nothing, |batch| {
+            Found::Gap(batch.follows().max(from))
+        })
+    }
+
+    /// Where the tail gives the batch at `position`, which is the first behind `from`, if it has that: the log
+    /// once ended in the gap between the two, and the file may hold only a part of it.
+    fn in_tail_at(&self, span: &Span, position: u64, from: Offset) -> Option<Offset> {
+        let state = self.state();
+        let batch = state.tail().batch_from(from)?;
+        let (segment, in_segment) = state.tail().place_of(batch)?;
+        let is_it = Rc::ptr_eq(segment, &span.segment) && in_segment == position;
+        is_it.then(|| batch.follows().max(from))
     }
 
     /// The segment that holds `from`, or the first one behind it, and how much of it lies in its file.

@@ -4,8 +4,8 @@
 //! continues the one before starts the read behind it. What a read returns does not depend on where
 //! segments, chunks and earlier reads happen to end: it goes on across all of them.
 //!
-//! Offsets have gaps where compaction removed records, here or in the log that this one copies: a read begins with the first batch at or
-//! behind the offset asked for, in a later segment if need be.
+//! Offsets have gaps where compaction removed records, here or in the log that this one copies: a read
+//! begins with the first batch at or behind the offset asked for, in a later segment if need be.
 
 mod committed;
 mod each_batch;

@@ -217,7 +217,8 @@ async fn list_files(storage: &Storage, folder: &Path) -> Result<Vec<PathBuf>, Re
     Ok(files.map(|entry| folder.join(entry.name)).collect())
 }
 
-/// A checkpoint, and whether its format has high watermarks. Nothing if there is none, or one of another format that a run before `of` left.
+/// A checkpoint, and whether its format has high watermarks. Nothing if there is none, or one of another
+/// format that a run before `of` left.
 async fn load_checkpoint(
     storage: &Storage,
     path: &Path,

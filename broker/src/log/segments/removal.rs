@@ -280,6 +280,17 @@ impl Removal {
         Ok(())
     }
 
+    /// Renames the files of a folder's retired segments before their turn. By whoever holds [`Removal::at_rest`].
+    pub(crate) async fn rename_retired_in(&self, folder: &Path) -> io::Result<()> {
+        let is_here = |retired: &Retired| retired.segment.path().parent() == Some(folder);
+        let (here, others): (VecDeque<_>, _) = self.retired.take().into_iter().partition(is_here);
+        self.retired.replace(others);
+        for Retired { segment, delay } in here {
+            self.rename(&segment, now() + delay).await?;
+        }
+        Ok(())
+    }
+
     /// Removes a renamed file; a long one that nobody reads is emptied afterwards.
     async fn remove(&self, path: &Path) -> io::Result<()> {
         let taken = self.waiting.borrow_mut().remove(path);

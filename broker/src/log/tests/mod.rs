@@ -7,6 +7,7 @@ mod appends_and_reads;
 mod closing;
 mod closing_on_full_disks;
 mod compaction;
+mod copies;
 mod crowded;
 mod damaged_journals;
 mod format_page;

@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 
-use super::partition::{Cut, CutPlace, PartitionLog, first_dirty};
+use super::partition::{Cut, CutPlace, LogState, PartitionLog, first_dirty};
 use super::segments::{COMPANIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
@@ -34,7 +34,27 @@ impl PartitionLog {
         cut
     }
 
+    /// Kafka's file of epochs names some that are gone. It is a cache, so nothing depends on this.
+    async fn rewrite_epochs_file(&self) {
+        let file = vec![self.epochs_file()];
+        if let Err(error) = self.resources.storage.write_caches(file).await {
+            tracing::warn!(partition = %self.id(), "its leader epochs are not written: {error}");
+        }
+    }
+
     async fn cut_back(&self, to: Offset) -> Result<Offset, RearrangeError> {
+        let first_segment = self.segments()[0].base_offset;
+        if !(self.log_start_offset()..first_segment).contains(&to) {
+            return self.cut_segments_back(to).await;
+        }
+        // Offsets were left out before its first segment, which cannot hold lower ones.
+        self.cut_segments_back(first_segment).await?;
+        self.compacted_only_below(to).await?;
+        self.go_on_at(to, LogState::forget_behind_end).await?;
+        Ok(to)
+    }
+
+    async fn cut_segments_back(&self, to: Offset) -> Result<Offset, RearrangeError> {
         let resources = &self.resources;
         resources.check()?;
         {
@@ -95,6 +115,7 @@ impl PartitionLog {
             resources.fail(failure.clone());
             return Err(failure.into());
         }
+        self.rewrite_epochs_file().await;
         Ok(cut.next_offset)
     }
 

@@ -28,6 +28,12 @@ impl LogState {
         self.dropped_tombstones_end
     }
 
+    /// What is copied next lacks tombstones, and a crash would keep it and forget that.
+    pub(crate) fn would_hide_dropped_tombstones(&self) -> bool {
+        let durable = self.checkpointed.dropped_tombstones_end;
+        self.dropped_tombstones_end > durable.max(self.log_end())
+    }
+
     pub(crate) fn note_dropped_tombstones(&mut self, end: Offset) {
         if end > self.dropped_tombstones_end {
             self.dropped_tombstones_end = end;

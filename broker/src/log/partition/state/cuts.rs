@@ -39,10 +39,10 @@ impl LogState {
     pub(crate) fn cut_before_tail_from(&self, to: Offset) -> Option<Cut> {
         let tail = &self.tail;
         let batch = tail.batch_from(to)?;
-        let chunk = &tail.chunks[tail.chunk_at(batch.start)?];
+        let (segment, position) = tail.place_of(batch)?;
         Some(Cut {
-            segment: chunk.segment.clone(),
-            position: chunk.position + (batch.start - chunk.start),
+            segment: Rc::clone(segment),
+            position,
             next_offset: batch.base_offset.min(to),
             place: CutPlace::InMemory {
                 cursor: batch.start,
@@ -97,12 +97,23 @@ impl LogState {
         behind.into_values().collect()
     }
 
-    /// The log starts where it ends, and knows nothing of what came before. Nothing of it is on its way.
-    pub(crate) fn forget_all(&mut self) {
-        self.marks.start_anew(self.log_end());
-        self.epochs.clear();
-        self.producers = Producers::default();
+    /// A log without batches has moved its end, and forgets what it knew of offsets behind that.
+    pub(crate) fn forget_behind_end(&mut self) {
+        let (end, active) = (self.log_end(), Rc::clone(self.active()));
+        self.high_watermark = self.high_watermark.min(end);
+        self.transactions.cut_back(end, end, active.path(), &[]);
+        self.tail.batches.clear();
+        self.forget_epochs_from(end);
         self.cuts += 1;
         self.revision += 1;
+    }
+
+    /// The log starts where it ends, and knows nothing of what came before. Nothing of it is on its way.
+    pub(crate) fn forget_all(&mut self) {
+        self.forget_behind_end();
+        self.marks.start_anew(self.log_end());
+        self.dropped_tombstones_end = Offset::ZERO;
+        self.epochs.clear();
+        self.producers = Producers::default();
     }
 }

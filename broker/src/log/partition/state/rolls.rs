@@ -43,8 +43,13 @@ impl LogState {
     /// Nothing of the log is on its way.
     pub(crate) fn skip_to(&mut self, next: &Rc<Segment>) {
         let base = next.base_offset();
-        assert!(base >= self.log_end(), "a log skips forwards");
+        assert!(
+            base >= self.log_end() || self.segments.len() == 1,
+            "only a log without segments skips backwards"
+        );
         assert_eq!(self.active().size(), 0, "a segment with batches stays");
+        // One without a batch would pass for that of the last batch.
+        self.forget_epochs_from(self.log_end());
         self.segments.pop_last();
         self.segments.insert(base, Rc::clone(next));
         self.marks.end_anew(self.tail.end(), base, next);

@@ -80,7 +80,8 @@ fn transactions_that_an_earlier_compaction_left_out_are_compacted_with_the_rest(
         for _ in 0..2 {
             settle(rig, writer.1).await;
         }
-        assert_eq!(offsets(log).await, [6]);
+        // The marker stays with the header that begins the epoch.
+        assert_eq!(offsets(log).await, [1, 6]);
         assert!(!first_dirty::leaves_transactions_out(storage, log.folder()).await);
     });
 }
