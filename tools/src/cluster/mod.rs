@@ -1,6 +1,7 @@
 //! `corelog cluster`: running one on this machine, looking at one, and changing its quorum.
 
 mod describe;
+mod recover;
 mod start;
 mod voters;
 
@@ -32,6 +33,13 @@ pub(crate) enum ClusterCommand {
         #[command(subcommand)]
         command: voters::VotersCommand,
     },
+    /// Go on when most voters are gone for good. Works on the data folders of stopped nodes.
+    ///
+    /// Stop all nodes that are left. Compare their copies of the metadata with --dry-run, and recover the one with the
+    /// highest term and index: it becomes a cluster of one. Prepare each other folder with --join before its node starts.
+    ///
+    /// What the cluster decided after the recovered copy's last entry is lost. The command says so and asks.
+    Recover(recover::RecoverArguments),
 }
 
 pub(crate) async fn run(command: &ClusterCommand, global: &Global) -> anyhow::Result<ExitCode> {
@@ -39,6 +47,7 @@ pub(crate) async fn run(command: &ClusterCommand, global: &Global) -> anyhow::Re
         ClusterCommand::Start(arguments) => start::run(arguments, global.format).await,
         ClusterCommand::Describe => describe::run(global).await,
         ClusterCommand::Voters { command } => voters::run(command, global).await,
+        ClusterCommand::Recover(arguments) => recover::run(arguments, global.format),
     }
 }
 

@@ -1,0 +1,241 @@
+//! `corelog cluster recover`: a way on when most voters are gone for good. It works on data folders, while
+//! their brokers are stopped.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufRead, Read, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use corelog_broker::metadata_copy::MetadataCopy;
+use corelog_protocol::BrokerId;
+use serde::Serialize;
+
+use super::listed;
+use crate::args::Format;
+use crate::output;
+use crate::table::Table;
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArguments {
+    /// The data folder of a stopped node. Of several, the one that reaches furthest becomes the cluster, and the
+    /// others are prepared to join it.
+    #[arg(long, value_name = "DIR", required = true)]
+    data_dir: Vec<PathBuf>,
+    /// Prepare the folders to join a cluster that was recovered from another one. Their partitions stay.
+    #[arg(long)]
+    join: bool,
+    /// Show how far each copy reaches and what would be done, and change nothing.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Serialize)]
+struct Plan {
+    cluster_id: String,
+    copies: Vec<Planned>,
+    /// Members whose folders were not given.
+    other_members: Vec<i32>,
+    done: bool,
+}
+
+#[derive(Serialize)]
+struct Planned {
+    data_dir: String,
+    broker: i32,
+    term: u64,
+    index: u64,
+    committed_index: u64,
+    voters: Vec<i32>,
+    topics: usize,
+    /// It becomes the cluster of one; otherwise it joins.
+    chosen: bool,
+}
+
+pub(crate) fn run(arguments: &RecoverArguments, format: Format) -> anyhow::Result<ExitCode> {
+    let mut copies = open(&arguments.data_dir)?;
+    let chosen = if arguments.join {
+        None
+    } else {
+        Some(furthest(&copies)?)
+    };
+    let mut plan = Plan::new(&copies, chosen);
+    let asks = !arguments.yes && !arguments.dry_run;
+    match format {
+        Format::Text => plan.write(&mut io::stdout().lock())?,
+        Format::Json if asks => plan.write(&mut io::stderr().lock())?,
+        Format::Json => {}
+    }
+    if !arguments.dry_run {
+        if asks && !is_confirmed()? {
+            bail!("nothing was changed: answer `yes`, or give --yes");
+        }
+        // The chosen one last: should this end half way, it is still the furthest when it is run again.
+        let chosen = chosen.map(|position| copies.remove(position));
+        copies
+            .into_iter()
+            .try_for_each(MetadataCopy::prepare_to_join)?;
+        chosen.map(MetadataCopy::make_cluster_of_one).transpose()?;
+        plan.done = true;
+    }
+    let printed = output::print(format, &plan, |out| plan.write_end(out));
+    output::finish(printed, ExitCode::SUCCESS)
+}
+
+fn open(folders: &[PathBuf]) -> anyhow::Result<Vec<MetadataCopy>> {
+    let mut seen = BTreeSet::new();
+    let mut copies: Vec<MetadataCopy> = Vec::new();
+    for folder in folders {
+        let shown = folder.display();
+        let path = folder.canonicalize();
+        if !seen.insert(path.with_context(|| format!("cannot find `{shown}`"))?) {
+            continue;
+        }
+        let copy = MetadataCopy::open(folder)?;
+        let cluster = &copy.reach().cluster_id;
+        if let Some(first) = copies
+            .first()
+            .filter(|it| it.reach().cluster_id != *cluster)
+        {
+            bail!(
+                "`{}` belongs to cluster {}, `{shown}` to cluster {cluster}: give the folders of one cluster",
+                first.folder().display(),
+                first.reach().cluster_id
+            );
+        }
+        copies.push(copy);
+    }
+    Ok(copies)
+}
+
+/// As in an election: the log with the latest term, and of those the longest, holds all that any of them knows
+/// to be committed. Of equal ones, the first.
+fn furthest(copies: &[MetadataCopy]) -> anyhow::Result<usize> {
+    let reaches = copies.iter().map(MetadataCopy::reach).enumerate();
+    let furthest = reaches.rev().max_by_key(|(_, it)| (it.term, it.index));
+    let furthest = furthest.filter(|(_, it)| it.index > 0);
+    let (position, _) = furthest.context(
+        "no folder given was ever sent its cluster's metadata: recover from another node's folder",
+    )?;
+    Ok(position)
+}
+
+fn is_confirmed() -> anyhow::Result<bool> {
+    output::tell("Type `yes` to go on:");
+    let mut answer = String::new();
+    let read = io::stdin().lock().take(100).read_line(&mut answer);
+    read.context("cannot read the answer")?;
+    Ok(answer.trim().eq_ignore_ascii_case("yes"))
+}
+
+impl Plan {
+    fn new(copies: &[MetadataCopy], chosen: Option<usize>) -> Self {
+        let is_given = |broker: &BrokerId| copies.iter().any(|it| it.reach().broker == *broker);
+        let reach = copies[chosen.unwrap_or(0)].reach();
+        let others = reach.members.iter().filter(|broker| !is_given(broker));
+        let planned = |(position, copy): (usize, &MetadataCopy)| {
+            let reach = copy.reach();
+            Planned {
+                data_dir: copy.folder().display().to_string(),
+                broker: reach.broker.get(),
+                term: reach.term,
+                index: reach.index,
+                committed_index: reach.committed_index,
+                voters: reach.voters.iter().map(|broker| broker.get()).collect(),
+                topics: reach.topics,
+                chosen: chosen == Some(position),
+            }
+        };
+        Self {
+            cluster_id: reach.cluster_id.clone(),
+            copies: copies.iter().enumerate().map(planned).collect(),
+            other_members: others.map(|broker| broker.get()).collect(),
+            done: false,
+        }
+    }
+
+    fn chosen(&self) -> Option<&Planned> {
+        self.copies.iter().find(|copy| copy.chosen)
+    }
+
+    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "cluster {}", self.cluster_id)?;
+        let mut table = Table::new(&[
+            "FOLDER",
+            "BROKER",
+            "TERM",
+            "INDEX",
+            "COMMITTED",
+            "VOTERS",
+            "TOPICS",
+            "WILL",
+        ]);
+        for copy in &self.copies {
+            table.row([
+                copy.data_dir.clone(),
+                copy.broker.to_string(),
+                copy.term.to_string(),
+                copy.index.to_string(),
+                copy.committed_index.to_string(),
+                listed(&copy.voters),
+                copy.topics.to_string(),
+                (if copy.chosen { "lead alone" } else { "join" }).to_owned(),
+            ]);
+        }
+        table.write(out, "  ")?;
+        let Some(chosen) = self.chosen() else {
+            return writeln!(
+                out,
+                "A folder that joins gives up its vote and its copy of the metadata, and keeps its partitions.\n\
+                 Those of topics that the cluster does not know are lost."
+            );
+        };
+        writeln!(
+            out,
+            "Broker {} becomes the only voter, with all entries up to {}, committed or not.\n\
+             Lost: what the cluster decided after that. Topics created since are gone with their records, topics\n\
+             deleted since come back empty, and settings go back.",
+            chosen.broker, chosen.index
+        )?;
+        if !self.other_members.is_empty() {
+            writeln!(
+                out,
+                "Not seen here: the folders of brokers {}. If one of them is left, compare it first (--dry-run): recover\n\
+                 from the highest term, and of those from the highest index. None of them may run as it is: two old\n\
+                 voters would be a second cluster.",
+                listed(&self.other_members)
+            )?;
+        }
+        Ok(())
+    }
+
+    fn write_end(&self, out: &mut dyn Write) -> io::Result<()> {
+        if !self.done {
+            return writeln!(out, "Nothing was changed.");
+        }
+        let Some(chosen) = self.chosen() else {
+            return writeln!(
+                out,
+                "Done. Start with the recovered node in `cluster.nodes`."
+            );
+        };
+        writeln!(
+            out,
+            "Done. Start broker {}, then the others.",
+            chosen.broker
+        )?;
+        if !self.other_members.is_empty() {
+            writeln!(
+                out,
+                "For each of brokers {}: if its folder is left, run `corelog cluster recover --join --data-dir DIR`\n\
+                 before it starts; if not, run `corelog broker remove ID --abandon-partitions`.",
+                listed(&self.other_members)
+            )?;
+        }
+        Ok(())
+    }
+}
