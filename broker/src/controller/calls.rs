@@ -32,6 +32,8 @@ pub(super) struct Identity {
 pub(super) struct Belonging {
     pub id: String,
     pub members: usize,
+    /// How often it was recovered without a quorum.
+    pub recoveries: u64,
     /// Where the controller is, if it knows of one.
     pub controller: Option<ListenAddress>,
 }

@@ -181,6 +181,7 @@ mod tests {
             it.cluster = Some(Belonging {
                 id: cluster.to_owned(),
                 members: 3,
+                recoveries: 0,
                 controller: controller.map(|host| ListenAddress::new(host, 9190)),
             });
         })

@@ -137,6 +137,7 @@ impl Node {
             cluster: self.cluster_id.borrow().clone().map(|id| Belonging {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
+                recoveries: controller.map_or(0, |it| it.quorum.node().recoveries()),
                 controller: controller.and_then(|it| it.address_of(it.active()?)),
             }),
         }
@@ -198,6 +199,8 @@ impl Node {
     ) -> Result<(), EnterError> {
         let me = self.member().broker;
         let listed = self.own.config.cluster_nodes.address(me);
+        let asked = self.ask_others(asking).await;
+        refuse_if_recovered(store, &asked)?;
         if store.state().members.nodes.len() != 1 {
             let image = store.image();
             let registered = image.brokers.get(&me).map(|it| it.peer_address());
@@ -206,7 +209,7 @@ impl Node {
             return self.refuse_twin(asking, listed).await;
         }
         let own = store.cluster_id();
-        for Asked { broker, answer, .. } in self.ask_others(asking).await {
+        for Asked { broker, answer, .. } in asked {
             let cluster = answer.ok().and_then(|it| it.cluster);
             let Some(other) = cluster.filter(|it| it.id != own) else {
                 continue;
@@ -285,6 +288,22 @@ impl Node {
             None => request.too_early("this node is no member of the cluster yet"),
         }
     }
+}
+
+/// Old voters that start beside the cluster which was recovered without them would be a second one.
+fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), EnterError> {
+    let is_later =
+        |it: &Belonging| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
+    for Asked { broker, answer, .. } in asked {
+        let cluster = answer.as_ref().ok().and_then(|it| it.cluster.as_ref());
+        if cluster.is_some_and(is_later) {
+            return Err(EnterError::Refused(format!(
+                "the cluster was recovered without this node, as node {broker} says: run `corelog cluster recover \
+                 --join` on this data folder, which keeps its partitions, and start again"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<Identity, LinkError> {

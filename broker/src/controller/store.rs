@@ -85,11 +85,6 @@ impl MetadataStore {
         self.ledger.vote()
     }
 
-    /// The last entry that a start would find committed.
-    pub(crate) fn committed(&self) -> Option<EntryId> {
-        self.ledger.committed()
-    }
-
     /// The last entry that the snapshot holds; `None` on a node that has joined and was sent nothing yet.
     pub(crate) fn snapshot_id(&self) -> Option<EntryId> {
         self.ledger.snapshot_id()

@@ -44,10 +44,6 @@ impl Ledger {
         self.snapshot_id
     }
 
-    pub(super) fn committed(&self) -> Option<EntryId> {
-        self.committed
-    }
-
     pub(super) fn entries(&self) -> &[Entry] {
         &self.entries
     }

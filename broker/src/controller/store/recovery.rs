@@ -20,6 +20,13 @@ pub(super) const LEAP: u32 = 1_000_000_000;
 /// For epochs, which have 31 bits.
 pub(super) const EPOCH_LEAP: i32 = 100_000;
 
+impl NodeNumber {
+    /// How often the cluster had been recovered when it gave this number.
+    pub(crate) fn recoveries(self) -> u64 {
+        self.0 / u64::from(LEAP)
+    }
+}
+
 /// The metadata of a data folder in which no broker runs.
 pub(crate) struct StoredCopy {
     this: Member,

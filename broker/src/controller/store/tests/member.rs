@@ -119,7 +119,8 @@ fn only_what_a_node_writes_as_the_only_voter_is_committed_without_a_mark() {
         (blank(id(2, 2, 11)), 9),
     ] {
         simulator.run(store.write(None, &[entry], None)).unwrap();
-        assert_eq!(store.committed().unwrap().index, committed);
+        let last = store.ledger.committed_entries().last().unwrap();
+        assert_eq!(last.id.index, committed);
         store = restart(&mut simulator);
         assert_eq!(store.state().id.unwrap().index, committed);
     }
