@@ -1,5 +1,6 @@
 //! Data folders with committed, aborted and open transactions, as a broker left them after a clean stop and
-//! after kill -9. Every later build has to read them alike. `fixtures/write_transactions.py` wrote them.
+//! after kill -9. Every later build has to read them alike. `fixtures/write_transactions.py` wrote them:
+//! one pair in format 1 of the data folder, and one in format 2.
 //!
 //! | offset in `orders-0` | producer | what | `billing`'s offset in `input` |
 //! |---|---|---|---|
@@ -124,6 +125,16 @@ fn a_folder_that_was_closed_holds_its_transactions() {
 #[test]
 fn a_folder_whose_broker_was_killed_holds_its_transactions() {
     assert_holds_what_was_written("killed");
+}
+
+#[test]
+fn a_folder_of_format_2_that_was_closed_holds_its_transactions() {
+    assert_holds_what_was_written("format-2-clean");
+}
+
+#[test]
+fn a_folder_of_format_2_whose_broker_was_killed_holds_its_transactions() {
+    assert_holds_what_was_written("format-2-killed");
 }
 
 /// What the checkpoint of the first core says of `orders-0`: these fields of its lines of this kind.
