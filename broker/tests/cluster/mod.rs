@@ -6,6 +6,7 @@ mod forming;
 mod lost_quorum;
 mod members;
 mod processes;
+mod recovery;
 mod users;
 
 pub(crate) use processes::Cluster;
