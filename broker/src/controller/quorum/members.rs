@@ -203,3 +203,6 @@ fn has_majority(voters: &Nodes, sight: &Sight) -> bool {
 fn refuse<T>(words: String) -> Result<T, MembersError> {
     Err(MembersError::Refused(words))
 }
+
+#[cfg(test)]
+mod tests;

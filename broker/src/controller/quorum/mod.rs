@@ -22,6 +22,8 @@ mod machine;
 mod members;
 mod node;
 mod terms;
+#[cfg(test)]
+mod tests;
 mod types;
 
 use std::rc::Rc;

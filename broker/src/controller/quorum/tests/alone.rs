@@ -1,0 +1,180 @@
+//! A cluster of one: what it costs, and what its disk can do to it.
+
+use std::time::Duration;
+
+use super::super::{ProposeError, Role};
+use super::cluster::{Cluster, topic};
+use crate::controller::store::MetadataError;
+use crate::runtime::sim::{Fault, Operation, World};
+use crate::runtime::{sleep, timeout};
+
+async fn alone(world: &World) -> (Cluster, u64) {
+    let cluster = Cluster::new(world, 1);
+    cluster.start(1);
+    let (_, term) = cluster.leader().await;
+    (cluster, term)
+}
+
+#[test]
+fn it_leads_without_a_write_and_a_proposal_costs_one_flush() {
+    World::run(1, async |world| {
+        let (cluster, term) = alone(&world).await;
+        let disk = cluster.machine(1).disk();
+        let before = disk.counters();
+        cluster.create(1, 3).await.unwrap().unwrap();
+        let after = disk.counters();
+        assert_eq!(
+            (after.writes, after.syncs),
+            (before.writes + 1, before.syncs + 1)
+        );
+
+        cluster.machine(1).cut_power();
+        cluster.start(1);
+        assert_eq!(cluster.leader().await, (1, term));
+        assert_eq!(disk.counters().writes, after.writes);
+        cluster.create(1, 3).await.unwrap().unwrap();
+        cluster.check_topics();
+    });
+}
+
+#[test]
+fn nothing_wakes_up_while_it_is_idle() {
+    World::run(2, async |world| {
+        let (cluster, _) = alone(&world).await;
+        cluster.create(1, 1).await.unwrap().unwrap();
+        sleep(Duration::from_secs(1)).await;
+        let steps = world.steps();
+        sleep(Duration::from_secs(3600)).await;
+        // The one step is this test's.
+        assert!(world.steps() <= steps + 1);
+    });
+}
+
+#[test]
+fn old_entries_leave_its_memory_and_its_log() {
+    World::run(3, async |world| {
+        let (cluster, _) = alone(&world).await;
+        for _ in 0..100 {
+            cluster.create(1, 1).await.unwrap().unwrap();
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(cluster.quorum(1).unwrap().node.log.surplus(40 << 10), None);
+        let files = cluster.machine(1).disk().files();
+        assert!(
+            files.iter().all(|(_, length)| *length < 200 << 10),
+            "{files:?}"
+        );
+        cluster.machine(1).cut_power();
+        cluster.start(1);
+        cluster.leader().await;
+        cluster.check_topics();
+    });
+}
+
+#[test]
+fn what_was_decided_on_another_state_or_does_not_apply_stays_out_of_the_log() {
+    World::run(4, async |world| {
+        let (cluster, term) = alone(&world).await;
+        cluster.create(1, 1).await.unwrap().unwrap();
+        let refused = cluster.on(1, async move |quorum| {
+            let (offset, last) = (quorum.image().offset, quorum.node.log.last());
+            for (term, offset) in [(term + 1, offset), (term, offset - 1)] {
+                let stale = quorum.propose(term, offset, &[topic(7, 1)]).await;
+                assert!(matches!(stale, Err(ProposeError::NotLeader)));
+            }
+            let twice = quorum
+                .propose(term, offset, &[topic(7, 1), topic(7, 1)])
+                .await;
+            assert!(matches!(
+                twice,
+                Err(ProposeError::Storage(MetadataError::Apply(_)))
+            ));
+            assert_eq!(quorum.node.log.last(), last);
+        });
+        refused.await.unwrap();
+    });
+}
+
+/// The first caller gives up while its entry is being written. The second has decided on the same image, and
+/// its topic has the same name: both in the log would stop every later start.
+#[test]
+fn nothing_is_appended_on_top_of_a_proposal_that_was_given_up() {
+    World::run(5, async |world| {
+        let (cluster, term) = alone(&world).await;
+        let disk = cluster.machine(1).disk();
+        cluster.create(1, 1).await.unwrap().unwrap();
+        let proposing = cluster.on(1, async move |quorum| {
+            let (offset, records) = (quorum.image().offset, [topic(7, 1)]);
+            disk.stall();
+            let first = quorum.propose(term, offset, &records);
+            timeout(Duration::from_secs(10), first).await.unwrap_err();
+            disk.resume();
+            let second = quorum.propose(term, offset, &records).await;
+            assert!(matches!(second, Err(ProposeError::NotLeader)));
+            assert_eq!(quorum.image().offset, offset + 1);
+        });
+        proposing.await.unwrap();
+    });
+}
+
+#[test]
+fn a_full_disk_refuses_or_delays_a_change_and_stops_nothing() {
+    World::run(6, async |world| {
+        let (cluster, term) = alone(&world).await;
+        let disk = cluster.machine(1).disk();
+        disk.leave_room(Some(0));
+        let refused = cluster.create(1, 1).await.unwrap();
+        assert!(matches!(refused, Err(ProposeError::Storage(error)) if error.is_full()));
+        disk.leave_room(None);
+
+        // As on a file system on which space cannot be held.
+        disk.set_fault_hook(|operation, _| {
+            (operation == Operation::Write).then_some(Fault::NoSpace)
+        });
+        assert!(matches!(
+            cluster.create(1, 1).await,
+            Some(Err(ProposeError::Unknown))
+        ));
+        let refused = cluster.create(1, 1).await.unwrap();
+        assert!(matches!(refused, Err(ProposeError::Storage(error)) if error.is_full()));
+        disk.clear_faults();
+        cluster
+            .until("room", async || cluster.create(1, 1).await?.ok())
+            .await;
+        assert_eq!(cluster.quorum(1).unwrap().image().topics().len(), 2);
+        assert_eq!(cluster.role(1).await, Some(Role::Leads { term }));
+    });
+}
+
+#[test]
+fn a_failed_flush_is_final_and_shows_nothing() {
+    World::run(7, async |world| {
+        let (cluster, term) = alone(&world).await;
+        let disk = cluster.machine(1).disk();
+        disk.set_fault_hook(|operation, _| {
+            (operation == Operation::SyncData).then_some(Fault::Device)
+        });
+        let ended = cluster.on(1, async move |quorum| {
+            for _ in 0..2 {
+                let failed = quorum
+                    .propose(term, quorum.image().offset, &[topic(0, 1)])
+                    .await;
+                assert!(matches!(
+                    failed,
+                    Err(ProposeError::Storage(MetadataError::Stopped { .. }))
+                ));
+                disk.clear_faults();
+            }
+            assert!(
+                quorum
+                    .failed()
+                    .await
+                    .to_string()
+                    .contains("Input/output error")
+            );
+            assert_eq!(quorum.image().topics().len(), 0);
+            quorum.close().await.unwrap();
+        });
+        ended.await.unwrap();
+    });
+}

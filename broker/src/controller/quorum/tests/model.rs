@@ -1,0 +1,60 @@
+//! All that the nodes have ever shown, and what must hold of it.
+
+use std::collections::BTreeMap;
+
+use super::super::{Quorum, Role};
+use crate::controller::store::{EntryId, Members, MetadataStore, NodeNumber, Vote};
+use crate::metadata::DirectoryId;
+
+#[derive(Default)]
+pub(super) struct Model {
+    pub(super) leaders: BTreeMap<u64, NodeNumber>,
+    /// By index: the entry, the digest of the image, and the members.
+    pub(super) committed: BTreeMap<u64, (EntryId, u32, Members)>,
+    /// What each node has shown, and the term of the vote that it has called flushed.
+    promised: BTreeMap<NodeNumber, (Option<EntryId>, u64)>,
+    pub(super) owners: BTreeMap<NodeNumber, DirectoryId>,
+    /// Topics that were proposed: created, refused, or nobody knows.
+    pub(super) topics: Vec<Option<bool>>,
+    /// What a start has found to be lost, or why a node has stopped. It stays down.
+    pub(super) loss: Option<String>,
+}
+
+impl Model {
+    pub(super) fn members(&self) -> Members {
+        let newest = self.committed.last_key_value();
+        newest.map(|(_, it)| it.2.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn observe(&mut self, quorum: &Quorum) {
+        let node = quorum.node();
+        if let Some(failure) = quorum.node.disk.failure() {
+            self.loss = Some(format!("node {node} has stopped: {failure}"));
+        }
+        if let Role::Leads { term } = quorum.role() {
+            let first = *self.leaders.entry(term).or_insert(node);
+            assert_eq!(first, node, "two leaders in term {term}");
+        }
+        let promised = self.promised.entry(node).or_default();
+        promised.1 = promised.1.max(Vote::from(quorum.node.report().vote).term);
+        let shown = quorum.committed();
+        if std::mem::replace(&mut promised.0, shown) != shown {
+            let id = shown.unwrap();
+            let state = (id, quorum.image().digest(), quorum.members());
+            let first = self.committed.entry(id.index).or_insert(state.clone());
+            assert_eq!(*first, state, "two entries at one index");
+        }
+    }
+
+    pub(super) fn check_start(&mut self, store: &MetadataStore, directory: DirectoryId) {
+        let node = store.node();
+        let owner = *self.owners.entry(node).or_insert(directory);
+        assert_eq!(owner, directory, "number {node} was given out twice");
+        let (shown, term) = self.promised.get(&node).copied().unwrap_or_default();
+        if store.state().id < shown {
+            self.loss = Some(format!("node {node} lacks an image that it has shown"));
+        } else if store.vote().map_or(0, |vote| vote.term) < term {
+            self.loss = Some(format!("node {node} has forgotten its vote"));
+        }
+    }
+}
