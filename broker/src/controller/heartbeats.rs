@@ -183,7 +183,8 @@ impl Controller {
                 sessions.retain(|broker| members.nodes.values().any(|it| it.broker == broker));
                 // A controller that was paused has not heard what was said to it.
                 let has_slept = looked.elapsed() > config.broker_session_timeout * 3 / 4;
-                if was != role || has_slept {
+                // A broker at rest sends no heartbeats, so its silence says nothing.
+                if was != role || has_slept || self.is_at_rest() {
                     sessions.begin(now());
                 }
                 leads && !sessions.verdicts(&self.image(), now()).is_empty()
