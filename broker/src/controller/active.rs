@@ -1,5 +1,6 @@
 //! What the active controller does for the other members, and for its own broker.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode};
@@ -124,9 +125,20 @@ impl Controller {
         }
         check_directory(&image, broker, join.folder)?;
         self.peers.learn(broker, join.address);
-        let node = self.quorum.admit(join.member).await?;
+        // The node judges by its own list, which may be short, or have it first.
+        let mut member = join.member;
+        member.wants_vote &= self.lacks_voters();
+        let node = self.quorum.admit(member).await?;
         tracing::info!("node {broker} has joined the cluster");
         Ok(node)
+    }
+
+    /// More voters than [`VOTERS`] are for an operator to add.
+    fn lacks_voters(&self) -> bool {
+        let members = self.quorum.members();
+        let wanting = members.nodes.values().filter(|it| it.wants_vote);
+        let brokers: BTreeSet<BrokerId> = wanting.map(|it| it.broker).collect();
+        brokers.len() < VOTERS
     }
 
     pub(super) async fn enrol(&self, call: Register) -> Result<(), ControllerError> {
