@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use corelog_protocol::native::ErrorResponse;
-use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use corelog_protocol::{ErrorCode, ShardId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -61,7 +61,6 @@ impl LinkError {
 /// A call that has arrived.
 #[derive(Debug)]
 pub(crate) struct Request {
-    pub(crate) from: BrokerId,
     pub(crate) kind: u16,
     pub(super) body: Bytes,
 }
@@ -80,7 +79,7 @@ impl Request {
         carry_out: impl AsyncFnOnce(C) -> C::Answer,
     ) -> Reply {
         assert_eq!(self.kind, C::KIND, "a request is read by its kind");
-        let Self { kind, body, .. } = self;
+        let Self { kind, body } = self;
         let call = decode(&body);
         drop(body);
         match call {

@@ -28,11 +28,6 @@ impl Peers {
         })
     }
 
-    /// This node's.
-    pub(crate) fn broker_id(&self) -> BrokerId {
-        self.node.id
-    }
-
     /// From now on nodes of other clusters are turned away, also over connections that stand.
     pub(crate) fn set_cluster_id(&self, cluster_id: &str) {
         self.node.cluster_id.replace(Some(cluster_id.to_owned()));

@@ -130,8 +130,8 @@ impl Calls<'_> {
         let place = self.places.acquire(1).await;
         let bytes = self.bytes.acquire(body.len()).await;
         let work = self.admit(&call).map(|counted| {
-            let (from, kind) = (self.from, call.kind);
-            (handler(Request { from, kind, body }), counted)
+            let kind = call.kind;
+            (handler(Request { kind, body }), counted)
         });
         let answers = self.answers.clone();
         let answer = async move {

@@ -9,9 +9,8 @@ use corelog_protocol::{ShardId, TopicId};
 
 use crate::config::BrokerConfig;
 use crate::group::coordinator::CoordinatorConfig;
-use crate::listener::Entrance;
 use crate::listener::native::NativeListener;
-use crate::listener::{ListenerOptions, ReceiveBudget};
+use crate::listener::{Entrance, ListenerOptions, ReceiveBudget};
 use crate::log::{JournalOptions, LogOptions, ShardLog, recover};
 use crate::metadata::BrokerDefaults;
 use crate::metrics::ShardMetrics;
