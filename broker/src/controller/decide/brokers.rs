@@ -175,12 +175,14 @@ fn with_registration(
 /// At first it is what the first broker had, so that a newcomer's shorter retention deletes nothing. A setting
 /// changes when all brokers were started with the same other value.
 fn cluster_defaults(image: &MetadataImage, broker: &BrokerRegistration) -> Option<Settings> {
-    // A registration of version 1 does not say what its broker was started with.
-    let known = image
-        .brokers
-        .values()
-        .filter(|it| it.incarnation != Incarnation::UNKNOWN);
-    let others = known.filter(|other| other.id != broker.id);
+    let others = image.brokers.values().filter(|other| other.id != broker.id);
+    // A registration of version 1 does not say what its broker was started with, and that one has all the topics.
+    if others
+        .clone()
+        .any(|it| it.incarnation == Incarnation::UNKNOWN)
+    {
+        return None;
+    }
     let first = others
         .clone()
         .next()

@@ -286,6 +286,7 @@ fn the_clusters_defaults_are_the_first_brokers_until_all_have_others() {
 #[test]
 fn a_broker_from_before_clusters_keeps_its_defaults_when_another_registers_first() {
     let image = registered(&image_of_brokers(&[1]), with_segments(2, 1, 7).0);
+    let image = registered(&image, with_segments(3, 1, 7).0);
     assert_eq!(image.cluster_defaults(), None);
     let image = registered(&image, with_segments(1, 1, 5).0);
     assert_eq!(image.topic_defaults().segment_bytes, ByteSize::mib(5));
