@@ -1,5 +1,5 @@
-//! Partitions that a full disk, or a lack of file descriptors, kept from being opened: they are tried
-//! again until they are open.
+//! Partitions that a full disk, a lack of file descriptors, or the folder of a deleted topic kept from being
+//! opened: they are tried again until they are open.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

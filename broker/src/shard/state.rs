@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use corelog_protocol::{BrokerId, ErrorCode, ShardId, TopicId};
 use futures_util::{StreamExt, stream};
 
 use super::cluster::metadata_seat;
@@ -215,7 +215,7 @@ impl ShardState {
                     self.unusable(&owned, &format!("{reason}; {}", self.mend(&owned)))
                 }
                 (None, Some(Ok(log))) => self.take_first_role(&new, &owned, Rc::clone(log)),
-                (None, Some(Err(error))) => self.not_opened(&owned, None, error),
+                (None, Some(Err(error))) => self.not_opened(&new, &owned, None, error),
                 (None, None) => {
                     to_open.push(owned);
                     continue;
@@ -290,7 +290,7 @@ impl ShardState {
                 let opened = self.log.open_viewed(owned.id, &folder, config, start, view);
                 let slot = match opened.await {
                     Ok(log) => self.take_first_role(image, &owned, log),
-                    Err(error) => self.not_opened(&owned, found, &error),
+                    Err(error) => self.not_opened(image, &owned, found, &error),
                 };
                 self.partitions.insert(owned.id, slot);
             })
@@ -300,6 +300,7 @@ impl ShardState {
     /// The slot of a partition whose log could not be opened, for now or for good.
     fn not_opened(
         &self,
+        image: &MetadataImage,
         owned: &OwnedPartition,
         found: Option<PartitionStart>,
         error: &LogError,
@@ -307,6 +308,18 @@ impl ShardState {
         match error {
             LogError::Suspect { .. } => {
                 self.unusable(owned, &format!("{error}; {}", self.mend(owned)))
+            }
+            // Another shard has not removed the folder of the topic's predecessor yet.
+            LogError::ForeignFolder { found: owner, .. }
+                if owner
+                    .parse::<TopicId>()
+                    .is_ok_and(|id| image.is_deleted(id)) =>
+            {
+                self.postponed.note(owned.id, found);
+                self.unusable(
+                    owned,
+                    "a deleted topic of this name still has its folder; it is opened once that is removed",
+                )
             }
             _ if error.may_pass() => {
                 self.postponed.note(owned.id, found);
