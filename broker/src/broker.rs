@@ -37,6 +37,8 @@
 //!    the lock on the folder.
 
 #[cfg(test)]
+mod cluster_simulation;
+#[cfg(test)]
 mod exactly_once;
 mod import;
 mod metadata_thread;

@@ -20,6 +20,8 @@ mod peer;
 pub mod runtime;
 mod shard;
 mod transaction;
+#[cfg(test)]
+mod witness;
 
 /// The simulations do little but allocate.
 #[cfg(test)]

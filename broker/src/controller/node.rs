@@ -104,6 +104,8 @@ impl Node {
         let asking = Peers::new(config);
         let store = match opened {
             Opened::Store(store) => {
+                #[cfg(test)]
+                crate::witness::show(crate::witness::Sight::Opened(store.image()));
                 self.check_neighbours(&asking, &store).await?;
                 *store
             }
@@ -111,7 +113,7 @@ impl Node {
         };
         self.cluster_id.replace(Some(store.cluster_id().to_owned()));
         self.peers.set_cluster_id(store.cluster_id());
-        let options = QuorumOptions::default();
+        let options = QuorumOptions::beside_snapshots_every(interval);
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
         self.has_entered.set();

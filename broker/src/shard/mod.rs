@@ -12,6 +12,7 @@
 //! and opens some (`ownership`), and only then acknowledges the image, so that whoever created a topic finds it
 //! on every shard.
 
+pub(crate) mod canary;
 mod cluster;
 mod compaction;
 mod connection_limit;

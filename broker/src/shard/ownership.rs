@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use corelog_protocol::{BrokerId, PartitionIndex, RouteHint, ShardId};
 
+use super::canary::{Canary, is_planted};
 use crate::log::TopicPartition;
 use crate::metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
 use crate::partition::{Assignment, Leader};
@@ -143,7 +144,10 @@ impl Owner {
     }
 
     fn holds(self, topic: &TopicImage, index: PartitionIndex) -> bool {
-        let is_replica = |state: &PartitionImage| state.replicas.contains(&self.broker);
+        let is_replica = |state: &PartitionImage| match is_planted(Canary::DeletedWhenNotLed) {
+            true => state.leader == Some(self.broker),
+            false => state.replicas.contains(&self.broker),
+        };
         topic.partition(index).is_some_and(is_replica)
             && shard_of(topic.id, index, self.shards) == self.shard
     }
@@ -151,6 +155,7 @@ impl Owner {
     fn is_registered(self, image: &MetadataImage) -> bool {
         let registration = image.brokers.get(&self.broker);
         registration.is_some_and(|it| it.incarnation == self.incarnation)
+            || is_planted(Canary::LeadsBeforeRegistration)
     }
 }
 

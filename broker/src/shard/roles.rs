@@ -14,6 +14,8 @@ use super::state::ShardState;
 use crate::log::{PartitionLog, TopicPartition};
 use crate::metadata::MetadataImage;
 use crate::partition::Partition;
+#[cfg(test)]
+use crate::witness::{Sight, show};
 
 impl ShardState {
     /// The slot of a partition whose log was just opened, in the role that `image` gives it.
@@ -31,6 +33,8 @@ impl ShardState {
             Rc::clone(&self.metrics),
             self.mailbox_commands,
         );
+        #[cfg(test)]
+        show(Sight::Role(owned.id, partition.leads_in()));
         self.foreign_epochs.note(owned.id, &partition);
         Slot::Open(Rc::new(partition))
     }
@@ -48,6 +52,8 @@ impl ShardState {
             if partition.leads_in() == led_in {
                 continue;
             }
+            #[cfg(test)]
+            show(Sight::Role(owned.id, partition.leads_in()));
             self.foreign_epochs.note(owned.id, &partition);
             if led_in.is_some() && self.is_ledger(owned.id) {
                 ended.push(self.end_coordinator(owned.id));

@@ -188,6 +188,8 @@ impl ShardState {
     /// Requests see `new` when this returns.
     pub(super) async fn apply(self: &Rc<Self>, new: Arc<MetadataImage>, start: Option<Start<'_>>) {
         let _turn = self.changing.acquire(1).await;
+        #[cfg(test)]
+        crate::witness::show(crate::witness::Sight::Applied(Arc::clone(&new)));
         let changes = self.owner().changes(&self.image(), &new);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)

@@ -20,6 +20,8 @@ use crate::controller::canary::{Canary, is_planted};
 use crate::controller::store::{Entry, EntryKind, MetadataError, State};
 use crate::metadata::MetadataImage;
 use crate::runtime::Notify;
+#[cfg(test)]
+use crate::witness::{self, Sight};
 
 /// A clone is the same machine.
 #[derive(Clone)]
@@ -70,6 +72,11 @@ impl Machine {
         let before = self.0.shown.replace(Rc::clone(&state));
         let index = |state: &State| state.id.map(|id| id.index);
         assert!(index(&state) > index(&before), "indexes only grow");
+        #[cfg(test)]
+        if let ([voters], Some(id)) = (&state.members.voters[..], state.id) {
+            let brokers = voters.iter().map(|it| state.members.nodes[it].broker);
+            witness::show(Sight::Voters(id.index, brokers.collect()));
+        }
         self.0.stirred.notify_waiters();
     }
 }
@@ -116,6 +123,8 @@ impl RaftStateMachine<Types> for Machine {
     ) -> io::Result<()> {
         self.0.foreseen.take();
         self.0.disk.install(&state).await?;
+        #[cfg(test)]
+        witness::show(Sight::SnapshotInstalled);
         self.show(state);
         Ok(())
     }

@@ -34,6 +34,7 @@ use corelog_protocol::BrokerId;
 use self::node::{LEASE, Node};
 pub(crate) use self::terms::{Description, MemberState, MembersError, ProposeError, Role};
 use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber};
+use crate::config::ByteSize;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::peer::{Peers, Reply, Request};
 use crate::runtime::{self, Task};
@@ -43,6 +44,14 @@ pub(crate) struct QuorumOptions {
     /// So much of the newest entries stays in memory for members that lag. One that lacks more is sent a
     /// snapshot.
     pub(crate) kept_bytes: usize,
+}
+
+impl QuorumOptions {
+    /// A fifth of what the log holds before a snapshot replaces it, and no more than by default.
+    pub(crate) fn beside_snapshots_every(interval: ByteSize) -> Self {
+        let kept_bytes = (interval.as_usize() / 5).min(Self::default().kept_bytes);
+        Self { kept_bytes }
+    }
 }
 
 impl Default for QuorumOptions {

@@ -128,6 +128,8 @@ impl Node {
             let is_heard = self.leader_heard.get().is_some_and(is_recent);
             return Role::Follows(members.get_node(&vote.node).copied().filter(|_| is_heard));
         }
+        #[cfg(test)]
+        crate::witness::show(crate::witness::Sight::LeadsTerm(vote.term));
         let is_sole_voter = members.voter_ids().eq([self.number]);
         let is_backed = (report.last_quorum_acked).is_some_and(|at| is_recent(at.into_inner().0));
         let leads = report.state == ServerState::Leader

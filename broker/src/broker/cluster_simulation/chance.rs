@@ -1,0 +1,30 @@
+//! Choices that follow from the seed.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::runtime::{random_u64, sleep};
+
+pub(super) fn draw(range: Range<u64>) -> u64 {
+    range.start + random_u64() % (range.end - range.start)
+}
+
+pub(super) fn once_in(times: u64) -> bool {
+    draw(0..times) == 0
+}
+
+pub(super) fn pick<T: Clone>(choices: &[T]) -> T {
+    choices[draw(0..choices.len() as u64) as usize].clone()
+}
+
+/// `None` if there is no choice.
+pub(super) fn any<T>(choices: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut choices: Vec<T> = choices.into_iter().collect();
+    let count = choices.len() as u64;
+    (count > 0).then(|| choices.swap_remove(draw(0..count) as usize))
+}
+
+pub(super) async fn pause(millis: Range<u64>) {
+    let micros = draw(millis.start * 1_000..millis.end * 1_000);
+    sleep(Duration::from_micros(micros)).await;
+}

@@ -1,0 +1,193 @@
+//! What every client does: find the broker, ask it, and try again.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::{
+    EncodeMessage, FindCoordinatorRequest, FindCoordinatorResponse,
+    FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse, Message,
+    MetadataRequest, MetadataResponse, TopicMetadata,
+};
+
+use super::super::chance::{any, pause};
+use super::super::cluster::Cluster;
+use super::super::model::{Life, Place};
+use super::super::plan::{Node, node_of};
+use super::wire::Wire;
+use crate::runtime::timeout;
+
+/// How long a client waits for an answer before it drops the connection.
+const PATIENCE: Duration = Duration::from_millis(600);
+/// What requests name as their time-out.
+pub(super) const TIMEOUT_MS: u32 = 500;
+/// For a request that is repeated until it is answered.
+pub(super) const FOR_EVER: u32 = u32::MAX;
+
+/// Whom a request is for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    Any,
+    Leader(Place),
+    Group(&'static str),
+    Transaction(&'static str),
+}
+
+pub(super) struct Answer<A> {
+    pub(super) message: A,
+    pub(super) payload: Bytes,
+    pub(super) by: Life,
+}
+
+pub(super) struct Client {
+    pub(super) cluster: Rc<Cluster>,
+    wires: BTreeMap<Node, (Wire, Life)>,
+    /// As some broker told them, which may be behind.
+    topics: Option<Vec<TopicMetadata>>,
+    coordinators: BTreeMap<Target, Node>,
+}
+
+impl Client {
+    pub(super) fn new(cluster: &Rc<Cluster>) -> Self {
+        Self {
+            cluster: Rc::clone(cluster),
+            wires: BTreeMap::new(),
+            topics: None,
+            coordinators: BTreeMap::new(),
+        }
+    }
+
+    /// Sends a request up to so many times, until its answer has no error that passes. `None`: it has none such,
+    /// and may or may not be carried out, now or later.
+    pub(super) async fn ask<A: Message>(
+        &mut self,
+        tries: u32,
+        (target, request, payload): (Target, &impl EncodeMessage, &[u8]),
+        error_of: impl Fn(&A) -> ErrorCode,
+    ) -> Option<Answer<A>> {
+        for _ in 0..tries {
+            if let Some(node) = self.find(target).await
+                && let Some(answer) = self.ask_node::<A>(node, request, payload).await
+                && !passes(error_of(&answer.message))
+            {
+                return Some(answer);
+            }
+            self.coordinators.remove(&target);
+            self.forget_topics();
+            pause(30..200).await;
+        }
+        None
+    }
+
+    async fn ask_node<A: Message>(
+        &mut self,
+        node: Node,
+        request: &impl EncodeMessage,
+        payload: &[u8],
+    ) -> Option<Answer<A>> {
+        let asked = timeout(PATIENCE, async {
+            let (mut wire, by) = match self.wires.remove(&node) {
+                Some(connected) => connected,
+                None => {
+                    let mut wire = Wire::dial(self.cluster.address(node)).await?;
+                    let life = self.cluster.model().lives.now(node);
+                    wire.greet().await?;
+                    (wire, life)
+                }
+            };
+            let (message, payload) = wire.ask(request, payload).await?;
+            self.wires.insert(node, (wire, by));
+            Some(Answer {
+                message,
+                payload,
+                by,
+            })
+        });
+        asked.await.ok()?
+    }
+
+    async fn ask_any<A: Message>(&mut self, request: &impl EncodeMessage) -> Option<A> {
+        let node = any(self.cluster.brokers())?;
+        Some(self.ask_node(node, request, &[]).await?.message)
+    }
+
+    async fn find(&mut self, target: Target) -> Option<Node> {
+        if let Some(node) = self.coordinators.get(&target) {
+            return Some(*node);
+        }
+        let (error, broker) = match target {
+            Target::Any => return any(self.cluster.brokers()),
+            Target::Leader((id, index)) => {
+                let topic = self.topics().await?.iter().find(|it| it.id == id)?;
+                let partition = topic.partitions.iter().find(|it| it.index == index)?;
+                return partition.leader.map(node_of);
+            }
+            Target::Group(group) => {
+                let groups = vec![group.to_owned()];
+                let found: FindCoordinatorResponse =
+                    self.ask_any(&FindCoordinatorRequest { groups }).await?;
+                (found.coordinators[0].error, found.coordinators[0].broker)
+            }
+            Target::Transaction(id) => {
+                let transactional_ids = vec![id.to_owned()];
+                let request = FindTransactionCoordinatorRequest { transactional_ids };
+                let found: FindTransactionCoordinatorResponse = self.ask_any(&request).await?;
+                (found.coordinators[0].error, found.coordinators[0].broker)
+            }
+        };
+        if error != ErrorCode::None {
+            self.expect("the search for a coordinator", error, &[]);
+            return None;
+        }
+        self.coordinators.insert(target, node_of(broker));
+        Some(node_of(broker))
+    }
+
+    /// Without the internal ones.
+    async fn topics(&mut self) -> Option<&[TopicMetadata]> {
+        if self.topics.is_none() {
+            let mut told: MetadataResponse =
+                self.ask_any(&MetadataRequest { topics: None }).await?;
+            told.topics.retain(|topic| !topic.internal);
+            self.topics = Some(told.topics);
+        }
+        self.topics.as_deref()
+    }
+
+    pub(super) fn forget_topics(&mut self) {
+        self.topics = None;
+    }
+
+    /// A partition that has a leader, of a topic whose name begins so. Waits for one.
+    pub(super) async fn any_place(&mut self, prefix: &str) -> Place {
+        loop {
+            let topics = self.topics().await.into_iter().flatten();
+            let places = topics
+                .filter(|it| it.name.starts_with(prefix))
+                .flat_map(|topic| {
+                    let led = topic.partitions.iter().filter(|it| it.leader.is_some());
+                    led.map(|partition| (topic.id, partition.index))
+                });
+            if let Some(place) = any(places) {
+                return place;
+            }
+            self.forget_topics();
+            pause(30..200).await;
+        }
+    }
+
+    /// True for success. An error that does not pass and is not among the `possible` ones is a fault.
+    pub(super) fn expect(&self, what: &str, error: ErrorCode, possible: &[ErrorCode]) -> bool {
+        if error != ErrorCode::None && !passes(error) && !possible.contains(&error) {
+            self.cluster
+                .fail(format!("{what} is answered with {error:?}"));
+        }
+        error == ErrorCode::None
+    }
+}
+
+fn passes(error: ErrorCode) -> bool {
+    error.is_retriable() || [ErrorCode::NotCoordinator, ErrorCode::NotController].contains(&error)
+}

@@ -1,0 +1,80 @@
+//! The person who changes the voters, and gives up a broker whose disk is lost.
+
+use std::rc::Rc;
+
+use corelog_protocol::native::{
+    ChangeVoterRequest, ChangeVoterResponse, RemoveBrokerRequest, RemoveBrokerResponse,
+};
+use corelog_protocol::{BrokerId, ErrorCode};
+
+use super::super::chance::{any, pause};
+use super::super::cluster::Cluster;
+use super::super::plan::{Node, id_of};
+use super::client::{Client, Target};
+
+pub(super) async fn change_voters(mut client: Client) {
+    let cluster = Rc::clone(&client.cluster);
+    loop {
+        pause(100..2_000).await;
+        let broker = id_of(any(cluster.nodes()).unwrap());
+        let votes = !cluster.model().metadata.voters().contains(&broker);
+        let can_spare_one = cluster.model().metadata.sure_voters().len() > 3;
+        if votes || can_spare_one || !cluster.plan.loses_a_disk {
+            change_voter(&mut client, broker, votes).await;
+        }
+    }
+}
+
+/// Any refusal may be right: the cluster has rules for its voters that this client does not know.
+async fn change_voter(client: &mut Client, id: BrokerId, votes: bool) {
+    let cluster = Rc::clone(&client.cluster);
+    if !votes {
+        cluster.model().metadata.may_lose_its_vote(id);
+    }
+    cluster.note(format_args!("node {id} is to vote: {votes}"));
+    let request = ChangeVoterRequest { id, votes };
+    let error_of = |it: &ChangeVoterResponse| it.error;
+    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    let answer = answer.map(|it| (it.message.error, it.message.error_message));
+    cluster.note(format_args!("that is answered with {answer:?}"));
+}
+
+/// Lets the partitions of the lost disk begin anew elsewhere, which the node with its new disk waits for.
+pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
+    let (mut client, id) = (Client::new(&cluster), id_of(node));
+    let is_for_good = !cluster.servers[node].is_in_service.get();
+    loop {
+        pause(100..600).await;
+        let image = cluster.model().metadata.newest();
+        let registered = image.and_then(|it| Some(it.brokers.get(&id)?.directory));
+        let is_there = registered.is_some_and(|it| it != cluster.servers[node].directory.get());
+        if cluster.model().lives.serves(node) {
+            return;
+        } else if !is_there {
+            continue;
+        }
+        if is_for_good && cluster.model().metadata.voters().contains(&id) {
+            change_voter(&mut client, id, false).await;
+        }
+        let request = RemoveBrokerRequest {
+            id,
+            abandon_partitions: true,
+        };
+        let error_of = |it: &RemoveBrokerResponse| it.error;
+        let Some(answer) = client.ask(1, (Target::Any, &request, &[]), error_of).await else {
+            continue;
+        };
+        let RemoveBrokerResponse {
+            error,
+            error_message,
+            ..
+        } = answer.message;
+        cluster.tell(
+            node,
+            format_args!("is to be removed: {error:?} {error_message:?}"),
+        );
+        if error == ErrorCode::None {
+            return cluster.model().count("brokers removed");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! A producer whose transactions take in partitions and a group of any brokers.
+
+use corelog_protocol::native::{
+    EndTransactionRequest, EndTransactionResponse, InitTransactionsRequest,
+    InitTransactionsResponse, TransactionOffsetCommitRequest, TransactionOffsetCommitResponse,
+};
+use corelog_protocol::{ErrorCode, TopicId, TransactionOutcome};
+
+use super::super::chance::{draw, once_in, pause};
+use super::admin::LASTING;
+use super::client::{Client, FOR_EVER, Target};
+use super::committer::{commit_of, error_of};
+use super::producer::{Sequences, produce};
+
+const ID: &str = "transfers";
+/// The group for which each transaction commits its own number.
+pub(super) const GROUP: &str = "transferred";
+const TRIES: u32 = 6;
+const TRANSACTION_TIMEOUT_MS: u32 = 1_500;
+
+/// What a producer is told whose transaction took too long, or whose coordinator has lost its disk.
+pub(super) const ENDS_A_PRODUCER: [ErrorCode; 5] = [
+    ErrorCode::ProducerFenced,
+    ErrorCode::InvalidProducerEpoch,
+    ErrorCode::InvalidProducerIdMapping,
+    ErrorCode::InvalidTxnState,
+    ErrorCode::TransactionAbortable,
+];
+
+pub(super) async fn run(mut client: Client) {
+    let (topic, _) = client.any_place(LASTING).await;
+    loop {
+        let mut producer = take_over(&mut client).await;
+        while let Some(next) = transact(&mut client, producer, topic).await {
+            producer = next;
+            pause(1..300).await;
+        }
+    }
+}
+
+/// Aborts what is open.
+async fn take_over(client: &mut Client) -> Sequences {
+    let request = InitTransactionsRequest {
+        transactional_id: ID.to_owned(),
+        timeout_ms: TRANSACTION_TIMEOUT_MS,
+        current: None,
+    };
+    let error_of = |it: &InitTransactionsResponse| it.error;
+    let answer = client.ask(FOR_EVER, (Target::Transaction(ID), &request, &[]), error_of);
+    let given = answer.await.unwrap().message;
+    client.expect("the start of a transactional producer", given.error, &[]);
+    Sequences::new(given.producer_id, given.producer_epoch)
+}
+
+/// One transaction. Returns the producer of the next; `None` if there must be a new one.
+async fn transact(
+    client: &mut Client,
+    mut producer: Sequences,
+    topic: TopicId,
+) -> Option<Sequences> {
+    let number = client.cluster.model().records.begin(GROUP);
+    for _ in 0..draw(1..4) {
+        let place = client.any_place(LASTING).await;
+        let is_written = produce(client, place, Some(&mut producer), Some((ID, number))).await;
+        is_written.then_some(())?;
+    }
+    let request = TransactionOffsetCommitRequest {
+        transactional_id: ID.to_owned(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        group: GROUP.to_owned(),
+        member: None,
+        topics: commit_of(topic, number as i64),
+    };
+    let error_of = |it: &TransactionOffsetCommitResponse| error_of(&it.0);
+    let answer = client
+        .ask(TRIES, (Target::Group(GROUP), &request, &[]), error_of)
+        .await?;
+    let error = error_of(&answer.message);
+    (client.expect("a commit in a transaction", error, &ENDS_A_PRODUCER)).then_some(())?;
+
+    let (outcome, counted) = match once_in(4) {
+        true => (TransactionOutcome::Abort, "transactions aborted"),
+        false => (TransactionOutcome::Commit, "transactions committed"),
+    };
+    if outcome == TransactionOutcome::Commit {
+        client.cluster.model().records.commit_sent(number);
+    }
+    let request = EndTransactionRequest {
+        transactional_id: ID.to_owned(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        outcome,
+    };
+    let error_of = |it: &EndTransactionResponse| it.error;
+    let told = client
+        .ask(TRIES, (Target::Transaction(ID), &request, &[]), error_of)
+        .await?
+        .message;
+    (client.expect("the end of a transaction", told.error, &ENDS_A_PRODUCER)).then_some(())?;
+    client.cluster.model().records.told(number, outcome);
+    client.cluster.model().count(counted);
+    Some(Sequences::new(told.producer_id, told.producer_epoch))
+}

@@ -1,0 +1,64 @@
+//! One connection to a broker, with one request at a time.
+
+use std::net::SocketAddr;
+
+use bytes::{Bytes, BytesMut};
+use corelog_protocol::native::{
+    EncodeMessage, FrameKind, FrameLimits, HelloRequest, HelloResponse, Message, decode_frame,
+    encode_frame,
+};
+
+use crate::runtime::Connection;
+
+pub(super) struct Wire {
+    socket: Connection,
+    received: BytesMut,
+    last_id: u32,
+}
+
+impl Wire {
+    pub(super) async fn dial(address: SocketAddr) -> Option<Self> {
+        Some(Self {
+            socket: Connection::connect(address).await.ok()?,
+            received: BytesMut::new(),
+            last_id: 0,
+        })
+    }
+
+    /// It names no shard, so many requests cross the mesh.
+    pub(super) async fn greet(&mut self) -> Option<()> {
+        let hello = HelloRequest {
+            min_version: 1,
+            max_version: 1,
+            client_id: "simulated".to_owned(),
+            ..HelloRequest::default()
+        };
+        self.ask::<HelloResponse>(&hello, &[]).await.map(drop)
+    }
+
+    /// `None`: the connection is of no more use.
+    pub(super) async fn ask<A: Message>(
+        &mut self,
+        request: &impl EncodeMessage,
+        payload: &[u8],
+    ) -> Option<(A, Bytes)> {
+        self.last_id += 1;
+        let head = encode_frame(FrameKind::Request, self.last_id, request, payload.len()).unwrap();
+        let frame = [&head[..], payload].concat();
+        self.socket.write_all(&frame).await.ok()?;
+        let frame = loop {
+            if let Some(frame) = decode_frame(&mut self.received, &FrameLimits::default()).unwrap()
+            {
+                break frame;
+            }
+            self.received.reserve(1 << 10);
+            let read = self.socket.read_buf(&mut self.received).await;
+            read.ok().filter(|count| *count > 0)?;
+        };
+        // Anything else is the broker's last word.
+        (frame.header.kind == FrameKind::Response).then(|| {
+            assert_eq!(frame.header.correlation_id, self.last_id);
+            (A::decode(&frame.metadata).unwrap(), frame.payload)
+        })
+    }
+}

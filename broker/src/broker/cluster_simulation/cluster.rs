@@ -1,0 +1,233 @@
+//! The machines of one story, each with a service manager that starts its broker again when it has ended.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::fmt::Display;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+
+use super::chance::{once_in, pause, pick};
+use super::model::{Ending, Model};
+use super::plan::{Node, PORT, Plan, id_of};
+use super::process::Process;
+use crate::metadata::DirectoryId;
+use crate::runtime::sim::{Machine, World};
+use crate::runtime::{Event, Notify, spawn};
+use crate::witness::Sight;
+
+pub(super) struct Cluster {
+    pub(super) world: World,
+    pub(super) plan: Plan,
+    pub(super) servers: Vec<Server>,
+    model: RefCell<Model>,
+    /// What was done to the cluster, for who reads of a fault.
+    diary: RefCell<Vec<String>>,
+    fault: RefCell<Option<String>>,
+    has_failed: Event,
+    /// The node of which something was seen last, and who waits for the next.
+    last_seen: Cell<Node>,
+    seen: Notify,
+}
+
+pub(super) struct Server {
+    pub(super) machine: Machine,
+    /// Not before it has joined the story, and not after it has left it.
+    pub(super) is_in_service: Cell<bool>,
+    /// It has a reason not to start, or to end: a disk that fails, or that is not the one the cluster knows.
+    pub(super) may_fail: Cell<bool>,
+    pub(super) directory: Cell<DirectoryId>,
+    /// While its process runs: what asks it to stop.
+    stop: RefCell<Option<Rc<Event>>>,
+}
+
+impl Cluster {
+    pub(super) fn new(world: World, plan: Plan) -> Rc<Self> {
+        let server = |node| Server {
+            machine: world.add_machine(),
+            is_in_service: Cell::new(node == 0 || !plan.grows),
+            may_fail: Cell::new(false),
+            directory: Cell::new(DirectoryId::draw()),
+            stop: RefCell::new(None),
+        };
+        Rc::new(Self {
+            servers: (0..plan.nodes).map(server).collect(),
+            model: RefCell::new(Model::new(plan.nodes)),
+            world,
+            plan,
+            diary: RefCell::default(),
+            fault: RefCell::default(),
+            has_failed: Event::new(),
+            last_seen: Cell::new(0),
+            seen: Notify::new(),
+        })
+    }
+
+    pub(super) fn model(&self) -> RefMut<'_, Model> {
+        self.model.borrow_mut()
+    }
+
+    pub(super) fn machine(&self, node: Node) -> &Machine {
+        &self.servers[node].machine
+    }
+
+    pub(super) fn address(&self, node: Node) -> SocketAddr {
+        SocketAddr::new(self.machine(node).address(), PORT)
+    }
+
+    /// Those in service.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = Node> {
+        (0..self.plan.nodes).filter(|node| self.servers[*node].is_in_service.get())
+    }
+
+    pub(super) fn brokers(&self) -> impl Iterator<Item = Node> {
+        (self.nodes()).filter(|node| self.plan.dedicated_controller != Some(*node))
+    }
+
+    pub(super) fn is_running(&self, node: Node) -> bool {
+        self.servers[node].stop.borrow().is_some()
+    }
+
+    pub(super) fn have_all_started(&self) -> bool {
+        self.nodes().all(|node| self.model().lives.serves(node))
+    }
+
+    /// Starts its process, unless that runs.
+    pub(super) fn start(self: &Rc<Self>, node: Node) {
+        let server = &self.servers[node];
+        if self.is_running(node) || !server.is_in_service.get() {
+            return;
+        }
+        let stop = Rc::new(Event::new());
+        server.stop.replace(Some(Rc::clone(&stop)));
+        self.model().lives.begin(node);
+        let shards = pick(&[1, 1, 2]);
+        self.tell(node, format_args!("starts with {shards} shards"));
+        let list = self.list_of(node);
+        let process = Process {
+            machine: server.machine.clone(),
+            config: self.plan.config(node, server.machine.address(), &list),
+            shards,
+            directory: server.directory.get(),
+            cluster_id: list.is_empty().then(|| "of-a-single-broker".to_owned()),
+        };
+        let cluster = Rc::clone(self);
+        let process = async move { process.run(|| cluster.has_started(node), &stop).await };
+        let process = server.machine.run(process);
+        let (cluster, life) = (Rc::clone(self), self.model().lives.now(node));
+        spawn(async move {
+            let Some(result) = process.await else { return };
+            if cluster.is_running(node) && cluster.model().lives.now(node) == life {
+                cluster.has_ended(node, result);
+                pause(1..500).await;
+                cluster.start(node);
+            }
+        })
+        .detach();
+    }
+
+    /// Its `cluster.nodes`. A broker that others have joined may do without.
+    fn list_of(&self, node: Node) -> Vec<IpAddr> {
+        let is_joined = self.model().metadata.voters().len() > 1;
+        let was_single = self.plan.grows && node == 0 && !self.model().metadata.is_given_up(node);
+        if self.plan.nodes == 1 || was_single && (!is_joined || once_in(2)) {
+            return Vec::new();
+        }
+        self.servers.iter().map(|it| it.machine.address()).collect()
+    }
+
+    fn has_started(&self, node: Node) {
+        self.tell(node, "serves");
+        self.model().lives.has_started(node);
+        self.model().count("starts");
+    }
+
+    fn has_ended(&self, node: Node, result: Result<(), String>) {
+        match result {
+            Ok(()) => self.end(node, Ending::Stop),
+            Err(error) => {
+                self.tell(node, format_args!("fails: {error}"));
+                if !self.servers[node].may_fail.get() {
+                    self.fail(format!("node {} has failed: {error}", id_of(node)));
+                }
+                self.end(node, Ending::Kill);
+            }
+        }
+    }
+
+    /// SIGTERM. The service manager starts it again.
+    pub(super) fn ask_to_stop(&self, node: Node) {
+        if let Some(stop) = &*self.servers[node].stop.borrow() {
+            self.tell(node, "is asked to stop");
+            stop.set();
+        }
+    }
+
+    /// Ends all that runs there. It stays down until it is started.
+    pub(super) fn end(&self, node: Node, ending: Ending) {
+        let server = &self.servers[node];
+        let (told, counted) = match ending {
+            Ending::Stop => ("has stopped", "clean stops"),
+            Ending::Kill => ("is killed", "kills"),
+            Ending::PowerCut => ("loses power", "power cuts"),
+        };
+        self.tell(node, told);
+        self.model().count(counted);
+        self.model().lives.end(node, ending);
+        server.stop.take();
+        match ending {
+            Ending::Stop | Ending::Kill => server.machine.kill(),
+            Ending::PowerCut => server.machine.cut_power(),
+        }
+    }
+
+    /// A node shows something of itself.
+    pub(super) fn see(&self, sight: Sight) {
+        let (_, address) = World::here().unwrap();
+        let is_here = |it: &Server| it.machine.address() == address;
+        let node = self.servers.iter().position(is_here).unwrap();
+        let checked = self.model().see(node, sight);
+        if checked == Ok(true) {
+            self.last_seen.set(node);
+            self.seen.notify_waiters();
+        }
+        self.check(checked.map(drop));
+    }
+
+    /// The next node that applies an image or takes over something: most can go wrong then.
+    pub(super) async fn next_seen(&self) -> Node {
+        self.seen.notified().await;
+        self.last_seen.get()
+    }
+
+    pub(super) fn tell(&self, node: Node, what: impl Display) {
+        self.note(format_args!("node {} {what}", id_of(node)));
+    }
+
+    pub(super) fn note(&self, what: impl Display) {
+        tracing::info!("{what}");
+        let line = format!("{:9.6} {what}", self.world.age().as_secs_f64());
+        self.diary.borrow_mut().push(line);
+    }
+
+    pub(super) fn check(&self, checked: Result<(), String>) {
+        checked.unwrap_or_else(|fault| self.fail(fault));
+    }
+
+    /// The first fault ends the story.
+    pub(super) fn fail(&self, fault: String) {
+        if !self.has_failed.is_set() {
+            self.note("the fault shows");
+            let (plan, diary) = (&self.plan, self.diary.borrow().join("\n"));
+            self.fault
+                .replace(Some(format!("{fault}\n{plan:?}\n{diary}")));
+            self.has_failed.set();
+        }
+    }
+
+    pub(super) async fn failed(&self) {
+        self.has_failed.wait().await;
+    }
+
+    pub(super) fn fault(&self) -> Option<String> {
+        self.fault.borrow().clone()
+    }
+}

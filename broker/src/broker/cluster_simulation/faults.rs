@@ -1,0 +1,206 @@
+//! What is done to the cluster. Each fault is a task that undoes it after a while, so faults overlap.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::chance::{any, draw, once_in, pause, pick};
+use super::clients::operator;
+use super::cluster::Cluster;
+use super::model::Ending;
+use super::plan::{Node, id_of};
+use crate::metadata::DirectoryId;
+use crate::runtime::sim::{Fault, Operation, Weather};
+use crate::runtime::{Task, sleep, spawn, timeout};
+
+/// Does harm for as long as the plan says. Then everything is healed, and every node is started.
+pub(super) async fn do_harm(cluster: &Rc<Cluster>) {
+    let mut under_way: Vec<Task<()>> = Vec::new();
+    if cluster.plan.grows {
+        let joiners = 1..cluster.plan.nodes;
+        under_way.extend(joiners.map(|node| spawn(join_later(Rc::clone(cluster), node))));
+    }
+    cluster.world.set_weather(weather());
+    let harm = async {
+        loop {
+            pause(20..pick(&[100, 600, 1_200])).await;
+            let node = victim(cluster).await;
+            under_way.push(spawn(one_fault(Rc::clone(cluster), node)));
+        }
+    };
+    let _ = timeout(cluster.plan.length, harm).await;
+    drop(under_way);
+    heal(cluster);
+}
+
+fn weather() -> Weather {
+    Weather {
+        delay: Duration::from_micros(pick(&[50, 300, 3_000])),
+        cut_percent: pick(&[0, 0, 20]),
+        silent_percent: pick(&[0, 0, 0, 5]),
+        life: Duration::from_secs(2),
+        ..Weather::FAIR
+    }
+}
+
+fn heal(cluster: &Rc<Cluster>) {
+    cluster.note("everything heals");
+    cluster.world.set_weather(Weather::FAIR);
+    cluster.world.heal_all();
+    for (node, server) in cluster.servers.iter().enumerate() {
+        if cluster.model().lives.has_never_run(node) {
+            server.is_in_service.set(true);
+        }
+        server.machine.resume();
+        server.machine.disk().resume();
+        cluster.start(node);
+    }
+}
+
+async fn join_later(cluster: Rc<Cluster>, node: Node) {
+    pause(100..1_500).await;
+    cluster.servers[node].is_in_service.set(true);
+    cluster.start(node);
+}
+
+/// Any node, the controller, or one that has just taken a step.
+async fn victim(cluster: &Cluster) -> Node {
+    let chosen = match draw(0..3) {
+        0 => None,
+        1 => cluster.model().metadata.controller(),
+        _ => {
+            let seen = timeout(Duration::from_millis(300), cluster.next_seen()).await;
+            sleep(Duration::from_micros(pick(&[0, 100, 1_000]))).await;
+            seen.ok()
+        }
+    };
+    let chosen = chosen.filter(|node| cluster.servers[*node].is_in_service.get());
+    chosen.or_else(|| any(cluster.nodes())).unwrap()
+}
+
+/// Shorter than an election's time-out, or longer than a session.
+async fn a_while() {
+    pause(1..pick(&[50, 600, 2_500])).await;
+}
+
+async fn one_fault(cluster: Rc<Cluster>, node: Node) {
+    let cluster = &cluster;
+    let machine = cluster.machine(node);
+    let is_alone = cluster.plan.nodes == 1;
+    if cluster.plan.loses_a_disk && once_in(3) && cluster.model().metadata.can_lose_a_disk() {
+        return lose_the_disk(cluster, node).await;
+    }
+    match draw(0..if is_alone { 10 } else { 18 }) {
+        0..3 => take_down(cluster, &[node], Ending::PowerCut).await,
+        3..6 => take_down(cluster, &[node], Ending::Kill).await,
+        6 => cluster.ask_to_stop(node),
+        7 => {
+            cluster.tell(node, "has a stalled disk");
+            cluster.model().count("stalled disks");
+            let disk = machine.disk();
+            disk.stall();
+            a_while().await;
+            cluster.tell(node, "has its disk back");
+            disk.resume();
+        }
+        // It outlasts the healing: a broker whose disk has failed needs a restart.
+        8 => spawn(fail_the_disk(Rc::clone(cluster), node)).detach(),
+        9 => {
+            cluster.tell(node, "has its wall clock set");
+            machine.step_wall_clock(draw(0..20_000) as i64 - 10_000);
+        }
+        10 => {
+            let all: Vec<Node> = cluster.nodes().collect();
+            take_down(cluster, &all, Ending::PowerCut).await;
+        }
+        11..13 => {
+            cluster.tell(node, "is paused");
+            cluster.model().count("pauses");
+            machine.pause();
+            a_while().await;
+            cluster.tell(node, "goes on");
+            machine.resume();
+        }
+        _ => harm_routes(cluster, node).await,
+    }
+}
+
+async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], ending: Ending) {
+    nodes.iter().for_each(|node| cluster.end(*node, ending));
+    for node in nodes {
+        pause(1..pick(&[20, 300, 1_500]) / nodes.len() as u64).await;
+        cluster.start(*node);
+    }
+}
+
+/// Those between this node and all others, or some.
+async fn harm_routes(cluster: &Cluster, node: Node) {
+    let (world, here) = (&cluster.world, cluster.machine(node));
+    let is_all = once_in(2);
+    let others = (0..cluster.plan.nodes).filter(|it| *it != node && (is_all || once_in(2)));
+    let others: Vec<Node> = others.collect();
+    let harm = pick(&[
+        "is cut from",
+        "is cut from",
+        "cannot send to",
+        "cannot hear",
+        "is far from",
+    ]);
+    for there in others.iter().map(|other| cluster.machine(*other)) {
+        match harm {
+            "is cut from" => world.cut(here, there),
+            "cannot send to" => world.cut_one_way(here, there),
+            "cannot hear" => world.cut_one_way(there, here),
+            _ => world.delay(here, there, Duration::from_millis(draw(10..700))),
+        }
+    }
+    let ids: Vec<i32> = others.iter().map(|other| id_of(*other).get()).collect();
+    cluster.tell(node, format_args!("{harm} {ids:?}"));
+    cluster.model().count("cuts and delays");
+    a_while().await;
+    cluster.tell(node, format_args!("has its routes to {ids:?} back"));
+    for other in others {
+        world.heal(here, cluster.machine(other));
+    }
+}
+
+/// One write or flush fails. After a while somebody pulls the plug.
+async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
+    let server = &cluster.servers[node];
+    if server.may_fail.replace(true) {
+        return;
+    }
+    let (disk, operation) = (
+        server.machine.disk(),
+        pick(&[Operation::Write, Operation::SyncData]),
+    );
+    cluster.tell(node, format_args!("will see a {operation:?} fail"));
+    cluster.model().count("failing disks");
+    disk.fail_nth(operation, draw(1..6), Fault::Device);
+    pause(50..800).await;
+    disk.clear_faults();
+    cluster.end(node, Ending::PowerCut);
+    server
+        .may_fail
+        .set(cluster.model().metadata.is_given_up(node));
+    cluster.start(node);
+}
+
+/// The node comes back with an empty disk, or never. An operator does what the cluster asks for then.
+async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
+    let server = &cluster.servers[node];
+    let is_for_good = cluster.brokers().count() > 3 && once_in(2);
+    cluster.end(node, Ending::PowerCut);
+    cluster.tell(
+        node,
+        format_args!("loses its disk; for good: {is_for_good}"),
+    );
+    cluster.model().count("lost disks");
+    cluster.model().metadata.loses_its_disk(node);
+    server.machine.replace_disk();
+    server.directory.set(DirectoryId::draw());
+    server.is_in_service.set(!is_for_good);
+    server.may_fail.set(true);
+    spawn(operator::give_up(Rc::clone(cluster), node)).detach();
+    a_while().await;
+    cluster.start(node);
+}

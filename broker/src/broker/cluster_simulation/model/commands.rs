@@ -1,0 +1,87 @@
+//! Commands that were answered with success: no image from then on is without them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use corelog_protocol::{ProducerId, TopicId};
+
+use super::{Model, ensure};
+use crate::metadata::MetadataImage;
+
+/// What a command does to a topic, whose name is never used again.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    Created(TopicId),
+    Deleted,
+    Partitions(usize),
+    /// Each command has a number of its own, which it gives `retention.ms`.
+    Retention(u64),
+}
+
+#[derive(Default)]
+pub(crate) struct Commands {
+    answered: Vec<(String, Change)>,
+    /// Retentions that were asked for without success. They may take effect at any later time.
+    in_doubt: BTreeSet<u64>,
+    /// By topic, the last that was answered.
+    retentions: BTreeMap<String, u64>,
+    producers: BTreeSet<ProducerId>,
+}
+
+impl Commands {
+    pub(crate) fn asks_for_retention(&mut self, millis: u64) {
+        self.in_doubt.insert(millis);
+    }
+
+    pub(crate) fn new_producer(&mut self, id: ProducerId) -> Result<(), String> {
+        ensure!(self.producers.insert(id), "producer id {id} is given twice");
+        Ok(())
+    }
+}
+
+impl Model {
+    /// The broker that answers has applied the change, so the newest image has it.
+    pub(crate) fn answered(&mut self, topic: &str, change: Change) -> Result<(), String> {
+        self.count("commands answered");
+        if let Change::Retention(millis) = change {
+            self.commands.in_doubt.remove(&millis);
+            self.commands.retentions.insert(topic.to_owned(), millis);
+        }
+        self.check_change(&self.metadata.newest().unwrap(), topic, &change)?;
+        self.commands.answered.push((topic.to_owned(), change));
+        Ok(())
+    }
+
+    pub(crate) fn check_commands(&self) -> Result<(), String> {
+        let image = self.metadata.newest().unwrap();
+        let mut answered = self.commands.answered.iter();
+        answered.try_for_each(|(topic, change)| self.check_change(&image, topic, change))
+    }
+
+    fn check_change(
+        &self,
+        image: &MetadataImage,
+        name: &str,
+        change: &Change,
+    ) -> Result<(), String> {
+        let holds = match (image.topic(name), change) {
+            (None, _) => self.metadata.is_doomed(name),
+            (Some(_), Change::Deleted) => false,
+            (Some(topic), Change::Created(id)) => topic.id == *id,
+            (Some(topic), Change::Partitions(count)) => topic.partitions.len() >= *count,
+            (Some(topic), Change::Retention(_)) => {
+                let found = topic
+                    .configs
+                    .get("retention.ms")
+                    .and_then(|it| it.parse().ok());
+                let last = self.commands.retentions[name];
+                found.is_some_and(|it| it == last || self.commands.in_doubt.contains(&it))
+            }
+        };
+        ensure!(
+            holds,
+            "{change:?} of {name} was answered, and the image at offset {} lacks it",
+            image.offset
+        );
+        Ok(())
+    }
+}

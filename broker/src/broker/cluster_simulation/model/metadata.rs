@@ -1,0 +1,233 @@
+//! One history of the metadata: one leader a term and an epoch, equal images at equal offsets, nothing taken
+//! back, and no shard ahead of its disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use corelog_protocol::{BrokerId, LeaderEpoch};
+
+use super::super::plan::{Node, id_of};
+use super::{Life, Place, ensure};
+use crate::metadata::MetadataImage;
+
+#[derive(Default)]
+pub(crate) struct Metadata {
+    /// All that a shard has applied or a start has found, by their offsets, with their digests.
+    images: BTreeMap<i64, (u32, Arc<MetadataImage>)>,
+    /// The newest that a shard has applied on the disk that the node has now.
+    applied: BTreeMap<Node, Arc<MetadataImage>>,
+    /// Who led each term, and whether with its second disk.
+    terms: BTreeMap<u64, (Node, bool)>,
+    epochs: BTreeMap<(Place, LeaderEpoch), Life>,
+    /// The newest that were seen, with the index of their entry.
+    voters: (u64, BTreeSet<BrokerId>),
+    /// Whose vote somebody has ever tried to take.
+    doubtful_voters: BTreeSet<BrokerId>,
+    lost_disk: Option<Node>,
+    /// Topics that somebody has tried to delete.
+    doomed: BTreeSet<String>,
+}
+
+impl Metadata {
+    pub(super) fn opened(&mut self, node: Node, image: &Arc<MetadataImage>) -> Result<(), String> {
+        let (found, applied) = (image.offset, self.applied_by(node));
+        ensure!(
+            found >= applied,
+            "a shard of broker {} was ahead of its disk: it had applied offset {applied}, and the next \
+             start finds {found}",
+            id_of(node)
+        );
+        self.note(image)
+    }
+
+    /// True unless another shard of the node was first.
+    pub(super) fn applied(
+        &mut self,
+        node: Node,
+        image: &Arc<MetadataImage>,
+    ) -> Result<bool, String> {
+        if (self.applied.get(&node)).is_some_and(|it| Arc::ptr_eq(it, image)) {
+            return Ok(false);
+        }
+        if image.offset >= self.applied_by(node) {
+            self.applied.insert(node, Arc::clone(image));
+        }
+        self.note(image).map(|()| true)
+    }
+
+    fn note(&mut self, image: &Arc<MetadataImage>) -> Result<(), String> {
+        let (offset, digest) = (image.offset, image.digest());
+        if offset < 0 {
+            return Ok(());
+        }
+        if let Some((known, other)) = self.images.get(&offset) {
+            ensure!(
+                *known == digest,
+                "two images at offset {offset}:\n{:?}\n{:?}",
+                other.to_records(),
+                image.to_records()
+            );
+            return Ok(());
+        }
+        if let Some((_, (_, earlier))) = self.images.range(..offset).next_back() {
+            self.check_sequel(earlier, image)?;
+        }
+        if let Some((_, (_, later))) = self.images.range(offset..).next() {
+            self.check_sequel(image, later)?;
+        }
+        self.images.insert(offset, (digest, Arc::clone(image)));
+        Ok(())
+    }
+
+    fn check_sequel(&self, earlier: &MetadataImage, later: &MetadataImage) -> Result<(), String> {
+        let checked = self.check_nothing_is_taken_back(earlier, later);
+        checked.map_err(|why| format!("from offset {} to {}, {why}", earlier.offset, later.offset))
+    }
+
+    fn check_nothing_is_taken_back(
+        &self,
+        earlier: &MetadataImage,
+        later: &MetadataImage,
+    ) -> Result<(), String> {
+        ensure!(
+            earlier.cluster_id == later.cluster_id,
+            "the cluster is another"
+        );
+        ensure!(
+            earlier.next_producer_id <= later.next_producer_id,
+            "producers' ids are taken back"
+        );
+        for topic in earlier.topics() {
+            let name = &topic.name;
+            let Some(then) = later.topic_by_id(topic.id) else {
+                ensure!(self.doomed.contains(&**name), "topic {name} is lost");
+                continue;
+            };
+            ensure!(
+                topic.partitions.len() <= then.partitions.len(),
+                "{name} loses partitions"
+            );
+            for (index, (one, other)) in topic.partitions.iter().zip(&then.partitions).enumerate() {
+                let has_new_leader = other.leader.is_some() && other.leader != one.leader;
+                let may_move = (self.lost_disk).is_some_and(|it| one.replicas.contains(&id_of(it)));
+                ensure!(
+                    one.leader_epoch <= other.leader_epoch
+                        && (!has_new_leader || one.leader_epoch < other.leader_epoch)
+                        && (may_move || one.replicas == other.replicas),
+                    "{name}-{index} goes from {one:?} to {other:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// True if nobody had led the term before.
+    pub(super) fn leads_term(&mut self, node: Node, term: u64) -> Result<bool, String> {
+        let leader = (node, self.lost_disk == Some(node));
+        let before = self.terms.insert(term, leader);
+        ensure!(
+            before.is_none_or(|it| it == leader),
+            "two leaders of term {term}: {before:?} and {leader:?}"
+        );
+        Ok(before.is_none())
+    }
+
+    /// Two starts of one broker are two leaders too: the second may lack what the first had written.
+    pub(crate) fn leads_partition(
+        &mut self,
+        life: Life,
+        place: Place,
+        epoch: LeaderEpoch,
+    ) -> Result<(), String> {
+        let first = *self.epochs.entry((place, epoch)).or_insert(life);
+        ensure!(
+            first == life,
+            "two leaders of epoch {epoch} of {}: {first:?} and {life:?}",
+            self.name_of(place)
+        );
+        Ok(())
+    }
+
+    /// True if they are others than before.
+    pub(super) fn vote(&mut self, index: u64, voters: BTreeSet<BrokerId>) -> bool {
+        if index < self.voters.0 {
+            return false;
+        }
+        let (_, before) = std::mem::replace(&mut self.voters, (index, voters));
+        !before.is_empty() && before != self.voters.1
+    }
+
+    pub(crate) fn voters(&self) -> &BTreeSet<BrokerId> {
+        &self.voters.1
+    }
+
+    /// Those that stay voters whatever command is still on its way.
+    pub(crate) fn sure_voters(&self) -> BTreeSet<BrokerId> {
+        self.voters() - &self.doubtful_voters
+    }
+
+    pub(crate) fn may_lose_its_vote(&mut self, broker: BrokerId) {
+        self.doubtful_voters.insert(broker);
+    }
+
+    pub(crate) fn can_lose_a_disk(&self) -> bool {
+        self.lost_disk.is_none() && self.sure_voters().len() >= 3
+    }
+
+    pub(crate) fn loses_its_disk(&mut self, node: Node) {
+        self.lost_disk = Some(node);
+        self.applied.remove(&node);
+    }
+
+    pub(crate) fn is_given_up(&self, node: Node) -> bool {
+        self.lost_disk == Some(node)
+    }
+
+    pub(crate) fn may_be_deleted(&mut self, topic: &str) {
+        self.doomed.insert(topic.to_owned());
+    }
+
+    pub(super) fn is_doomed(&self, topic: &str) -> bool {
+        self.doomed.contains(topic)
+    }
+
+    /// The leader of the latest term, which may be gone.
+    pub(crate) fn controller(&self) -> Option<Node> {
+        self.terms.values().next_back().map(|(node, _)| *node)
+    }
+
+    pub(crate) fn applied_by(&self, node: Node) -> i64 {
+        self.applied.get(&node).map_or(-1, |image| image.offset)
+    }
+
+    pub(crate) fn newest(&self) -> Option<Arc<MetadataImage>> {
+        self.images().next_back().cloned()
+    }
+
+    fn images(&self) -> impl DoubleEndedIterator<Item = &Arc<MetadataImage>> {
+        self.images.values().map(|(_, image)| image)
+    }
+
+    pub(super) fn name_of(&self, (topic, index): Place) -> String {
+        let name = self
+            .images()
+            .find_map(|it| Some(&*it.topic_by_id(topic)?.name));
+        format!("{}-{index}", name.unwrap_or("?"))
+    }
+
+    /// What this node held of the partition in this epoch was deleted with its topic, or given up with its disk.
+    pub(super) fn is_gone(&self, (topic, index): Place, node: Node, epoch: LeaderEpoch) -> bool {
+        let mut partitions = self.images().filter_map(|it| it.partition(topic, index));
+        self.newest()
+            .is_some_and(|it| it.topic_by_id(topic).is_none())
+            || partitions
+                .any(|(_, it)| it.leader_epoch > epoch && !it.replicas.contains(&id_of(node)))
+    }
+
+    /// A partition of the topic was on the disk that is lost.
+    pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {
+        let topics = self.images().filter_map(|it| it.topic(topic));
+        let mut partitions = topics.flat_map(|it| &it.partitions);
+        (self.lost_disk).is_some_and(|node| partitions.any(|it| it.replicas.contains(&id_of(node))))
+    }
+}

@@ -1,0 +1,61 @@
+//! A broker's process on a simulated machine: what `Broker` does with threads, sockets and a folder.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::super::node::Parts;
+use super::super::resources::Files;
+use super::super::{metadata_thread, shard_thread};
+use super::plan::PORT;
+use crate::config::BrokerConfig;
+use crate::metadata::{DirectoryId, Incarnation};
+use crate::runtime::sim::Machine;
+use crate::runtime::{Event, ListeningSocket, Progress, Storage};
+
+pub(super) struct Process {
+    pub(super) machine: Machine,
+    pub(super) config: BrokerConfig,
+    pub(super) shards: u16,
+    /// These two are what the data folder's properties say.
+    pub(super) directory: DirectoryId,
+    pub(super) cluster_id: Option<String>,
+}
+
+impl Process {
+    /// Runs until `stop` is set, or the start fails. To be run on the machine.
+    pub(super) async fn run(self, has_started: impl FnOnce(), stop: &Event) -> Result<(), String> {
+        let machine = self.machine;
+        let parts = Parts {
+            shards: if self.config.is_broker() {
+                self.shards
+            } else {
+                0
+            },
+            config: Arc::new(self.config),
+            files: Files::plenty(),
+            data_dir: PathBuf::from("simulated"),
+            directory: self.directory,
+            cluster_id: self.cluster_id,
+            incarnation: Incarnation::draw(),
+            native: ListeningSocket::bind(SocketAddr::new(machine.address(), PORT)).unwrap(),
+            kafka: Vec::new(),
+            peer: None,
+            progress: Progress::default(),
+        };
+        let mut node = parts.assemble().unwrap();
+        let storage = || Ok(Storage::simulated(machine.disk()));
+        machine.spawn_thread(metadata_thread::run(node.metadata, storage()));
+        for shard in node.shards {
+            machine.spawn_thread(shard_thread::run(shard, storage()));
+        }
+        let started = node.conductor.start(stop.wait()).await;
+        if let Ok(true) = started {
+            has_started();
+            stop.wait().await;
+        }
+        let errors = node.conductor.stop(drop).await;
+        started.map_err(|error| error.to_string())?;
+        errors.into_iter().next().map_or(Ok(()), Err)
+    }
+}

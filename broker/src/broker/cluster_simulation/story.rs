@@ -1,0 +1,90 @@
+//! One run: the cluster starts, clients use it while it is harmed, it heals, and all is read.
+
+use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::select;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
+
+use super::chance::{once_in, pause};
+use super::clients::{self, inspector};
+use super::cluster::Cluster;
+use super::faults;
+use super::model::Counts;
+use super::plan::Plan;
+use crate::runtime::sim::World;
+use crate::runtime::timeout;
+use crate::witness;
+
+/// In virtual time: so long a sound cluster has to form, and a healed one to be whole again.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Told {
+    pub(super) counts: Counts,
+    pub(super) trace: u64,
+}
+
+/// An error is a fault in words, with what was done to the cluster before. A broker's panic is one too.
+pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
+    let _logging = EnvFilter::try_from_default_env().ok().map(log_by);
+    let run = AssertUnwindSafe(|| {
+        World::run(seed, async |world| {
+            let cluster = Cluster::new(world.clone(), plan());
+            let seeing = Rc::clone(&cluster);
+            let _watching = witness::watch(move |sight| seeing.see(sight));
+            select(pin!(tell(&cluster)), pin!(cluster.failed())).await;
+            let mut counts = std::mem::take(&mut cluster.model().counts);
+            counts.insert("steps", world.steps());
+            counts.insert("virtual ms", world.age().as_millis() as u64);
+            let trace = world.trace();
+            cluster.fault().map_or(Ok(Told { counts, trace }), Err)
+        })
+    });
+    catch_unwind(run).unwrap_or_else(|_| Err("it has panicked: see above".to_owned()))
+}
+
+async fn tell(cluster: &Rc<Cluster>) {
+    for node in cluster.nodes() {
+        cluster.start(node);
+        if once_in(4) {
+            pause(0..300).await;
+        }
+    }
+    let formed = timeout(PATIENCE, async {
+        while !cluster.plan.has_early_faults && !cluster.have_all_started() {
+            pause(10..20).await;
+        }
+    });
+    if formed.await.is_err() {
+        return cluster.fail("the cluster does not form".to_owned());
+    }
+    let clients = clients::start(cluster);
+    faults::do_harm(cluster).await;
+    drop(clients);
+
+    let waits_for = RefCell::default();
+    let inspected = timeout(PATIENCE, inspector::inspect(cluster, &waits_for));
+    if inspected.await.is_err() {
+        cluster.fail(format!(
+            "{PATIENCE:?} after the healing, {}",
+            waits_for.take()
+        ));
+    }
+}
+
+/// Has the brokers log to the test's output, each line with the true time and the machine.
+fn log_by(filter: EnvFilter) -> tracing::subscriber::DefaultGuard {
+    let when_and_where: fn(&mut Writer<'_>) -> std::fmt::Result = |line| match World::here() {
+        Some((age, address)) => write!(line, "{:9.6} {address}", age.as_secs_f64()),
+        None => Ok(()),
+    };
+    let logger = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_timer(when_and_where);
+    tracing::subscriber::set_default(logger.with_ansi(false).with_test_writer().finish())
+}

@@ -1,0 +1,10 @@
+//! Bugs that the simulation of whole brokers must catch.
+
+use crate::canary::canaries;
+
+canaries! {
+    /// A partition is here only while this broker leads it, and its files go with the leadership.
+    DeletedWhenNotLed,
+    /// A start leads what its image says that the broker led before, in the same epoch.
+    LeadsBeforeRegistration,
+}
