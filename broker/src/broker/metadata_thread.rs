@@ -155,7 +155,13 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
     loop {
         let (from, message) = mesh.recv().await;
         match (message, node.controller()) {
-            (ShardMessage::Stop { phase, done }, _) if phase == StopPhase::Exit => return done,
+            (
+                ShardMessage::Stop {
+                    phase: StopPhase::Exit,
+                    done,
+                },
+                _,
+            ) => return done,
             (ShardMessage::Stop { done, .. }, controller) => {
                 controller.inspect(|it| it.begin_stop());
                 let _ = done.send(Ok(()));

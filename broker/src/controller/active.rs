@@ -124,11 +124,11 @@ impl Controller {
             return Err(ControllerError::NoController);
         }
         check_directory(&image, broker, join.folder)?;
-        self.peers.learn(broker, join.address);
         // The node judges by its own list, which may be short, or have it first.
         let mut member = join.member;
         member.wants_vote &= self.lacks_voters();
         let node = self.quorum.admit(member).await?;
+        self.peers.learn(broker, join.address);
         tracing::info!("node {broker} has joined the cluster");
         Ok(node)
     }

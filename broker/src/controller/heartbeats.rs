@@ -63,7 +63,13 @@ impl Controller {
             let (applied, is_at_rest) = (self.applied.lowest(), self.is_at_rest());
             let is_due = !is_at_rest && now() >= due;
             if is_due {
-                newest.beat.borrow_mut().trouble = vouch();
+                // With an image that stands still, it would be given partitions that it never opens.
+                let trouble = vouch().or_else(|| self.metadata_failure());
+                if let Some(trouble) = trouble.as_ref().filter(|_| self.own.progress.is_waiting()) {
+                    let words = format!("this broker stays fenced: {trouble}");
+                    self.own.progress.wait(words);
+                }
+                newest.beat.borrow_mut().trouble = trouble;
                 due = now() + self.own.config.broker_heartbeat_interval;
             }
             let news = Some((applied, self.quorum.role()));

@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     pub(super) answered: Cell<Option<Heard>>,
     /// Those that did not take the last heartbeat.
     pub(super) unreached: RefCell<BTreeSet<BrokerId>>,
+    /// A listed node belongs to another cluster.
+    pub(super) other_cluster: RefCell<Option<String>>,
     jobs: RefCell<Option<queue::Sender<Job>>>,
     turns: RefCell<Option<Task<()>>>,
     /// They hold this, until it is closed.
@@ -86,6 +88,7 @@ impl Controller {
             heard: Notify::new(),
             answered: Cell::default(),
             unreached: RefCell::default(),
+            other_cluster: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),
             turns: RefCell::new(Some(spawn(turns.take(waiting)))),
             tasks: RefCell::default(),
@@ -167,12 +170,17 @@ impl Controller {
 
     /// Carries out a command, and waits until every shard of this broker has applied its effect.
     pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
-        let call = Execute { command };
+        let (call, began) = (Execute { command }, now());
         let Executed { outcome, offset } = loop {
             match self.ask(&call, || self.decide(call.command.clone())).await {
                 // A block that nobody got is no loss.
                 Err(ControllerError::Unanswered)
-                    if call.command == Command::AllocateProducerIds => {}
+                    if call.command == Command::AllocateProducerIds
+                        && began.elapsed() < PATIENCE
+                        && !self.is_stopping.get() =>
+                {
+                    sleep(PAUSE).await;
+                }
                 answer => break answer?,
             }
         };

@@ -27,6 +27,8 @@ pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call waits for this node to become a member.
 const ENTER_PATIENCE: Duration = Duration::from_millis(400);
+/// How often a cluster of one that lists other nodes asks who they are.
+const NEIGHBOURS_INTERVAL: Duration = Duration::from_secs(3);
 /// Between two attempts of a start that waits for others.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -116,6 +118,9 @@ impl Node {
         let options = QuorumOptions::beside_snapshots_every(interval);
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
+        if config.cluster_nodes.len() > 1 {
+            controller.keep(Rc::clone(self).watch_neighbours(asking, controller.clone()));
+        }
         self.has_entered.set();
         Ok(self.controller.get_or_init(|| controller).clone())
     }
@@ -210,23 +215,27 @@ impl Node {
             self.refuse_twin(asking, before).await?;
             return self.refuse_twin(asking, listed).await;
         }
-        let own = store.cluster_id();
-        for Asked { broker, answer, .. } in asked {
-            let cluster = answer.ok().and_then(|it| it.cluster);
-            let Some(other) = cluster.filter(|it| it.id != own) else {
-                continue;
-            };
-            let words = format!(
-                "node {broker} belongs to cluster `{}`, and this data folder to cluster `{own}`: two clusters \
-                 cannot become one. Start the node that is to join with an empty data folder",
-                other.id
-            );
-            if other.members > 1 {
-                return Err(EnterError::Refused(words));
-            }
-            tracing::warn!("{words}");
+        match other_cluster(store.cluster_id(), asked) {
+            Some((members, words)) if members > 1 => Err(EnterError::Refused(words)),
+            _ => Ok(()),
         }
-        Ok(())
+    }
+
+    /// For as long as none of the listed nodes has joined this one: they may have been down at its start, and belong
+    /// together without it.
+    async fn watch_neighbours(self: Rc<Self>, asking: Rc<Peers>, controller: Controller) {
+        while controller.quorum.members().nodes.len() == 1 {
+            let asked = self.ask_others(&asking).await;
+            let other =
+                other_cluster(&controller.image().cluster_id, asked).map(|(_, words)| words);
+            if controller.other_cluster.replace(other.clone()) != other
+                && let Some(words) = other
+            {
+                tracing::error!("{words}");
+            }
+            sleep(NEIGHBOURS_INTERVAL).await;
+        }
+        controller.other_cluster.take();
     }
 
     /// Fails if another process answers there under this one's id.
@@ -306,6 +315,22 @@ fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), Ent
         }
     }
     Ok(())
+}
+
+/// Of the largest cluster other than `own` that a listed node belongs to: its members, and what to do.
+fn other_cluster(own: &str, asked: Vec<Asked>) -> Option<(usize, String)> {
+    let clusters = asked
+        .into_iter()
+        .filter_map(|it| Some((it.broker, it.answer.ok()?.cluster?)));
+    let (broker, other) = clusters
+        .filter(|(_, it)| it.id != own)
+        .max_by_key(|(_, it)| it.members)?;
+    let words = format!(
+        "node {broker} belongs to cluster `{}`, and this data folder to cluster `{own}`: two clusters cannot \
+         become one. Start the node that is to join with an empty data folder",
+        other.id
+    );
+    Some((other.members, words))
 }
 
 pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<Identity, LinkError> {

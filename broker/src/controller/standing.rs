@@ -48,20 +48,21 @@ impl Controller {
     pub(crate) fn snapshot(&self) -> ClusterSnapshot {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let answered = self.answered.get();
-        let mut failures = Vec::new();
-        if let Some(error) = self.quorum.failed().now_or_never() {
-            failures.push(format!("the metadata is not written any more: {error}"));
-        }
+        let mut failures = Vec::from_iter(self.metadata_failure());
         if answered.is_some_and(|it| !it.is_member) {
             failures.push(no_member(me));
         }
-        let mut troubles = Vec::new();
+        let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());
         match (self.active(), self.missed_voters()) {
             (None, _) => troubles.push(self.why_no_controller()),
             (Some(_), Some(missed)) => troubles.push(missed),
             (Some(_), None) => {}
         }
         match image.brokers.get(&me) {
+            Some(own) if own.incarnation != self.own.incarnation => failures.push(format!(
+                "another process, at {}, has registered as broker {me}: stop one of the two",
+                own.peer_address()
+            )),
             Some(own) if own.fenced => troubles.push(
                 "this broker is fenced and leads nothing; the controller's log says why".to_owned(),
             ),
@@ -83,6 +84,11 @@ impl Controller {
             fenced_brokers: image.brokers.len() as u64 - live,
             offline_partitions: offline,
         }
+    }
+
+    pub(super) fn metadata_failure(&self) -> Option<String> {
+        let error = self.quorum.failed().now_or_never()?;
+        Some(format!("the metadata is not written any more: {error}"))
     }
 
     pub(super) fn why_no_controller(&self) -> String {

@@ -23,7 +23,7 @@ mod waiting_room;
 mod wire;
 
 pub(crate) use call::{Call, LinkError, Reply, Request, Seat};
-pub(crate) use door::{Arrivals, Door, Seats, accept, door};
+pub(crate) use door::{Arrivals, Door, accept, door};
 pub(crate) use peers::Peers;
 pub(crate) use serve::serve;
 pub(crate) use waiting_room::WaitingRoom;

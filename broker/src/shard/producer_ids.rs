@@ -122,7 +122,7 @@ impl Router {
 /// Producers know nothing of controllers. Kafka tells them the same while it waits for a block.
 fn no_block(error: &ControllerError) -> Refusal {
     let code = match error {
-        ControllerError::NoController { .. } | ControllerError::Unanswered { .. } => {
+        ControllerError::NoController | ControllerError::Unanswered => {
             ErrorCode::CoordinatorLoadInProgress
         }
         _ => error.code(),

@@ -4,6 +4,7 @@
 //! the term in which it was decided. So what is in the log always applies.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
@@ -16,6 +17,8 @@ use super::{MembersError, ProposeError, Role};
 use crate::controller::store::{EntryKind, Members, MetadataError};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::runtime::{self, Permit};
+
+const MAKE_WAY_EVERY: Duration = Duration::from_secs(60);
 
 /// Nothing is under way, and nothing else is begun while this lives.
 pub(super) struct Turn {
@@ -41,12 +44,28 @@ impl Node {
         let image = Arc::new(before.apply(records).map_err(MetadataError::from)?);
         let kind = EntryKind::records(after + 1, records)?;
         let room = self.while_leading(term, self.disk.check_room(records));
-        room.await.ok_or_else(|| self.refusal())??;
+        if let Err(error) = room.await.ok_or_else(|| self.refusal())? {
+            drop(turn);
+            return Err(match error.is_full() && self.make_way(term).await {
+                true => ProposeError::NotLeader,
+                false => error.into(),
+            });
+        }
         // Had the leadership ended meanwhile, other entries might have been applied.
         self.check_leads(term)?;
         self.machine.foresee(kind.clone(), Arc::clone(&image));
         self.commit(turn, kind).await?;
         Ok(image)
+    }
+
+    /// One full disk must not refuse for the whole cluster. Where all are full, each tries this once and then says so.
+    async fn make_way(&self, term: u64) -> bool {
+        let has_tried = (self.made_way.get()).is_some_and(|at| at.elapsed() < MAKE_WAY_EVERY);
+        if has_tried || !self.hand_over(term).await {
+            return false;
+        }
+        self.made_way.set(Some(runtime::now()));
+        true
     }
 
     pub(super) async fn confirm(&self, term: u64) -> Result<(), ProposeError> {

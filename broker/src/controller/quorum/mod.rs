@@ -120,6 +120,7 @@ impl Quorum {
     }
 
     /// The last entry that the image holds.
+    #[cfg(test)]
     pub(crate) fn committed(&self) -> Option<EntryId> {
         self.node.machine.shown().id
     }

@@ -51,6 +51,8 @@ pub(super) struct Node {
     pub(super) leader_heard: Cell<Option<Instant>>,
     /// The term that this node has asked another to end.
     pub(super) handed_over: Cell<Option<u64>>,
+    /// When it last did so because its disk was full.
+    pub(super) made_way: Cell<Option<Instant>>,
     pub(super) is_closing: Cell<bool>,
 }
 
@@ -107,6 +109,7 @@ impl Node {
             stirred,
             leader_heard: Cell::new(None),
             handed_over: Cell::new(None),
+            made_way: Cell::new(None),
             is_closing: Cell::new(false),
         })
     }

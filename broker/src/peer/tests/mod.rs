@@ -73,7 +73,7 @@ async fn start(machine: &Machine, config: BrokerConfig) -> (Rc<Peers>, Rc<Seen>)
     let socket = SocketAddr::new(machine.address(), 9190);
     let start = async move {
         let (peers, seen) = (Peers::new(&config), Rc::<Seen>::default());
-        let (door, Seats { metadata, shards }) = door(2);
+        let (door, door::Seats { metadata, shards }) = door(2);
         spawn(accept(Listener::bind(socket).unwrap(), door)).detach();
         for arrivals in shards.into_iter().chain([metadata]) {
             spawn(welcome(arrivals, Rc::clone(&peers), Rc::clone(&seen))).detach();

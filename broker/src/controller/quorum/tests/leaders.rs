@@ -111,6 +111,19 @@ fn a_leader_whose_disk_hangs_lets_another_lead() {
 }
 
 #[test]
+fn a_leader_without_room_for_a_change_lets_another_lead() {
+    World::run(11, async |world| {
+        let cluster = Cluster::formed(&world, 3).await;
+        let (full, _) = cluster.leader().await;
+        cluster.machine(full).disk().leave_room(Some(0));
+        let refused = cluster.create(full, 1).await.unwrap();
+        assert!(matches!(refused, Err(ProposeError::NotLeader)));
+        let (next, _) = cluster.leader_among(others(full)).await;
+        cluster.create(next, 1).await.unwrap().unwrap();
+    });
+}
+
+#[test]
 fn a_voter_that_was_cut_off_comes_back_without_an_election() {
     World::run(5, async |world| {
         let cluster = Cluster::formed(&world, 3).await;
