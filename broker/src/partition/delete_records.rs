@@ -17,13 +17,16 @@ impl Partition {
         &self,
         command: DeleteRecordsCommand,
     ) -> DeleteRecordsOutcome {
-        let (checked, marks) = {
+        let (checked, marks, is_alone) = {
             let replica = self.shared.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);
-            (checked, replica.marks())
+            (checked, replica.marks(), replica.is_alone())
         };
         let start = match checked {
-            Ok(start) if start <= marks.log_start_offset => return Outcome::ok((), marks),
+            // A leader's start may be ahead of its followers' by what the leader before had asked for.
+            Ok(start) if is_alone && start <= marks.log_start_offset => {
+                return Outcome::ok((), marks);
+            }
             Ok(start) => start,
             Err(refusal) => return self.shared.refused(refusal),
         };
@@ -58,12 +61,13 @@ impl Partition {
 
 impl Shared {
     /// Asks the followers to start their logs at `wanted`, and returns where this one may start by now. The
-    /// leader goes last, so that nothing which readers saw deleted comes back with another leader.
+    /// leader goes last, so that no deletion which it has shown is taken back by the next one.
     pub(super) fn propose_log_start(&self, wanted: Offset) -> Offset {
         let mut replica = self.replica.borrow_mut();
         if replica.is_alone() {
             return wanted;
         }
+        let wanted = wanted.min(replica.marks().high_watermark);
         let Some(in_sync) = replica.in_sync_mut() else {
             return Offset::ZERO;
         };

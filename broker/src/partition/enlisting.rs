@@ -164,7 +164,13 @@ impl Shared {
         for producer in voided {
             self.mailbox.bring_back(producer);
         }
+        // A log that was copied anew has not heard of a transaction whose records are deleted. Others may have.
+        let is_unknown = || {
+            self.log
+                .with_producers(|all| all.get(marker.producer.id).is_none())
+        };
         self.open_transaction(marker.producer) == Some(marker.producer)
+            || !self.replica.borrow().is_alone() && is_unknown()
     }
 }
 

@@ -5,8 +5,8 @@
 //!   two ends of the last epoch that both have, and asks again: that epoch may not be the last that they share
 //!   (KIP-279).
 //! - Before the logs agree, it takes neither batches nor high watermarks (KAFKA-14704).
-//! - It gives up nothing below its own high watermark unless the partition is recovering. Otherwise its leader
-//!   has lost committed records, and this may be their last copy.
+//! - It gives up nothing below its own high watermark that the leader has not deleted, unless the partition is
+//!   recovering. Otherwise its leader has lost committed records, and this may be their last copy.
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, RouteHint};
@@ -38,22 +38,12 @@ pub(super) enum Mending {
     SetAside(Offset),
 }
 
-/// What the leader finds of a follower's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Comparison {
-    pub(super) finding: Finding,
-    /// Where the epoch of the follower's last record ends in the leader's log.
-    pub(super) epoch_end: Offset,
-    /// The follower may hold a record whose tombstone the leader has dropped.
-    pub(super) lacks_tombstones: bool,
-}
-
 /// Compares a follower's log with the leader's. `None` if it has a record of an epoch that is yet to come.
 pub(super) fn compare(
     follower: &Position,
     leader: LeaderEpochs<'_>,
     dropped_tombstones_end: Offset,
-) -> Option<Comparison> {
+) -> Option<Finding> {
     let end = follower.reached.log_end_offset;
     let is_empty = follower.reached.log_start_offset == end;
     let (epoch, epoch_end) = match follower.last_epoch {
@@ -71,8 +61,8 @@ pub(super) fn compare(
         false => end.min(epoch_end) <= leader.log_start,
     };
     let has_the_epoch = epoch == follower.last_epoch || is_planted(Canary::EpochsNotCompared);
-    let finding = if lacks_tombstones || has_nothing_in_common {
-        Finding::Outdated
+    Some(if lacks_tombstones || has_nothing_in_common {
+        Finding::Outdated { lacks_tombstones }
     } else if has_the_epoch && end <= epoch_end {
         Finding::Agreed
     } else {
@@ -80,11 +70,6 @@ pub(super) fn compare(
             epoch,
             end: epoch_end,
         }
-    };
-    Some(Comparison {
-        finding,
-        epoch_end,
-        lacks_tombstones,
     })
 }
 
@@ -137,19 +122,25 @@ impl Follower {
                 self.agrees = true;
                 return Ok(Mending::Nothing);
             }
-            Finding::Outdated => (verdict.log_start_offset, anew),
+            Finding::Outdated {
+                lacks_tombstones: true,
+            } => return Ok(anew),
+            Finding::Outdated {
+                lacks_tombstones: false,
+            } => (verdict.log_start_offset, anew),
             Finding::Diverged { epoch, end } => {
                 let own_end = epoch.and_then(|epoch| log.end_of(epoch));
                 let end = own_end.map_or(end, |(_, own_end)| own_end.min(end));
-                // A cut to the start of the log would leave the epoch of a deleted record as the last.
-                match end <= log.log_start {
+                // In a recovery even the deleted records may have been others, and so their epochs.
+                let is_beyond_a_cut =
+                    end < log.log_start || end == log.log_start && self.is_recovering;
+                match is_beyond_a_cut {
                     true => (end, anew),
                     false => (end, Mending::CutTo(end)),
                 }
             }
         };
-        let may_lose = self.is_recovering || verdict.is_compacted_away;
-        Ok(match kept < high_watermark && !may_lose {
+        Ok(match kept < high_watermark && !self.is_recovering {
             true => Mending::SetAside(kept),
             false => mending,
         })

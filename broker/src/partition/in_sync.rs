@@ -190,8 +190,12 @@ impl InSync {
         self.log_start.map_or(own, |asked| asked.max(own))
     }
 
-    /// How much of what was asked for all who count have deleted.
+    /// How much of what was asked for all who count have deleted. Nothing below the minimum, where one that has
+    /// left may lead next.
     pub(super) fn confirmed_log_start(&self) -> Offset {
+        if self.shortage().is_some() {
+            return Offset::ZERO;
+        }
         let starts = self.counted().map(|it| it.map(|it| it.log_start_offset));
         starts
             .fold(self.log_start, Option::min)

@@ -23,7 +23,9 @@ mod batches;
 pub(crate) mod canary;
 mod delete_records;
 mod enlisting;
+mod feeding;
 mod follower;
+mod following;
 mod in_sync;
 mod leader_epochs;
 mod mailbox;
@@ -159,7 +161,7 @@ impl Partition {
         let retention = RetentionRules::from(config);
         let config = ReplicaConfig::from(config);
         let marks = log_marks(&log, config.durability);
-        let replica = Replica::new(assignment, config, marks, marks.log_start_offset);
+        let replica = Replica::new(assignment, config, marks, log.high_watermark());
         let shared = Rc::new(Shared {
             replica: RefCell::new(replica),
             log,
@@ -383,6 +385,7 @@ impl Shared {
             self.waker.wake();
         }
         replica.advance(marks, answers);
+        self.log.set_high_watermark(replica.marks().high_watermark);
         self.news.notify_waiters();
         if let Some(failure) = self.shard_log.failure() {
             replica.refuse_waiting_produces(&refuse_failed(&failure), answers);

@@ -41,9 +41,6 @@ pub struct Verdict {
     /// The leader's.
     pub log_start_offset: Offset,
     pub finding: Finding,
-    /// Compaction has taken what the leader would need to vouch for the follower's records. So that it is to
-    /// give up committed ones is no sign of their loss.
-    pub is_compacted_away: bool,
 }
 
 /// How a follower's log stands to its leader's.
@@ -59,7 +56,11 @@ pub enum Finding {
         end: Offset,
     },
     /// Nothing of it is of use: it is copied anew, from the leader's start.
-    Outdated,
+    Outdated {
+        /// It may hold records whose tombstones the leader has dropped. So it is no sign of a loss that committed
+        /// records have to go.
+        lacks_tombstones: bool,
+    },
 }
 
 /// A piece of the leader's log, with its marks.

@@ -84,6 +84,7 @@ impl Shared {
         self.epoch_waits.set(self.is_writing.get());
         let mut replica = self.replica.borrow_mut();
         if replica.leads() && !self.is_writing.get() {
+            self.log.note_epoch(replica.leader_epoch());
             let marks = log_marks(&self.log, replica.durability());
             replica.begin_epoch(marks);
         }

@@ -12,6 +12,7 @@ use std::task::{Context, Poll, Waker};
 use futures_util::future::join;
 
 use super::appending::{append, append_marker, not_appended_in_time};
+use super::following::take_step;
 use super::mailbox::{Origin, QueuedProduce, QueuedStep};
 use super::reply::ProduceReply;
 use super::request::{Outcome, Refusal};
@@ -68,7 +69,7 @@ async fn append_in_order(shared: &Rc<Shared>) {
                 shared.news.notify_waiters();
             }
             // Apart, or every partition would carry the memory of this future.
-            Work::Step(step) => drop(step),
+            Work::Step(step) => Box::pin(take_step(shared, *step)).await,
         }
         shared.is_writing.set(false);
         if shared.epoch_waits.get() {

@@ -25,7 +25,9 @@ use crate::runtime::{
     BufferPool, SimulatedDisk, Simulator, Storage, now, sleep, spawn, timeout, yield_now,
 };
 
+mod following;
 mod retries;
+mod roles;
 mod transactions;
 
 const ID: TopicPartition = TopicPartition {

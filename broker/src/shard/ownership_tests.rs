@@ -55,7 +55,7 @@ fn folders(partitions: &[OwnedPartition]) -> Vec<String> {
 }
 
 #[test]
-fn every_led_partition_is_opened_by_exactly_one_shard() {
+fn every_partition_is_opened_by_exactly_one_shard() {
     let image = image(&[topic(1, "a", &[HERE; 5]), topic(2, "b", &[HERE; 3])]);
     for shards in [1, 2, 3] {
         let mut opened = Vec::new();
@@ -71,7 +71,7 @@ fn every_led_partition_is_opened_by_exactly_one_shard() {
 }
 
 #[test]
-fn partitions_that_another_broker_leads_are_not_opened() {
+fn partitions_of_which_it_is_no_replica_are_not_opened() {
     let image = image(&[topic(1, "a", &[HERE, ELSEWHERE, HERE])]);
     let changes = owner(0, 1).changes(&empty(), &image);
     assert_eq!(folders(&changes.opened), ["a-0", "a-2"]);

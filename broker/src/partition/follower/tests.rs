@@ -1,1 +1,248 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_protocol::record::BatchView;
+
+use super::*;
+use crate::partition::Reached;
+use crate::partition::append_rules::tests::batch;
+
+const EPOCH: LeaderEpoch = LeaderEpoch::new(9);
+
+/// A log that exists only as its epochs and marks.
+struct Log {
+    epochs: Vec<(LeaderEpoch, Offset)>,
+    start: i64,
+    end: i64,
+    high_watermark: i64,
+    dropped_tombstones_end: i64,
+}
+
+impl Log {
+    fn new(epochs: &[(i32, i64)], end: i64) -> Self {
+        let entry = |&(epoch, first)| (LeaderEpoch::new(epoch), Offset::new(first));
+        Self {
+            epochs: epochs.iter().map(entry).collect(),
+            start: 0,
+            end,
+            high_watermark: 0,
+            dropped_tombstones_end: 0,
+        }
+    }
+
+    fn epochs(&self) -> LeaderEpochs<'_> {
+        LeaderEpochs {
+            written: &self.epochs,
+            current: EPOCH,
+            log_start: Offset::new(self.start),
+            log_end: Offset::new(self.end),
+        }
+    }
+
+    fn position(&self) -> Position {
+        let end = Offset::new(self.end);
+        Position {
+            reached: Reached {
+                leader_epoch: EPOCH,
+                log_start_offset: Offset::new(self.start),
+                log_end_offset: end,
+                durable_end_offset: end,
+                flushed_end_offset: end,
+            },
+            last_epoch: self.epochs().of_the_last_record(),
+            dropped_tombstones_end: Offset::new(self.dropped_tombstones_end),
+        }
+    }
+
+    fn verdict_on(&self, follower: &Log) -> Verdict {
+        let dropped = Offset::new(self.dropped_tombstones_end);
+        Verdict {
+            leader_epoch: EPOCH,
+            asked_end_offset: Offset::new(follower.end),
+            log_start_offset: Offset::new(self.start),
+            finding: compare(&follower.position(), self.epochs(), dropped).unwrap(),
+        }
+    }
+
+    /// All that is done to this log until it agrees with the leader's, or is set aside.
+    fn mend(mut self, leader: &Log, is_recovering: bool) -> Vec<Mending> {
+        let (mut follower, mut done) = (follower(is_recovering), Vec::new());
+        while done.len() < 10 {
+            let high_watermark = Offset::new(self.high_watermark.min(self.end));
+            let verdict = leader.verdict_on(&self);
+            let mending = follower
+                .obey(&verdict, self.epochs(), high_watermark)
+                .unwrap();
+            match mending {
+                Mending::Nothing => break,
+                Mending::CutTo(end) => {
+                    self.end = end.get();
+                    self.epochs.retain(|(_, first)| *first < end);
+                }
+                Mending::StartAnewAt(start) => {
+                    self = Log {
+                        start: start.get(),
+                        ..Log::new(&[], start.get())
+                    }
+                }
+                Mending::SetAside(_) => return [done, vec![mending]].concat(),
+            }
+            done.push(mending);
+        }
+        done
+    }
+}
+
+fn follower(is_recovering: bool) -> Follower {
+    Follower::new(&Assignment {
+        is_recovering,
+        ..Assignment::alone(EPOCH)
+    })
+}
+
+fn cut_to(end: i64) -> Mending {
+    Mending::CutTo(Offset::new(end))
+}
+
+fn anew_at(start: i64) -> Mending {
+    Mending::StartAnewAt(Offset::new(start))
+}
+
+#[test]
+fn a_beginning_of_the_leaders_log_stays_whatever_its_high_watermark() {
+    let leader = Log::new(&[(1, 0), (4, 50), (9, 80)], 80);
+    for log in [
+        Log::new(&[], 0),
+        Log::new(&[(1, 0)], 50),
+        Log::new(&[(1, 0), (4, 50)], 80),
+        // It has led, and written nothing.
+        Log::new(&[(1, 0), (3, 30)], 30),
+    ] {
+        assert_eq!(log.mend(&leader, false), []);
+    }
+    assert_eq!(Log::new(&[(1, 0)], 60).mend(&leader, false), [cut_to(50)]);
+}
+
+/// Two brokers led in turns, and neither copied from the other (KAFKA-6361).
+#[test]
+fn three_leaders_in_three_epochs() {
+    let leader = Log::new(&[(1, 0), (3, 20), (5, 40)], 60);
+    let log = Log::new(&[(1, 0), (2, 10), (4, 30)], 50);
+    assert_eq!(log.mend(&leader, false), [cut_to(30), cut_to(10)]);
+}
+
+#[test]
+fn an_unknown_old_epoch_ends_where_the_first_known_one_begins() {
+    let leader = Log::new(&[(4, 50)], 80);
+    assert_eq!(Log::new(&[(2, 0)], 60).mend(&leader, false), [cut_to(50)]);
+    assert_eq!(Log::new(&[], 60).mend(&leader, false), [cut_to(50)]);
+}
+
+#[test]
+fn committed_records_are_given_up_only_in_a_recovery() {
+    let log = || Log {
+        high_watermark: 40,
+        ..Log::new(&[(1, 0)], 50)
+    };
+    let short = Log::new(&[(1, 0), (9, 30)], 35);
+    assert_eq!(
+        log().mend(&short, false),
+        [Mending::SetAside(Offset::new(30))]
+    );
+    assert_eq!(log().mend(&short, true), [cut_to(30)]);
+    let wiped = Log::new(&[(9, 0)], 0);
+    assert_eq!(log().mend(&wiped, false), [Mending::SetAside(Offset::ZERO)]);
+    assert_eq!(log().mend(&wiped, true), [anew_at(0)]);
+}
+
+#[test]
+fn a_log_that_ends_before_the_leaders_start_is_copied_anew() {
+    let leader = Log {
+        start: 60,
+        ..Log::new(&[(1, 0), (4, 50)], 80)
+    };
+    for log in [
+        Log::new(&[], 0),
+        Log::new(&[(1, 0)], 40),
+        Log::new(&[(1, 0)], 70),
+    ] {
+        assert_eq!(log.mend(&leader, false), [anew_at(60)]);
+    }
+}
+
+#[test]
+fn a_log_that_has_missed_tombstones_is_copied_anew_but_once() {
+    let leader = Log {
+        dropped_tombstones_end: 70,
+        ..Log::new(&[(1, 0)], 80)
+    };
+    let log = |end, dropped_tombstones_end| Log {
+        high_watermark: end,
+        dropped_tombstones_end,
+        ..Log::new(&[(1, 0)], end)
+    };
+    assert_eq!(log(69, 0).mend(&leader, false), [anew_at(0)]);
+    assert_eq!(log(70, 0).mend(&leader, false), []);
+    assert_eq!(
+        log(30, 70).mend(&leader, false),
+        [],
+        "its copy was interrupted"
+    );
+}
+
+#[test]
+fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
+    let share = |from, base_offset: i64, epoch: i32| {
+        let mut bytes = batch();
+        bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
+        bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
+        assert_eq!(
+            BatchView::parse(&bytes).unwrap().0.base_offset().get(),
+            base_offset
+        );
+        Share {
+            leader_epoch: EPOCH,
+            from: Offset::new(from),
+            batches: bytes.into(),
+            high_watermark: Offset::new(70),
+            log_start_offset: Offset::new(61),
+            dropped_tombstones_end: Offset::ZERO,
+        }
+    };
+    let log = Log {
+        start: 61,
+        ..Log::new(&[], 61)
+    };
+    let check =
+        |follower: &Follower, share| follower.check(&share, log.epochs()).map_err(|it| it.code);
+    let mut follower = follower(false);
+    assert_eq!(
+        check(&follower, share(61, 61, 4)),
+        Err(ErrorCode::OffsetOutOfRange)
+    );
+    let leader = Log {
+        start: 61,
+        ..Log::new(&[(4, 50)], 80)
+    };
+    let verdict = leader.verdict_on(&log);
+    assert_eq!(
+        follower.obey(&verdict, log.epochs(), Offset::new(61)),
+        Ok(Mending::Nothing)
+    );
+    assert_eq!(check(&follower, share(61, 61, 4)), Ok(None));
+    assert_eq!(check(&follower, share(61, 65, 4)), Ok(None), "a gap");
+    assert_eq!(
+        check(&follower, share(61, 60, 4)),
+        Ok(Some(Offset::new(60)))
+    );
+    assert_eq!(
+        check(&follower, share(65, 65, 4)),
+        Err(ErrorCode::OffsetOutOfRange),
+        "one was lost"
+    );
+    assert_eq!(
+        check(&follower, share(61, 61, 10)),
+        Err(ErrorCode::CorruptMessage)
+    );
+    let torn = share(61, 61, 4).map(|bytes: bytes::Bytes| bytes.slice(..70));
+    assert_eq!(check(&follower, torn), Err(ErrorCode::CorruptMessage));
+}

@@ -1,1 +1,264 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use super::*;
+use crate::partition::Leader;
+use crate::runtime::now;
+
+const ALL: [BrokerId; 3] = [BrokerId::new(1), BrokerId::new(2), BrokerId::new(3)];
+const SECOND: BrokerId = ALL[1];
+const THIRD: BrokerId = ALL[2];
+const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
+const BROKER_EPOCH: i64 = 77;
+const LAG_MAX: Duration = Duration::from_millis(1000);
+
+/// Broker 1 has led since offset 100.
+struct Bench {
+    in_sync: InSync,
+    leader: LeaderMarks,
+    partition_epoch: i32,
+    minimum: usize,
+    clock: Instant,
+    is_live: bool,
+}
+
+impl Bench {
+    fn new(members: usize, minimum: usize) -> Self {
+        let mut bench = Self {
+            in_sync: InSync::default(),
+            leader: LeaderMarks {
+                log_start: Offset::ZERO,
+                epoch_start: Offset::new(100),
+                high_watermark: Offset::new(90),
+                log_end: Offset::new(100),
+            },
+            partition_epoch: 0,
+            minimum,
+            clock: now(),
+            is_live: true,
+        };
+        bench.commit(members);
+        bench
+    }
+
+    /// The controller says that the first so many are in sync.
+    fn commit(&mut self, members: usize) {
+        self.partition_epoch += 1;
+        let assignment = Assignment {
+            broker: ALL[0],
+            leader: Leader::This,
+            leader_epoch: EPOCH,
+            partition_epoch: self.partition_epoch,
+            replicas: &ALL,
+            in_sync_replicas: &ALL[..members],
+            is_recovering: false,
+        };
+        self.in_sync.update(&assignment, self.minimum);
+    }
+
+    fn agree(&mut self, follower: BrokerId, end: i64) {
+        let agreed = Agreed {
+            broker_epoch: BROKER_EPOCH,
+            reached: durable_to(end),
+            dropped_tombstones_end: Offset::ZERO,
+        };
+        assert!(self.in_sync.compared(follower, Some(agreed)));
+    }
+
+    fn reach(&mut self, follower: BrokerId, reached: Reached) -> bool {
+        self.in_sync
+            .reached(follower, reached, self.leader.log_end, self.clock)
+    }
+
+    /// Time passes, the log grows to `log_end`, and the leader looks: who is to join, and who to leave.
+    fn review(&mut self, milliseconds: u64, log_end: i64) -> (Vec<BrokerId>, Vec<BrokerId>) {
+        self.clock = self.clock + Duration::from_millis(milliseconds);
+        self.leader.log_end = Offset::new(log_end);
+        let is_live = |_, epoch| self.is_live && epoch == BROKER_EPOCH;
+        let change = self
+            .in_sync
+            .review(self.leader, self.clock, LAG_MAX, is_live);
+        change.map_or_else(Default::default, |it| {
+            (
+                it.joining.iter().map(|(broker, _)| *broker).collect(),
+                it.leaving.clone(),
+            )
+        })
+    }
+
+    fn limit(&self) -> i64 {
+        self.in_sync.ends().durable.get()
+    }
+}
+
+fn durable_to(end: i64) -> Reached {
+    Reached {
+        leader_epoch: EPOCH,
+        log_start_offset: Offset::ZERO,
+        log_end_offset: Offset::new(end),
+        durable_end_offset: Offset::new(end),
+        flushed_end_offset: Offset::new(end),
+    }
+}
+
+#[test]
+fn the_slowest_member_sets_the_mark_with_what_is_durable() {
+    let mut bench = Bench::new(3, 2);
+    bench.agree(SECOND, 100);
+    assert_eq!(bench.limit(), 0, "the third has not said a word");
+    bench.agree(THIRD, 95);
+    assert_eq!(bench.limit(), 95);
+    let unflushed = Reached {
+        log_end_offset: Offset::new(100),
+        ..durable_to(97)
+    };
+    assert!(bench.reach(THIRD, unflushed));
+    assert_eq!(bench.limit(), 97);
+}
+
+#[test]
+fn a_diverged_follower_acknowledges_nothing() {
+    let mut bench = Bench::new(2, 1);
+    assert!(!bench.reach(SECOND, durable_to(100)));
+    bench.agree(SECOND, 95);
+    bench.in_sync.compared(SECOND, None);
+    assert!(!bench.reach(SECOND, durable_to(100)));
+    assert_eq!(bench.limit(), 0);
+    assert!(
+        !bench.in_sync.compared(BrokerId::new(9), None),
+        "it has no replica"
+    );
+}
+
+#[test]
+fn the_mark_stands_still_below_the_minimum_which_is_at_most_all() {
+    let mut bench = Bench::new(1, 2);
+    assert_eq!((bench.limit(), bench.in_sync.shortage()), (0, Some((1, 2))));
+    bench.agree(SECOND, 100);
+    bench.commit(2);
+    assert_eq!((bench.limit(), bench.in_sync.shortage()), (100, None));
+    assert_eq!(Bench::new(3, 7).in_sync.shortage(), None);
+}
+
+#[test]
+fn a_shrink_is_awaited() {
+    let mut bench = Bench::new(2, 1);
+    bench.agree(SECOND, 100);
+    assert_eq!(
+        bench.review(60_000, 100),
+        (vec![], vec![]),
+        "an idle follower is not late"
+    );
+    assert_eq!(
+        bench.review(60_000, 110),
+        (vec![], vec![]),
+        "its time begins now"
+    );
+    assert_eq!(bench.review(1000, 120), (vec![], vec![]));
+    assert_eq!(bench.review(1, 120), (vec![], vec![SECOND]));
+    assert_eq!(
+        bench.limit(),
+        100,
+        "it counts until the controller has removed it"
+    );
+    assert_eq!(
+        bench.review(1, 120),
+        (vec![], vec![SECOND]),
+        "asked for until answered"
+    );
+    bench.commit(1);
+    assert_eq!(bench.limit(), i64::MAX);
+    assert_eq!(bench.review(1, 120), (vec![], vec![]));
+}
+
+#[test]
+fn a_follower_that_is_always_one_round_behind_stays() {
+    let mut bench = Bench::new(2, 1);
+    bench.agree(SECOND, 100);
+    for end in (110..200).step_by(10) {
+        assert_eq!(bench.review(900, end), (vec![], vec![]));
+        bench.reach(SECOND, durable_to(end - 10));
+    }
+}
+
+#[test]
+fn a_follower_joins_under_load_because_it_holds_the_mark_back() {
+    let mut bench = Bench::new(1, 1);
+    bench.agree(SECOND, 20);
+    bench.review(10, 200);
+    assert_eq!(bench.limit(), i64::MAX, "far behind, it holds nobody up");
+    bench.leader.high_watermark = Offset::new(300);
+    bench.review(10, 300);
+    bench.reach(SECOND, durable_to(200));
+    assert_eq!(
+        bench.review(10, 400),
+        (vec![], vec![]),
+        "it lacks what is committed"
+    );
+    assert_eq!(bench.limit(), 200);
+    bench.reach(SECOND, durable_to(300));
+    assert_eq!(bench.review(10, 500), (vec![SECOND], vec![]));
+    assert_eq!(bench.review(5000, 600), (vec![SECOND], vec![]));
+    assert_eq!(bench.limit(), 300, "the controller may have taken it in");
+}
+
+#[test]
+fn a_joiner_that_stalls_or_is_refused_lets_the_mark_go() {
+    let mut bench = Bench::new(1, 1);
+    bench.agree(SECOND, 100);
+    assert_eq!(bench.review(1, 100).0, [SECOND]);
+    let change = bench.in_sync.proposed.clone().unwrap();
+    assert_eq!(change.joining, [(SECOND, BROKER_EPOCH)]);
+    bench.in_sync.refused(&change);
+    bench.leader.high_watermark = Offset::new(110);
+    assert_eq!((bench.review(1, 110).0, bench.limit()), (vec![], 100));
+    assert_eq!(
+        (bench.review(1001, 110).0, bench.limit()),
+        (vec![], i64::MAX)
+    );
+}
+
+/// The high watermark of a leader below the minimum may be old: meeting it shows nothing (KAFKA-19996).
+#[test]
+fn joining_below_the_minimum() {
+    let mut bench = Bench::new(1, 2);
+    bench.agree(SECOND, 95);
+    assert_eq!(bench.review(1, 500).0, []);
+    bench.reach(SECOND, durable_to(100));
+    assert_eq!(bench.review(1, 500).0, []);
+    bench.reach(SECOND, durable_to(500));
+    assert_eq!(bench.review(1, 500).0, [SECOND]);
+}
+
+#[test]
+fn a_fenced_broker_does_not_join() {
+    let mut bench = Bench::new(1, 1);
+    bench.agree(SECOND, 100);
+    bench.is_live = false;
+    assert_eq!((bench.review(1, 100).0, bench.limit()), (vec![], i64::MAX));
+}
+
+#[test]
+fn the_log_start_moves_on_the_followers_first() {
+    let mut bench = Bench::new(2, 1);
+    bench.agree(SECOND, 100);
+    bench.agree(THIRD, 100);
+    assert!(bench.in_sync.ask_for_log_start(Offset::new(50)));
+    assert_eq!(
+        bench.in_sync.log_start_for_followers(Offset::ZERO).get(),
+        50
+    );
+    assert_eq!(bench.in_sync.confirmed_log_start().get(), 0);
+    let deleted = Reached {
+        log_start_offset: Offset::new(50),
+        ..durable_to(100)
+    };
+    bench.reach(SECOND, deleted);
+    assert_eq!(bench.in_sync.confirmed_log_start().get(), 50);
+    assert_eq!(
+        bench.review(1, 100).0,
+        [],
+        "as a leader it would bring records back"
+    );
+    bench.reach(THIRD, deleted);
+    assert_eq!(bench.review(1, 100).0, [THIRD]);
+}

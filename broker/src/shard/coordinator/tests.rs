@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod roles;
 mod transactions;
 mod waiting_heartbeats;
 mod waiting_members;

@@ -4,6 +4,7 @@
 
 mod across_brokers;
 mod hanging;
+mod roles;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

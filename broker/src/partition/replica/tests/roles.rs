@@ -1,1 +1,245 @@
+//! A replica that is one of two, and changes of role.
 
+use corelog_protocol::{BrokerId, RouteHint, ShardId};
+
+use super::produces::retry_of;
+use super::*;
+use crate::partition::in_sync::Agreed;
+use crate::partition::replica::produces::{MAX_UNREPLICATED_APPENDS, MAX_UNREPLICATED_BYTES};
+use crate::partition::{Leader, Reached};
+
+const BOTH: [BrokerId; 2] = [BrokerId::new(1), BrokerId::new(2)];
+const OTHER: RouteHint = RouteHint {
+    broker: BOTH[1],
+    shard: ShardId::new(3),
+};
+const DONE: ErrorCode = ErrorCode::None;
+
+fn of_two(leader: Leader, epoch: i32) -> Assignment<'static> {
+    Assignment {
+        broker: BOTH[0],
+        leader,
+        replicas: &BOTH,
+        in_sync_replicas: &BOTH,
+        ..Assignment::alone(LeaderEpoch::new(epoch))
+    }
+}
+
+impl Bench {
+    /// A leader whose follower has all 100 records.
+    fn replicated() -> Self {
+        let mut bench = Self::open(&of_two(Leader::This, 5), Durability::Sync, 90);
+        bench.follower_has(100);
+        bench
+    }
+
+    fn follower_has(&mut self, end: i64) -> Answers<u32, u32> {
+        let end = Offset::new(end);
+        let agreed = Agreed {
+            broker_epoch: 1,
+            reached: Reached {
+                leader_epoch: self.replica.leader_epoch(),
+                log_start_offset: Offset::new(10),
+                log_end_offset: end,
+                durable_end_offset: end,
+                flushed_end_offset: end,
+            },
+            dropped_tombstones_end: Offset::ZERO,
+        };
+        self.replica
+            .in_sync_mut()
+            .unwrap()
+            .compared(OTHER.broker, Some(agreed));
+        self.advance()
+    }
+
+    fn high_watermark(&self) -> i64 {
+        self.replica.marks().high_watermark.get()
+    }
+
+    fn wait_at(&mut self, offset: i64, who: u32) {
+        let Ok(ReadDecision::Read { more, .. }) = self.read(offset) else {
+            panic!("offset {offset} can be waited at");
+        };
+        self.replica
+            .wait_for(more.bytes(1), self.after(500), who)
+            .unwrap();
+    }
+}
+
+#[test]
+fn only_the_only_replica_has_all_committed_that_it_opens() {
+    let leaderless = Assignment {
+        leader: Leader::Nobody,
+        ..Assignment::alone(EPOCH)
+    };
+    assert_eq!(
+        Bench::open(&leaderless, Durability::Sync, 40).high_watermark(),
+        100
+    );
+    for leader in [Leader::This, Leader::Other(OTHER), Leader::Nobody] {
+        let opened =
+            |kept| Bench::open(&of_two(leader, 5), Durability::Sync, kept).high_watermark();
+        assert_eq!([opened(0), opened(40), opened(140)], [10, 40, 100]);
+    }
+}
+
+#[test]
+fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
+    let mut bench = Bench::replicated();
+    bench.append(1, 5, Acks::All);
+    bench.append(2, 5, Acks::Leader);
+    assert_eq!(answered(&bench.synced_to(110)), [(2, DONE)]);
+    let (mut answers, deadline) = (Answers::default(), bench.after(1000));
+    bench.replica.retried(
+        retry_of(100, 104, 110, Acks::All, deadline),
+        11,
+        &mut answers,
+    );
+    bench.replica.retried(
+        retry_of(105, 109, 110, Acks::Leader, deadline),
+        12,
+        &mut answers,
+    );
+    assert_eq!(
+        (answered(&answers), bench.readable_end()),
+        (vec![(12, DONE)], 100)
+    );
+    assert_eq!(answered(&bench.follower_has(105)), [(1, DONE), (11, DONE)]);
+    bench.append(3, 5, Acks::All);
+    assert_eq!(
+        answered(&bench.follower_has(115)),
+        [],
+        "the follower was faster"
+    );
+    assert_eq!(answered(&bench.synced_to(115)), [(3, DONE)]);
+}
+
+#[test]
+fn below_the_minimum_only_acks_all_is_refused() {
+    let mut bench = Bench::replicated();
+    bench.replica.configure(ReplicaConfig {
+        min_in_sync: 2,
+        ..config(Durability::Sync)
+    });
+    bench.assign(&Assignment {
+        in_sync_replicas: &BOTH[..1],
+        partition_epoch: 1,
+        ..of_two(Leader::This, 5)
+    });
+    let check = |acks| {
+        bench
+            .replica
+            .check_append(None, Writer::Client, acks, &batch(), NOW)
+    };
+    assert_eq!(
+        check(Acks::All).unwrap_err().code,
+        ErrorCode::NotEnoughReplicas
+    );
+    assert!(check(Acks::Leader).is_ok());
+    bench.append(1, 5, Acks::Leader);
+    assert_eq!(
+        (answered(&bench.synced_to(105)), bench.high_watermark()),
+        (vec![(1, DONE)], 100)
+    );
+}
+
+#[test]
+fn a_change_of_role_first_refuses_all_who_wait() {
+    // Also from leading to leading: others may have led in between.
+    for (leader, hint) in [
+        (Leader::Other(OTHER), Some(OTHER)),
+        (Leader::Nobody, None),
+        (Leader::This, None),
+    ] {
+        let mut bench = Bench::replicated();
+        bench.append(1, 5, Acks::All);
+        let retry = retry_of(100, 104, 100, Acks::All, bench.after(1000));
+        bench.replica.retried(retry, 2, &mut Answers::default());
+        bench.wait_at(100, 7);
+        let tenure = bench.replica.tenure();
+        let answers = bench.assign(&of_two(leader, 8));
+        assert_eq!(
+            answered(&answers),
+            [1, 2].map(|who| (who, ErrorCode::NotLeaderOrFollower))
+        );
+        assert_eq!(
+            (answers.produces[0].1.hint, answers.fetches),
+            (hint, vec![7])
+        );
+        assert!(bench.replica.check_tenure(tenure).is_err());
+        assert_eq!(bench.read(50).is_ok(), leader == Leader::This);
+    }
+}
+
+#[test]
+fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
+    let mut bench = Bench::new(Durability::Sync);
+    bench.append(1, 5, Acks::All);
+    assert_eq!(
+        answered(&bench.assign(&Assignment::alone(LeaderEpoch::new(6)))),
+        []
+    );
+    assert_eq!(answered(&bench.synced_to(105)), [(1, DONE)]);
+}
+
+#[test]
+fn a_new_leader_tells_no_end_before_it_knows_what_is_committed() {
+    let mut bench = Bench::open(&of_two(Leader::This, 5), Durability::Sync, 90);
+    let unknown = bench.replica.check_end_is_known().unwrap_err();
+    assert_eq!(unknown.code, ErrorCode::OffsetNotAvailable);
+    assert_eq!(
+        bench
+            .replica
+            .check_deletion(None, DeleteUntil::HighWatermark),
+        Err(unknown)
+    );
+    bench.wait_at(90, 7);
+    let mut answers = Answers::default();
+    bench
+        .replica
+        .marker_not_needed(bench.after(1000), 1, &mut answers);
+    assert_eq!(
+        answered(&answers),
+        [],
+        "the marker that it repeats may be here alone"
+    );
+    let answers = bench.follower_has(100);
+    assert_eq!(
+        (answered(&answers), answers.fetches),
+        (vec![(1, DONE)], vec![7])
+    );
+    assert_eq!(bench.replica.check_end_is_known(), Ok(()));
+}
+
+#[test]
+fn a_transaction_is_stable_when_its_marker_is_committed() {
+    let mut bench = Bench::replicated();
+    let stable = |bench: &Bench| bench.replica.marks().last_stable_offset.get();
+    bench.append(1, 5, Acks::All);
+    bench.first_unstable = Some(100);
+    bench.synced_to(105);
+    bench.follower_has(105);
+    bench.append(2, 1, Acks::All);
+    bench.first_unstable = None;
+    bench.synced_to(106);
+    assert_eq!((stable(&bench), bench.high_watermark()), (100, 105));
+    bench.follower_has(106);
+    assert_eq!(stable(&bench), 106);
+}
+
+#[test]
+fn only_so_much_waits_for_followers() {
+    let one_large = (1, MAX_UNREPLICATED_BYTES.div_ceil(100) as i64);
+    for (appends, records) in [(MAX_UNREPLICATED_APPENDS, 1), one_large] {
+        let mut bench = Bench::replicated();
+        for _ in 0..appends {
+            assert!(!bench.replica.waits_for_followers());
+            bench.append(1, records, Acks::None);
+        }
+        bench.synced_to(bench.log_end);
+        assert!(bench.replica.waits_for_followers());
+        bench.follower_has(100 + records);
+        assert!(!bench.replica.waits_for_followers());
+    }
+}

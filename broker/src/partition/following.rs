@@ -1,0 +1,171 @@
+//! The follower's end: its steps go through the mailbox to the partition's task, which carries out what
+//! [`follower`](super::follower) decides.
+
+use corelog_protocol::{ErrorCode, Offset};
+
+use super::appending::refuse_append;
+use super::canary::{Canary, is_planted};
+use super::delete_records::refuse_rearrangement;
+use super::follower::{Follower, Mending};
+use super::leader_epochs::LeaderEpochs;
+use super::mailbox::QueuedStep;
+use super::replica::Tenure;
+use super::replication::{Position, Reached, Share, Step, Verdict};
+use super::request::Refusal;
+use super::{Partition, Shared, log_marks, stopping};
+use crate::runtime::oneshot;
+
+impl Partition {
+    /// Puts a follower's step in line; its place is settled when this returns. The answer says where the log
+    /// stands behind it: a share is in the log then, and not durable yet.
+    pub fn follow(&self, step: Step) -> impl Future<Output = Result<Position, Refusal>> + use<> {
+        let shared = &self.shared;
+        let (reply, answer) = oneshot::channel();
+        let taken = if shared.closing.get() {
+            Err(stopping())
+        } else if shared.mailbox.push_step(QueuedStep { step, reply }) {
+            shared.waker.wake();
+            Ok(())
+        } else {
+            Err(Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "as many steps wait as partition.mailbox.commands allows: begin again",
+            ))
+        };
+        async move {
+            taken?;
+            answer.await.unwrap_or_else(|_| Err(stopping()))
+        }
+    }
+
+    /// What a follower has to tell its leader; nothing before their logs agree.
+    pub fn reached(&self) -> Option<Reached> {
+        let shared = &self.shared;
+        let agrees = shared.replica.borrow_mut().follower().ok()?.agrees();
+        agrees.then(|| shared.position().reached)
+    }
+}
+
+pub(super) async fn take_step(shared: &Shared, QueuedStep { step, reply }: QueuedStep) {
+    let tenure = shared.replica.borrow().tenure();
+    let taken = shared.take(step, tenure).await;
+    shared.advance();
+    let still_follows = shared.replica.borrow().check_tenure(tenure);
+    let _ = reply.send(taken.and(still_follows).map(|()| shared.position()));
+}
+
+impl Shared {
+    async fn take(&self, step: Step, tenure: Tenure) -> Result<(), Refusal> {
+        let leader_epoch = match &step {
+            Step::Begin(leader_epoch) => *leader_epoch,
+            Step::Obey(verdict) => verdict.leader_epoch,
+            Step::Take(share) => share.leader_epoch,
+        };
+        self.replica
+            .borrow()
+            .check_leader_epoch(Some(leader_epoch))?;
+        match step {
+            Step::Begin(_) => {
+                self.as_follower(|follower, _| {
+                    follower.begin();
+                    Ok(())
+                })?;
+                if is_planted(Canary::TruncationByHighWatermark) {
+                    return self.mend(Mending::CutTo(self.high_watermark())).await;
+                }
+                Ok(())
+            }
+            Step::Obey(verdict) => self.obey(&verdict).await,
+            Step::Take(share) => self.take_share(&share, tenure).await,
+        }
+    }
+
+    async fn obey(&self, verdict: &Verdict) -> Result<(), Refusal> {
+        let high_watermark = self.high_watermark();
+        let mending =
+            self.as_follower(|follower, log| follower.obey(verdict, log, high_watermark))?;
+        self.mend(mending).await
+    }
+
+    async fn mend(&self, mending: Mending) -> Result<(), Refusal> {
+        let (partition, log_end) = (self.log.id(), self.log.log_end_offset());
+        let mended = match mending {
+            Mending::Nothing => Ok(()),
+            Mending::CutTo(end) => {
+                tracing::info!(%partition, "the log is cut from {log_end} to {end}: its leader has other records");
+                self.log.truncate(end).await.map(drop)
+            }
+            Mending::StartAnewAt(start) => {
+                tracing::info!(%partition, "the log, which ended at {log_end}, is copied anew from {start}");
+                self.log.start_anew_at(start).await
+            }
+            Mending::SetAside(kept) => return Err(self.set_aside(kept)),
+        };
+        self.advance();
+        mended.map_err(|error| refuse_rearrangement(&error))
+    }
+
+    fn set_aside(&self, kept: Offset) -> Refusal {
+        let reason = format!(
+            "this replica holds committed records from offset {kept} to {} that its leader lacks. It \
+             keeps them, and neither follows nor leads: copy its folder before you remove it",
+            self.high_watermark()
+        );
+        tracing::error!(partition = %self.log.id(), "{reason}");
+        let refusal = Refusal::new(ErrorCode::KafkaStorageError, reason);
+        self.refuse_everything(refusal.clone());
+        refusal
+    }
+
+    async fn take_share(&self, share: &Share, tenure: Tenure) -> Result<(), Refusal> {
+        if let Some(start) = self.as_follower(|follower, log| follower.check(share, log))? {
+            self.mend(Mending::StartAnewAt(start)).await?;
+        }
+        self.log
+            .note_dropped_tombstones(share.dropped_tombstones_end);
+        if !share.batches.is_empty() {
+            self.appending.set(share.batches.len());
+            let appended = self.log.append_as_is(&share.batches).await;
+            appended.map_err(|error| refuse_append(&error))?;
+        }
+        self.replica.borrow().check_tenure(tenure)?;
+        self.replica.borrow_mut().follower()?.took(share);
+        self.advance();
+        let start = share.log_start_offset.min(share.high_watermark);
+        let start = start.min(self.log.log_end_offset());
+        if start > self.log.log_start_offset() {
+            // Only one that catches up waits here, for its own disk.
+            self.wait_until(tenure, || self.high_watermark() >= start)
+                .await?;
+            self.move_log_start(start).await?;
+        }
+        Ok(())
+    }
+
+    fn as_follower<T>(
+        &self,
+        decide: impl FnOnce(&mut Follower, LeaderEpochs<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        self.with_leader_epochs(|log| decide(self.replica.borrow_mut().follower()?, log))
+    }
+
+    fn high_watermark(&self) -> Offset {
+        self.replica.borrow().marks().high_watermark
+    }
+
+    fn position(&self) -> Position {
+        let marks = self.replica.borrow().marks();
+        let log = log_marks(&self.log, marks.durability);
+        Position {
+            reached: Reached {
+                leader_epoch: marks.leader_epoch,
+                log_start_offset: log.log_start_offset,
+                log_end_offset: log.log_end_offset,
+                durable_end_offset: log.durable_end_offset,
+                flushed_end_offset: log.flushed_end_offset,
+            },
+            last_epoch: self.with_leader_epochs(|epochs| epochs.of_the_last_record()),
+            dropped_tombstones_end: self.log.dropped_tombstones_end(),
+        }
+    }
+}

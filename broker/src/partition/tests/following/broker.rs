@@ -1,0 +1,185 @@
+//! One life of a broker: it recovers its log, registers, and does for the partition what a shard does.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, ShardId};
+use futures_util::future::join4;
+
+use super::controller::Metadata;
+use super::stream::{self, Wire};
+use super::{Cluster, draw, one_in, pick, wait_up_to};
+use crate::log::{
+    CompactionOptions, JournalOptions, KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog,
+    recover,
+};
+use crate::partition::tests::ID;
+use crate::partition::{Partition, Questions};
+use crate::runtime::{BufferPool, Storage, queue, sleep, spawn};
+
+const FOLDER: &str = "topic-0";
+/// So long a follower may take to meet the log end.
+const LAG_MAX: Duration = Duration::from_millis(40);
+
+pub(super) struct Life {
+    pub(super) id: BrokerId,
+    pub(super) broker_epoch: i64,
+    pub(super) partition: Partition,
+    pub(super) log: Rc<PartitionLog>,
+    pub(super) questions: Rc<Questions>,
+    /// What it has heard of the controller.
+    pub(super) metadata: RefCell<Metadata>,
+    /// Followers dial here.
+    pub(super) door: queue::Sender<Wire>,
+    /// It may yet delete or compact something.
+    pub(super) keeps_house: Cell<bool>,
+    shard_log: ShardLog,
+}
+
+/// Runs until the machine ends it.
+pub(super) async fn live(cluster: Rc<Cluster>, id: BrokerId) {
+    let (shard_log, log) = match open(&cluster, id).await {
+        Ok(opened) => opened,
+        Err(error) => return cluster.fail(format!("broker {id} does not start: {error}")),
+    };
+    let metadata = cluster.metadata.borrow().clone();
+    let partition = Partition::open(
+        &metadata.assignment(id, None),
+        &cluster.plan.config,
+        Rc::clone(&log),
+        shard_log.clone(),
+        Rc::default(),
+        16,
+    );
+    let (door, mut dials) = queue::bounded(4);
+    let life = Rc::new(Life {
+        id,
+        broker_epoch: cluster.control(|it| it.register(id)),
+        partition,
+        log,
+        questions: Rc::default(),
+        metadata: RefCell::new(metadata),
+        door,
+        keeps_house: Cell::new(true),
+        shard_log,
+    });
+    cluster.broker(id).life.replace(Some(Rc::clone(&life)));
+    let (cluster, life) = (&cluster, &life);
+    let feed = async {
+        while let Some(wire) = dials.recv().await {
+            spawn(stream::feed(Rc::clone(cluster), Rc::clone(life), wire)).detach();
+        }
+    };
+    let enlist = async {
+        loop {
+            for question in life.questions.take().await {
+                question.answer(&Ok(()));
+            }
+        }
+    };
+    join4(
+        join4(
+            hear_controller(cluster, life),
+            review(cluster, life),
+            keep_house(cluster, life),
+            enlist,
+        ),
+        stream::follow(cluster, life),
+        feed,
+        cluster.watch(life),
+    )
+    .await;
+}
+
+async fn open(
+    cluster: &Cluster,
+    id: BrokerId,
+) -> Result<(ShardLog, Rc<PartitionLog>), Box<dyn std::error::Error>> {
+    let storage = Storage::simulated(cluster.broker(id).machine.disk());
+    let mut known = KnownTopics::default();
+    known.partitions.insert(ID, FOLDER.to_owned());
+    let recovered = recover(&storage, &known).await?;
+    if let Some(suspect) = recovered.suspects.first() {
+        return Err(format!("{suspect:?}").into());
+    }
+    let options = LogOptions {
+        journal: JournalOptions {
+            file_bytes: 1 << 20,
+            files: 2,
+            checkpoint_bytes: 1 << draw(14..18),
+            ..JournalOptions::default()
+        },
+        write_out_bytes: 8 << 10,
+        cache_bytes_per_partition: pick(&[0, 64 << 10]),
+        bypass_bytes: pick(&[8 << 10, 64 << 10]),
+        read_bytes: 16 << 10,
+        compaction: CompactionOptions {
+            map_bytes: 24 * 100,
+            io_bytes: 16 << 10,
+            ..CompactionOptions::default()
+        },
+        ..LogOptions::default()
+    };
+    let pool = BufferPool::new(8 << 20);
+    let shard_log = ShardLog::start(
+        storage,
+        pool,
+        options,
+        ShardId::new(0),
+        recovered.generation,
+    )
+    .await?;
+    let config = LogConfig::from(&cluster.plan.config);
+    let start = recovered.partitions.get(&ID).cloned();
+    let log = shard_log.open_partition(ID, FOLDER, config, start).await?;
+    Ok((shard_log, log))
+}
+
+/// Hears of changes late, and not of every one.
+async fn hear_controller(cluster: &Cluster, life: &Life) {
+    loop {
+        let changed = cluster.metadata_changed.notified();
+        let metadata = cluster.metadata.borrow().clone();
+        wait_up_to(if one_in(8) { 30 } else { 3 }).await;
+        if cluster.broker(life.id).is_deaf.get() {
+            continue;
+        }
+        let assignment = metadata.assignment(life.id, Some(life.broker_epoch));
+        life.partition.assign(&assignment, &cluster.plan.config);
+        life.metadata.replace(metadata);
+        changed.await;
+    }
+}
+
+/// Brings the leader's changes of the in-sync set to the controller, unless they are lost.
+async fn review(cluster: &Cluster, life: &Life) {
+    loop {
+        sleep(LAG_MAX / 5).await;
+        let is_live = |broker, epoch| life.metadata.borrow().is_live(broker, epoch);
+        let Some(change) = life.partition.review_in_sync(LAG_MAX, is_live) else {
+            continue;
+        };
+        wait_up_to(10).await;
+        let is_lost = cluster.broker(life.id).is_deaf.get() || one_in(4);
+        if !is_lost && !cluster.control(|it| it.change(&change)) {
+            life.partition.in_sync_change_refused(&change);
+        }
+    }
+}
+
+async fn keep_house(cluster: &Cluster, life: &Life) {
+    while !cluster.is_healing.get() {
+        wait_up_to(50).await;
+        if let Err(refusal) = life.partition.enforce_retention().await {
+            cluster.fail(format!("retention on broker {}: {refusal:?}", life.id));
+        }
+        if cluster.plan.compacts && !cluster.is_healing.get() {
+            let readable = |_| Some(life.partition.marks().last_stable_offset);
+            if let Err(error) = life.shard_log.compact_next(readable).await {
+                cluster.fail(format!("compaction on broker {}: {error}", life.id));
+            }
+        }
+    }
+    life.keeps_house.set(false);
+}

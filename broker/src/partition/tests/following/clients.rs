@@ -1,0 +1,220 @@
+//! Producers of every kind, and somebody who deletes records. They ask whom they take for the leader.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use corelog_protocol::record::{BatchBuilder, Header, ProducerStamp};
+use corelog_protocol::{
+    Acks, Compression, DeleteUntil, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
+    Timestamp, TransactionOutcome,
+};
+
+use super::broker::Life;
+use super::model::{Record, Seen};
+use super::{Cluster, draw, one_in, pick, wait_up_to};
+use crate::partition::tests::ID;
+use crate::partition::{
+    Batches, Claim, DeleteRecordsCommand, Identity, Marker, Origin, ProduceCommand, ProduceOutcome,
+    Protocol, Sender,
+};
+use crate::runtime::{now, unix_millis};
+
+/// Sends once and never again, at any acks.
+pub(super) async fn produce_plainly(cluster: &Cluster) {
+    while !cluster.is_healing.get() {
+        let records = cluster.make_up(Kind::Plain);
+        let acks = pick(&[Acks::None, Acks::Leader, Acks::Leader, Acks::All]);
+        let outcome = attempt(cluster, batch_of(&records, None), acks, false).await;
+        if let (Some(outcome), Acks::All) = (outcome, acks) {
+            cluster.answered(&records, &outcome);
+        }
+        wait_up_to(12).await;
+    }
+}
+
+pub(super) async fn produce_idempotently(cluster: &Cluster) {
+    let mut stamp = first_stamp(1, false);
+    while !cluster.is_healing.get() {
+        if !deliver(cluster, Kind::Idempotent, &mut stamp).await {
+            stamp = first_stamp(stamp.id.get() + 1, false);
+        }
+        wait_up_to(12).await;
+    }
+}
+
+/// Each transaction has a producer of its own, and is its own coordinator.
+pub(super) async fn produce_in_transactions(cluster: &Cluster) {
+    for id in (1000..).take_while(|_| !cluster.is_healing.get()) {
+        let outcome = pick(&[TransactionOutcome::Commit, TransactionOutcome::Abort]);
+        let mut stamp = first_stamp(id, true);
+        for _ in 0..draw(1..3) {
+            deliver(cluster, Kind::Transactional(outcome), &mut stamp).await;
+        }
+        let marker = Marker {
+            producer: Identity {
+                id: stamp.id,
+                epoch: stamp.epoch,
+            },
+            epoch_after: stamp.epoch,
+            outcome,
+            coordinator_epoch: None,
+        };
+        let end = move |life: Rc<Life>| life.partition.end_transaction(marker);
+        while ask(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed() {
+            wait_up_to(10).await;
+        }
+        wait_up_to(30).await;
+    }
+}
+
+pub(super) async fn delete_records(cluster: &Cluster) {
+    while cluster.plan.deletes && !cluster.is_healing.get() {
+        let delete = async |life: Rc<Life>| {
+            let end = life.partition.marks().high_watermark.get();
+            let below = Offset::new((end - draw(0..30) as i64).max(0));
+            let command = DeleteRecordsCommand {
+                topic_partition: ID,
+                leader_epoch: None,
+                until: DeleteUntil::Offset(below),
+                deadline: now() + Duration::from_millis(30),
+            };
+            let outcome = life.partition.delete_records(command).await;
+            outcome.result.ok().map(|()| below)
+        };
+        if let Some(below) = ask(cluster, delete).await.flatten() {
+            cluster.deleted(below);
+        }
+        wait_up_to(200).await;
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Plain,
+    Idempotent,
+    Transactional(TransactionOutcome),
+}
+
+/// Sends a batch until it is acknowledged. False if the leader has lost the one before, as it may after an
+/// unclean election.
+async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bool {
+    let records = cluster.make_up(kind);
+    let batch = batch_of(&records, Some(*stamp));
+    let mut has_timed_out = false;
+    while !cluster.has_failed() {
+        if let Some(outcome) = attempt(cluster, batch.clone(), Acks::All, stamp.transactional).await
+        {
+            cluster.answered(&records, &outcome);
+            match outcome.error_code() {
+                ErrorCode::None => break,
+                ErrorCode::OutOfOrderSequenceNumber if cluster.plan.is_unclean => return false,
+                ErrorCode::RequestTimedOut => has_timed_out = true,
+                ErrorCode::NotLeaderOrFollower | ErrorCode::NotEnoughReplicas => {}
+                _ => cluster.fail(format!("a producer was told {:?}", outcome.result)),
+            }
+        }
+        wait_up_to(10).await;
+    }
+    if has_timed_out {
+        cluster.saw(Seen::Retry);
+    }
+    stamp.base_sequence = stamp.base_sequence.advance(records.len() as i32);
+    true
+}
+
+async fn attempt(
+    cluster: &Cluster,
+    batches: Bytes,
+    acks: Acks,
+    is_transactional: bool,
+) -> Option<ProduceOutcome> {
+    let produce = move |life: Rc<Life>| {
+        let command = ProduceCommand {
+            topic_partition: ID,
+            leader_epoch: None,
+            acks,
+            batches: Batches::from(batches),
+            deadline: now() + Duration::from_millis(pick(&[10, 200])),
+        };
+        let sender = Sender {
+            transactional_id: "id".try_into().unwrap(),
+            protocol: Protocol::V1,
+            connected: now(),
+        };
+        let questions = Rc::clone(&life.questions);
+        let origin = match is_transactional {
+            true => Origin::Transaction(Box::new(Claim { sender, questions })),
+            false => Origin::Client,
+        };
+        life.partition.produce_batches(command, origin)
+    };
+    ask(cluster, produce).await
+}
+
+/// Has a broker do something: the leader, one that takes itself for it, or any. `None` if it is down, or goes down.
+async fn ask<F: Future<Output: 'static> + 'static>(
+    cluster: &Cluster,
+    request: impl FnOnce(Rc<Life>) -> F + 'static,
+) -> Option<F::Output> {
+    let (any, leader) = (cluster.any_broker(), cluster.metadata.borrow().leader);
+    let claims_to_lead = cluster
+        .life(any)
+        .is_some_and(|it| it.partition.leads_in().is_some());
+    let asked = leader
+        .filter(|_| !claims_to_lead && !one_in(20))
+        .unwrap_or(any);
+    let life = cluster.life(asked)?;
+    let machine = &cluster.broker(asked).machine;
+    machine.run(async move { request(life).await }).await
+}
+
+impl Cluster {
+    /// Records that nobody has sent yet. Few keys, so that compaction has work.
+    fn make_up(&self, kind: Kind) -> Vec<Record> {
+        let record = |_| {
+            let number = self.model.borrow_mut().next_number();
+            Record {
+                key: match kind {
+                    Kind::Transactional(_) => format!("transaction {number}"),
+                    _ => format!("key {}", draw(0..12)),
+                },
+                number,
+                is_tombstone: self.plan.compacts && kind == Kind::Plain && one_in(3),
+                is_idempotent: kind != Kind::Plain,
+                is_aborted: kind == Kind::Transactional(TransactionOutcome::Abort),
+            }
+        };
+        let records: Vec<Record> = (0..draw(1..4)).map(record).collect();
+        self.model.borrow_mut().sent(&records);
+        records
+    }
+}
+
+fn first_stamp(id: i64, transactional: bool) -> ProducerStamp {
+    ProducerStamp {
+        id: ProducerId::new(id),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Sequence::ZERO,
+        transactional,
+    }
+}
+
+/// A record's number is in a header, which a tombstone has too.
+fn batch_of(records: &[Record], stamp: Option<ProducerStamp>) -> Bytes {
+    let mut builder = BatchBuilder::new(Compression::None, 1024);
+    for record in records {
+        let value = vec![b'x'; if one_in(40) { 4000 } else { 30 }];
+        let value = (!record.is_tombstone).then_some(value.as_slice());
+        let number = record.number.to_le_bytes();
+        let headers = [Header {
+            key: "number",
+            value: Some(&number),
+        }];
+        let timestamp = Timestamp::new(unix_millis());
+        builder
+            .append(timestamp, Some(record.key.as_bytes()), value, &headers)
+            .unwrap();
+    }
+    builder.finish(stamp)
+}

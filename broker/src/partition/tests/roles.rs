@@ -1,0 +1,126 @@
+//! All who wait at a partition when its role changes.
+
+use corelog_protocol::{BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint};
+
+use super::*;
+use crate::partition::{Claim, DeleteRecordsCommand, Identity, Leader, Protocol, Sender};
+
+const OTHER: RouteHint = RouteHint {
+    broker: BrokerId::new(2),
+    shard: ShardId::new(1),
+};
+
+impl Rig {
+    fn assign(&self, leader: Leader, epoch: i32) {
+        let assignment = Assignment {
+            leader,
+            ..Assignment::alone(LeaderEpoch::new(epoch))
+        };
+        self.partition.assign(&assignment, &config("sync"));
+    }
+
+    fn epochs(&self) -> Vec<(i32, i64)> {
+        let plain = |(epoch, first): &(LeaderEpoch, Offset)| (epoch.get(), first.get());
+        self.partition
+            .shared
+            .log
+            .with_epochs(|epochs| epochs.iter().map(plain).collect())
+    }
+}
+
+#[test]
+fn a_demoted_leader_sends_everybody_to_the_next() {
+    simulate("sync", |rig| async move {
+        rig.partition.produce(produce(5)).await.result.unwrap();
+        // Its follower never says a word.
+        let both = [BrokerId::new(0), OTHER.broker];
+        let replicated = Assignment {
+            replicas: &both,
+            in_sync_replicas: &both,
+            ..Assignment::alone(LeaderEpoch::new(3))
+        };
+        rig.partition.assign(&replicated, &config("sync"));
+        let appended = rig.partition.produce(produce(1));
+        let fetch = rig.waiting_fetch(5, Duration::from_secs(60)).await;
+        let partition = Rc::clone(&rig.partition);
+        let deletion = spawn(async move {
+            let command = DeleteRecordsCommand {
+                topic_partition: ID,
+                leader_epoch: None,
+                until: DeleteUntil::HighWatermark,
+                deadline: now() + Duration::from_secs(60),
+            };
+            partition.delete_records(command).await
+        });
+        let partition = Rc::clone(&rig.partition);
+        let enlisting = spawn(async move {
+            let producer = Identity {
+                id: ProducerId::new(1),
+                epoch: ProducerEpoch::ZERO,
+            };
+            let sender = Sender {
+                transactional_id: "id".try_into().unwrap(),
+                protocol: Protocol::V2,
+                connected: now(),
+            };
+            partition
+                .enlist(
+                    producer,
+                    &Claim {
+                        sender,
+                        questions: Rc::default(),
+                    },
+                )
+                .await
+        });
+        sleep(Duration::from_secs(1)).await;
+        let in_line = rig.partition.produce(produce(1));
+
+        let began = now();
+        rig.assign(Leader::Other(OTHER), 4);
+        let late = rig.partition.produce(produce(1));
+        let outcomes = [
+            appended.await.map(drop),
+            in_line.await.map(drop),
+            late.await.map(drop),
+            fetch.await.map(drop),
+            deletion.await,
+            rig.partition.describe().map(drop),
+        ];
+        for outcome in outcomes {
+            assert_eq!(
+                (outcome.error_code(), outcome.hint),
+                (ErrorCode::NotLeaderOrFollower, Some(OTHER))
+            );
+        }
+        assert_eq!(
+            enlisting.await.unwrap_err().code,
+            ErrorCode::NotLeaderOrFollower
+        );
+        assert!(
+            began.elapsed() < Duration::from_millis(1),
+            "nobody has waited for a deadline"
+        );
+    });
+}
+
+/// The first append of a log waits for room on the disk. It lands when the leader has gone and come back.
+#[test]
+fn an_epoch_begins_behind_the_append_that_is_under_way() {
+    simulate("sync", |rig| async move {
+        rig.disk.stall();
+        let under_way = rig.partition.produce(produce(5));
+        sleep(Duration::from_millis(10)).await;
+        assert!(rig.partition.shared.is_writing.get());
+        rig.assign(Leader::Nobody, 4);
+        rig.assign(Leader::This, 5);
+        let next = rig.partition.produce(produce(1));
+        rig.disk.resume();
+        assert_eq!(under_way.await.error_code(), ErrorCode::NotLeaderOrFollower);
+        assert_eq!(next.await.result.unwrap().base_offset.get(), 5);
+        assert_eq!(
+            (rig.epochs(), rig.high_watermark()),
+            (vec![(3, 0), (5, 5)], 6)
+        );
+    });
+}

@@ -1,0 +1,169 @@
+//! A shard whose broker is fenced, comes back, or is one of two.
+
+use corelog_protocol::{BrokerId, RouteHint};
+
+use super::*;
+use crate::log::TopicPartition;
+use crate::metadata::{BrokerRegistration, Incarnation, MetadataRecord, PartitionChange, shard_of};
+use crate::runtime::{SimulatedDisk, spawn};
+
+const OTHER: BrokerId = BrokerId::new(2);
+const FIRST: TopicPartition = TopicPartition {
+    topic_id: OFFSETS,
+    partition: PartitionIndex::ZERO,
+};
+
+impl Broker {
+    /// The shard sees one image behind all these records.
+    async fn apply(&self, records: &[MetadataRecord]) {
+        let image = self.router().image().apply(records).unwrap();
+        self.shard.0.apply(Arc::new(image), None).await;
+    }
+
+    fn loads(&self) -> u64 {
+        self.router().metrics().group_loads.get()
+    }
+}
+
+fn changed(leader: Option<BrokerId>, replicas: &[BrokerId]) -> MetadataRecord {
+    let change = |index| PartitionChange {
+        partition: PartitionIndex::new(index),
+        leader: Some(leader),
+        replicas: Some(replicas.into()),
+        in_sync_replicas: Some(replicas.into()),
+    };
+    MetadataRecord::PartitionsChanged {
+        id: OFFSETS,
+        changes: (0..PARTITIONS).map(change).collect(),
+    }
+}
+
+fn other_registers() -> MetadataRecord {
+    MetadataRecord::BrokerRegistered(BrokerRegistration::new(OTHER, "other", 1, 7))
+}
+
+/// With offset 42 committed for group 0.
+fn simulate(test: impl AsyncFnOnce(Broker, SimulatedDisk)) {
+    let mut simulator = Simulator::new(1);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let broker = Broker::start(Storage::simulated(disk.clone()))
+            .await
+            .unwrap();
+        commit(&broker.router(), 0, 42).await.unwrap();
+        test(broker, disk).await;
+    });
+}
+
+#[test]
+fn a_fenced_broker_keeps_its_records_and_loads_them_anew() {
+    simulate(async |broker, _| {
+        let router = broker.router();
+        broker.apply(&[changed(None, &[BROKER])]).await;
+        assert_eq!(broker.shard.0.groups.present(), (0, 0));
+        assert_eq!(
+            committed(&router, 0).await.unwrap_err().code,
+            ErrorCode::CoordinatorNotAvailable
+        );
+        let refused = router.describe(FIRST).await;
+        assert_eq!(
+            (refused.error_code(), refused.hint),
+            (ErrorCode::NotLeaderOrFollower, None)
+        );
+        assert!(refused.result.unwrap_err().message.contains("no leader"));
+        broker.apply(&[changed(Some(BROKER), &[BROKER])]).await;
+        assert_eq!(committed(&router, 0).await, Ok(42));
+
+        // The image in which it was fenced is skipped.
+        sleep(Duration::from_secs(1)).await;
+        let loads = broker.loads();
+        broker
+            .apply(&[changed(None, &[BROKER]), changed(Some(BROKER), &[BROKER])])
+            .await;
+        assert_eq!(committed(&router, 0).await, Ok(42));
+        assert!(broker.loads() > loads);
+        commit(&router, 0, 43).await.unwrap();
+    });
+}
+
+#[test]
+fn a_shard_leads_only_while_its_own_start_is_registered() {
+    let registered = |incarnation| {
+        let registration = BrokerRegistration::new(BROKER, "simulated", 1, 1);
+        MetadataRecord::BrokerRegistered(BrokerRegistration {
+            incarnation,
+            ..registration
+        })
+    };
+    simulate(async |broker, _| {
+        broker.apply(&[registered(Incarnation::new(8))]).await;
+        let refused = broker.router().describe(FIRST).await;
+        assert_eq!(refused.error_code(), ErrorCode::NotLeaderOrFollower);
+        assert!(committed(&broker.router(), 0).await.is_err());
+        broker.apply(&[registered(INCARNATION)]).await;
+        assert_eq!(committed(&broker.router(), 0).await, Ok(42));
+    });
+}
+
+#[test]
+fn a_demoted_coordinator_confirms_nothing() {
+    simulate(async |broker, disk| {
+        disk.stall();
+        let router = broker.router();
+        let waiting = spawn(async move { commit(&router, 0, 43).await });
+        sleep(Duration::from_millis(10)).await;
+        broker
+            .apply(&[other_registers(), changed(Some(OTHER), &[BROKER, OTHER])])
+            .await;
+        disk.resume();
+        assert_eq!(
+            waiting.await.unwrap_err().code,
+            ErrorCode::CoordinatorNotAvailable
+        );
+    });
+}
+
+/// Its last commit is in its log and above its high watermark. The leader in between may have acknowledged it.
+#[test]
+fn groups_are_not_loaded_before_the_log_end_is_committed() {
+    simulate(async |broker, _| {
+        let both = [BROKER, OTHER];
+        broker
+            .apply(&[other_registers(), changed(Some(BROKER), &both)])
+            .await;
+        let router = broker.router();
+        let waiting = spawn(async move { commit(&router, 0, 43).await });
+        sleep(Duration::from_secs(1)).await;
+        broker
+            .apply(&[changed(Some(OTHER), &both), changed(Some(BROKER), &both)])
+            .await;
+        assert!(waiting.await.is_err(), "the follower has never answered");
+        let refusal = committed(&broker.router(), 0).await.unwrap_err();
+        assert!(refusal.message.contains("not committed yet"), "{refusal:?}");
+        broker.apply(&[changed(Some(BROKER), &[BROKER])]).await;
+        assert_eq!(committed(&broker.router(), 0).await, Ok(43));
+    });
+}
+
+#[test]
+fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
+    simulate(async |broker, disk| {
+        let storage = Storage::simulated(disk);
+        let folder = format!("data/{OFFSETS_TOPIC}-0");
+        let shard = shard_of(OFFSETS, FIRST.partition, 7);
+        broker.apply(&[other_registers()]).await;
+        for (replicas, has_files) in [(&[BROKER, OTHER][..], true), (&[OTHER], false)] {
+            broker.apply(&[changed(Some(OTHER), replicas)]).await;
+            let refused = broker.router().describe_producers(FIRST).await;
+            assert_eq!(refused.error_code(), ErrorCode::NotLeaderOrFollower);
+            assert_eq!(
+                refused.hint,
+                Some(RouteHint {
+                    broker: OTHER,
+                    shard
+                })
+            );
+            assert_eq!(storage.exists(Path::new(&folder)).await.unwrap(), has_files);
+        }
+    });
+}
