@@ -209,5 +209,7 @@ mod tests {
         layers.file("printed", &config.to_toml()).unwrap();
         let read_back = layers.build().unwrap().cluster_secret;
         assert_eq!(read_back, None, "what stands in its place is no secret");
+        let unquoted = ConfigLayers::new().file("typed", "cluster.secret = swordfish");
+        assert!(!unquoted.unwrap_err().to_string().contains("swordfish"));
     }
 }

@@ -69,9 +69,12 @@ impl ConfigLayers {
         let origin = Origin::File(path.to_owned());
         let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
             let message = error.to_string();
+            // It quotes the line that is wrong, and names its number.
+            let shown = message.lines().filter(|line| !line.contains("secret"));
+            let shown: Vec<&str> = shown.collect();
             ConfigError::Toml {
                 origin: origin.clone(),
-                message: message.trim_end().to_owned(),
+                message: shown.join("\n").trim_end().to_owned(),
             }
         })?;
         self.table(&origin, "", &table)
