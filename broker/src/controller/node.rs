@@ -1,6 +1,6 @@
 //! This process among the others: how it comes to be a member, and whom it answers meanwhile.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 
-use super::calls::{Belonging, Identify, Identity, Join};
+use super::calls::{Belonging, Heartbeat, Identify, Identity, Join};
 use super::cluster::ControllerError;
 use super::decide::brokers::RegistrationError;
 use super::forming::{Asked, Step, next_step, wants_vote};
@@ -276,9 +276,16 @@ impl Node {
         while let Some(incoming) = arrivals.next().await {
             let node = Rc::clone(&self);
             let served = async move {
-                let answer = |request| Rc::clone(&node).answer(request);
+                // The look itself closes a connection there. Were that a reason to look, two nodes would never stop.
+                let has_beaten = Cell::new(false);
+                let answer = |request: Request| {
+                    has_beaten.set(has_beaten.get() || request.kind == Heartbeat::KIND);
+                    Rc::clone(&node).answer(request)
+                };
                 let whose = peer::serve(Rc::clone(&node.peers), incoming, answer).await;
-                if let (Some(broker), Some(controller)) = (whose, node.controller()) {
+                if let (Some(broker), Some(controller)) = (whose, node.controller())
+                    && has_beaten.get()
+                {
                     controller.look_for(broker).await;
                 }
             };
