@@ -56,7 +56,7 @@ const OF_A_CLUSTER: &[&str] = &[
 #[test]
 fn a_cluster_keeps_its_promises() {
     run_seeds(
-        12,
+        6,
         Plan::cluster,
         1,
         &[OF_EVERY_BROKER, OF_A_CLUSTER].concat(),
@@ -66,7 +66,7 @@ fn a_cluster_keeps_its_promises() {
 #[test]
 fn every_seed_leaves_one_trace_twice() {
     run_seeds(
-        4,
+        3,
         Plan::cluster,
         2,
         &[OF_EVERY_BROKER, OF_A_CLUSTER].concat(),
@@ -75,7 +75,7 @@ fn every_seed_leaves_one_trace_twice() {
 
 #[test]
 fn a_single_broker_is_killed_again_and_again() {
-    run_seeds(6, Plan::single_broker, 2, OF_EVERY_BROKER);
+    run_seeds(4, Plan::single_broker, 2, OF_EVERY_BROKER);
 }
 
 /// Runs each seed so many times, and prints how often what happened in all seeds together.

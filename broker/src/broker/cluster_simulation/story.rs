@@ -22,6 +22,8 @@ use crate::witness;
 
 /// In virtual time: so long a sound cluster has to form, and a healed one to be whole again.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Three times what a busy cluster takes in a virtual second. More is a loop without a pause.
+const STEPS_A_SECOND_MAX: u64 = 30_000;
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Told {
@@ -74,6 +76,10 @@ async fn tell(cluster: &Rc<Cluster>) {
             "{PATIENCE:?} after the healing, {}",
             waits_for.take()
         ));
+    }
+    let (steps, age) = (cluster.world.steps(), cluster.world.age());
+    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) {
+        cluster.fail(format!("something spins: {steps} steps in {age:?}"));
     }
 }
 

@@ -143,7 +143,10 @@ impl Model {
                     "an acknowledged record of {} is lost: {value}, {ack:?}, is at {offset:?}",
                     self.metadata.name_of(place)
                 );
-                self.count("records lost as allowed");
+                match self.metadata.is_gone(place, ack.by.node, ack.epoch) {
+                    true => self.count("records gone with their topic or disk"),
+                    false => self.count("records lost as allowed"),
+                }
             }
         }
         let outcomes = self.check_transactions(stored)?;
