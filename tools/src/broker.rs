@@ -3,11 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use corelog_client::BrokerId;
+use corelog_client::{Admin, BrokerId};
 
 use crate::admin::{connect, watched};
 use crate::args::Global;
 use crate::output;
+
+const TRANSACTION_STATE: &str = "__transaction_state";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrokerCommand {
@@ -20,7 +22,8 @@ pub(crate) enum BrokerCommand {
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
         id: i32,
         /// Give up the partitions of which it has the only replica: they begin anew, empty, on other brokers. Their
-        /// records are lost, and so are the offsets of the groups and the transactions that it coordinated.
+        /// records are lost, and so are the offsets of the groups and the transactions that it coordinated. A
+        /// commit that was under way may be torn: kept in some partitions, and aborted in others.
         #[arg(long)]
         abandon_partitions: bool,
     },
@@ -34,7 +37,7 @@ pub(crate) async fn run(command: &BrokerCommand, global: &Global) -> anyhow::Res
     let admin = connect(global).await?;
     let broker = BrokerId::new(id);
     let abandoned = match abandon_partitions {
-        true => watched(admin.abandon_broker(broker)).await?,
+        true => abandon(&admin, broker).await?,
         false => watched(admin.remove_broker(broker)).await.map(|()| 0)?,
     };
     let members = admin.cluster_status().await?.members;
@@ -59,4 +62,21 @@ pub(crate) async fn run(command: &BrokerCommand, global: &Global) -> anyhow::Res
         Ok(())
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns how many partitions begin anew.
+async fn abandon(admin: &Admin, broker: BrokerId) -> anyhow::Result<u32> {
+    // Afterwards nothing says where they were. The topic is not there before the first transaction.
+    let listed = watched(admin.list_partitions(&[TRANSACTION_STATE])).await?;
+    let partitions = listed.iter().flatten().flatten();
+    let coordinators = partitions.filter(|it| it.replicas == [broker]).count();
+    let abandoned = watched(admin.abandon_broker(broker)).await?;
+    if coordinators > 0 {
+        output::tell(format_args!(
+            "corelog: warning: partitions of {TRANSACTION_STATE} are among those abandoned ({coordinators}). A commit \
+             that broker {broker} had under way may be torn: kept in some partitions, and aborted in others. Restart \
+             the transactional producers, and check what their last transactions wrote"
+        ));
+    }
+    Ok(abandoned)
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use corelog_client::{ClientConfig, Producer};
 use harness::{Running, broker_binary, corelog};
 use serde_json::{Value, json};
 
@@ -210,6 +211,46 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
         eventually(|| !cluster.pids().iter().any(runs)),
         "a broker outlives the command"
     );
+}
+
+#[test]
+fn under_nohup_a_hangup_stops_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = start_command(folder.path(), 20, &["--brokers", "1", "--format", "json"]);
+    let mut nohup = Command::new("nohup");
+    nohup.arg(start.get_program()).args(start.get_args());
+    nohup.stderr(Stdio::piped());
+    let mut command = Running::start(nohup);
+    let told = serde_json::from_str(&command.next_line()).unwrap();
+    let cluster = Cluster { command, told };
+    signal("HUP", &cluster.told["pid"]);
+    cluster.run(&["topic", "create", "orders", "-p", "1"]);
+    cluster.produce("orders", 0..8);
+    assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..8));
+    assert!(runs(&cluster.told["pid"]));
+}
+
+#[test]
+fn abandoning_coordinators_of_transactions_warns_of_torn_commits() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), 21, &["--brokers", "2"]);
+    cluster.described(&["live"; 2], true);
+    let config = ClientConfig::new()
+        .set(
+            "bootstrap.servers",
+            cluster.told["native"].as_str().unwrap(),
+        )
+        .set("transactional.id", "first");
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build().unwrap();
+    runtime.block_on(async { drop(Producer::new(&config).await.unwrap()) });
+
+    cluster.kill(2);
+    cluster.described(&["live", "fenced"], true);
+    let removed = cluster.output(&["broker", "remove", "2", "--abandon-partitions"]);
+    assert!(removed.status.success(), "{removed:?}");
+    let warning = String::from_utf8_lossy(&removed.stderr);
+    assert!(warning.contains("may be torn"), "{removed:?}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::command::{Command, Outcome};
 use super::store::{Member, NodeNumber};
 use crate::config::{ClusterNodes, ListenAddress};
 use crate::metadata::{BrokerRegistration, DirectoryId, Incarnation};
-use crate::peer::Call;
+use crate::peer::{Call, IDENTIFY};
 
 /// Who is there? Any node answers, also one that belongs to no cluster yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,8 +34,8 @@ pub(super) struct Belonging {
     pub members: usize,
     /// How often it was recovered without a quorum.
     pub recoveries: u64,
-    /// Where the controller is, if it knows of one.
-    pub controller: Option<ListenAddress>,
+    /// Who the controller is and where, if it knows of one.
+    pub controller: Option<(BrokerId, ListenAddress)>,
 }
 
 /// To the controller: a node with an empty folder wants to be a member.
@@ -97,7 +97,7 @@ pub(super) struct Executed {
 pub(super) struct ViewCluster {}
 
 macro_rules! calls {
-    ($($call:ty = $kind:literal => $answer:ty,)+) => {
+    ($($call:ty = $kind:tt => $answer:ty,)+) => {
         $(impl Call for $call {
             const KIND: u16 = $kind;
             type Answer = $answer;
@@ -106,7 +106,7 @@ macro_rules! calls {
 }
 
 calls! {
-    Identify = 20 => Identity,
+    Identify = IDENTIFY => Identity,
     Join = 21 => Result<NodeNumber, ControllerError>,
     Register = 22 => Result<(), ControllerError>,
     Heartbeat = 23 => Option<Heard>,

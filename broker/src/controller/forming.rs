@@ -23,7 +23,7 @@ pub(super) enum Step {
     Found,
     Join {
         cluster_id: String,
-        controller: ListenAddress,
+        controller: (BrokerId, ListenAddress),
     },
     /// Ask again. The words say for what, and how to end the wait.
     Wait(String),
@@ -116,11 +116,6 @@ fn obstacle(nodes: &ClusterNodes, asked: &Asked) -> Option<String> {
             "waiting for node {broker} at {address} ({why}): a new cluster forms when all listed nodes are \
              there; shorten the list to begin without it"
         )),
-        Ok(there) if there.broker != *broker => Some(format!(
-            "`cluster.nodes` lists node {broker} at {address}, and node {} is there: give each node the \
-             `broker.id` that the list has for it",
-            there.broker
-        )),
         Ok(there) if there.nodes != *nodes => Some(format!(
             "node {broker} lists {}, this one {}: use the same `cluster.nodes` everywhere",
             only_in(&there.nodes, nodes),
@@ -182,7 +177,8 @@ mod tests {
                 id: cluster.to_owned(),
                 members: 3,
                 recoveries: 0,
-                controller: controller.map(|host| ListenAddress::new(host, 9190)),
+                controller: controller
+                    .map(|host| (BrokerId::new(4), ListenAddress::new(host, 9190))),
             });
         })
     }
@@ -243,7 +239,7 @@ mod tests {
         let joined = step(1, None, &[silent(2), member(3, "x", Some("d"))]);
         let expected = Step::Join {
             cluster_id: "x".to_owned(),
-            controller: ListenAddress::new("d", 9190),
+            controller: (BrokerId::new(4), ListenAddress::new("d", 9190)),
         };
         assert_eq!(joined, expected);
     }
@@ -261,12 +257,6 @@ mod tests {
             waits(1, &[empty(2), other]),
             "node 3 lists `2@b:9191`, this one `2@b:9190`: use the same `cluster.nodes` everywhere"
         );
-    }
-
-    #[test]
-    fn a_node_under_another_id_than_the_listed_one_is_told_of() {
-        let other = changed(3, |it| it.broker = BrokerId::new(2));
-        assert!(waits(1, &[empty(2), other]).contains("node 3 at c:9190, and node 2 is there"));
     }
 
     #[test]

@@ -145,7 +145,10 @@ impl Node {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
                 recoveries: controller.map_or(0, |it| it.quorum.node().recoveries()),
-                controller: controller.and_then(|it| it.address_of(it.active()?)),
+                controller: controller.and_then(|it| {
+                    let active = it.active()?;
+                    Some((active, it.address_of(active)?))
+                }),
             }),
         }
     }
@@ -169,7 +172,7 @@ impl Node {
                 }
                 Step::Join {
                     cluster_id,
-                    controller,
+                    controller: (controller, address),
                 } => {
                     let join = Join {
                         cluster_id,
@@ -181,12 +184,15 @@ impl Node {
                         folder: self.own.directory,
                         address: self.own.address.clone(),
                     };
-                    match asking.call_at(&controller, &join, JOIN_TIMEOUT).await {
+                    match asking
+                        .call_at(Some(controller), &address, &join, JOIN_TIMEOUT)
+                        .await
+                    {
                         Ok(Ok(node)) => return Ok(empty.join(&join.cluster_id, node).await?),
                         Ok(Err(error)) => waiting.after(error).await?,
                         Err(error) => {
                             let words =
-                                format!("waiting for the controller at {controller} ({error})");
+                                format!("waiting for the controller at {address} ({error})");
                             waiting.pause(words).await;
                         }
                     }
@@ -256,13 +262,15 @@ impl Node {
         }
     }
 
+    /// Each by its name: an answer says where to dial next, so it must be that node's own.
     async fn ask_others(&self, asking: &Peers) -> Vec<Asked> {
         let nodes = self.own.config.cluster_nodes.iter();
         let others = nodes.filter(|(broker, _)| *broker != self.member().broker);
         let asked = others.map(async |(broker, address)| Asked {
             broker,
             address: address.clone(),
-            answer: identify(asking, address)
+            answer: asking
+                .call_at(Some(broker), address, &Identify {}, IDENTIFY_TIMEOUT)
                 .await
                 .map_err(|error| match error {
                     LinkError::Refused(_) => "connection refused".to_owned(),
@@ -340,8 +348,11 @@ fn other_cluster(own: &str, asked: Vec<Asked>) -> Option<(usize, String)> {
     Some((other.members, words))
 }
 
+/// Asks whoever is there.
 pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<Identity, LinkError> {
-    peers.call_at(at, &Identify {}, IDENTIFY_TIMEOUT).await
+    peers
+        .call_at(None, at, &Identify {}, IDENTIFY_TIMEOUT)
+        .await
 }
 
 pub(super) fn id_in_use(id: BrokerId, by: &ListenAddress) -> ControllerError {

@@ -17,6 +17,10 @@ pub(crate) trait Call: Serialize + DeserializeOwned {
     type Answer: Serialize + DeserializeOwned;
 }
 
+/// The kind of the call that asks who is there: the only one for a caller that has not named the node it means.
+/// Such a greeting is good at any node, so whoever was dialled may have passed it on.
+pub(crate) const IDENTIFY: u16 = 20;
+
 /// The thread of a node that a connection leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Seat {

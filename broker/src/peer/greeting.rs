@@ -1,7 +1,8 @@
 //! The first four frames of a connection: who calls whom, and that both know the secret.
 //!
 //! The caller proves it first, so that a stranger who connects gets nothing to guess the secret from. Both proofs
-//! cover all that was said before them, and name their side: neither can be replayed or sent back.
+//! cover all that was said before them, and name their side: neither can be replayed or sent back. That includes the
+//! node meant, so a greeting that names one is good at no other.
 
 use std::cell::Cell;
 use std::net::IpAddr;
@@ -36,6 +37,14 @@ pub(super) enum Unwelcome {
     TurnedAway(ErrorResponse),
     #[error(transparent)]
     Broken(#[from] Broken),
+}
+
+/// Who was greeted.
+#[derive(Clone, Copy)]
+pub(super) struct Caller {
+    pub(super) id: BrokerId,
+    /// It has named this node, and not asked for whoever is there.
+    pub(super) means_this_node: bool,
 }
 
 /// One end of a greeting.
@@ -74,7 +83,7 @@ impl Greeting<'_> {
     }
 
     /// As the node that is called, at `seat`. Returns the caller; one that is turned away has been told why.
-    pub(super) async fn answer(mut self, seat: Seat) -> Result<BrokerId, Unwelcome> {
+    pub(super) async fn answer(mut self, seat: Seat) -> Result<Caller, Unwelcome> {
         let mut last = (PeerHello::API, 0);
         let judged = self.judge(seat, &mut last).await;
         if let Err(Unwelcome::TurnedAway(why)) = &judged {
@@ -86,7 +95,7 @@ impl Greeting<'_> {
     }
 
     /// `last` is the API and the correlation id of the frame that a refusal answers.
-    async fn judge(&mut self, seat: Seat, last: &mut (u16, u32)) -> Result<BrokerId, Unwelcome> {
+    async fn judge(&mut self, seat: Seat, last: &mut (u16, u32)) -> Result<Caller, Unwelcome> {
         let first = self.receive().await?;
         *last = (first.header.api, first.header.correlation_id);
         if first.header.api != PeerHello::API {
@@ -115,7 +124,10 @@ impl Greeting<'_> {
         check_destination(self.node, &hello, seat)?;
         self.send(FrameKind::Response, &said.proof(self.node, CALLED))
             .await?;
-        Ok(hello.from)
+        Ok(Caller {
+            id: hello.from,
+            means_this_node: hello.to.is_some(),
+        })
     }
 
     async fn send(&mut self, kind: FrameKind, message: &impl PeerMessage) -> Result<(), Broken> {

@@ -22,7 +22,7 @@ mod tests;
 mod waiting_room;
 mod wire;
 
-pub(crate) use call::{Call, LinkError, Reply, Request, Seat};
+pub(crate) use call::{Call, IDENTIFY, LinkError, Reply, Request, Seat};
 pub(crate) use door::{Arrivals, Door, accept, door};
 pub(crate) use peers::Peers;
 pub(crate) use serve::serve;

@@ -58,15 +58,17 @@ impl Peers {
         ask(self.link(broker, seat)?, call, timeout).await
     }
 
-    /// Asks the metadata thread of whoever is at `address`, over a connection for this call alone.
+    /// Asks the metadata thread at `address`, over a connection for this call alone. Without `broker` it is that of
+    /// whoever is there, who takes no call but [`IDENTIFY`](super::IDENTIFY), and whose answer is not proved.
     pub(crate) async fn call_at<C: Call>(
         &self,
+        broker: Option<BrokerId>,
         address: &ListenAddress,
         call: &C,
         timeout: Duration,
     ) -> Result<C::Answer, LinkError> {
         let node = Rc::clone(&self.node);
-        let link = Link::new(node, None, Seat::Metadata, vec![address.clone()]);
+        let link = Link::new(node, broker, Seat::Metadata, vec![address.clone()]);
         link.retire();
         ask(link, call, timeout).await
     }

@@ -5,18 +5,19 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelog_protocol::native::FrameKind;
 use corelog_protocol::native::peers::{PeerAnswer, PeerCall, PeerMessage};
+use corelog_protocol::native::{Frame, FrameKind, FrameLimits};
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::select;
 
-use super::call::{Reply, Request};
+use super::call::{IDENTIFY, Reply, Request};
 use super::door::Incoming;
-use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
+use super::greeting::{Caller, GREETING_TIMEOUT, Greeting, Unwelcome};
 use super::peers::Peers;
 use super::waiting_room::WaitingRoom;
 use super::wire::{
-    self, Broken, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES, Reader,
+    self, Broken, CALL_READ_TIMEOUT, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES,
+    Reader,
 };
 use crate::runtime::{self, Permit, Semaphore, WriteHalf, queue};
 
@@ -26,12 +27,22 @@ pub(super) const UNGREETED: usize = 128;
 const GREETED: usize = 4096;
 /// Calls that one thread carries out at a time, those of connections that have ended included. One more is refused.
 const CALLS_PER_THREAD: usize = 16 * CALLS_PER_CONNECTION;
+/// A body up to this size is bounded by the number of calls alone, so that no vote or heartbeat waits for room that
+/// another connection holds.
+pub(super) const SMALL_BODY_BYTES: usize = 4096;
+/// For a caller that may only ask who is there.
+const SMALL_CALLS: FrameLimits = FrameLimits {
+    max_payload: SMALL_BODY_BYTES as u32,
+    ..CALLS
+};
 
 /// What all who call one thread may hold of it.
 pub(super) struct Guests {
     ungreeted: WaitingRoom,
     greeted: Semaphore,
     calls: Semaphore,
+    /// For bodies that are not small, from before they are read until they are answered.
+    bytes: Semaphore,
 }
 
 impl Default for Guests {
@@ -40,6 +51,7 @@ impl Default for Guests {
             ungreeted: WaitingRoom::default(),
             greeted: Semaphore::new(GREETED),
             calls: Semaphore::new(CALLS_PER_THREAD),
+            bytes: Semaphore::new(MAX_BODY_BYTES),
         }
     }
 }
@@ -65,8 +77,8 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
     };
     let greeted = runtime::timeout(GREETING_TIMEOUT, greeting.answer(incoming.seat));
     let place = peers.guests.ungreeted.enter(UNGREETED);
-    let from = match place.during(greeted).await?.ok()? {
-        Ok(from) => from,
+    let caller = match place.during(greeted).await?.ok()? {
+        Ok(caller) => caller,
         Err(Unwelcome::Broken(Broken::Closed | Broken::Socket(_))) => return None,
         Err(why) => {
             peers
@@ -75,12 +87,12 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
             return None;
         }
     };
+    let from = caller.id;
     let (answers, answered) = queue::bounded(CALLS_PER_CONNECTION);
     let calls = Calls {
         peers: &peers,
-        from,
+        caller,
         places: Semaphore::new(CALLS_PER_CONNECTION),
-        bytes: Semaphore::new(MAX_BODY_BYTES),
         answers,
     };
     let (read, write) = (
@@ -99,9 +111,8 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
 /// The calls of one connection. At their bounds it is read no further.
 struct Calls<'a> {
     peers: &'a Peers,
-    from: BrokerId,
+    caller: Caller,
     places: Semaphore,
-    bytes: Semaphore,
     answers: queue::Sender<Answered>,
 }
 
@@ -123,12 +134,13 @@ impl Calls<'_> {
         reader: &mut Reader,
         handler: impl Fn(Request) -> F,
     ) -> Result<(), Broken> {
-        let frame = reader.next(&CALLS, &Cell::new(0)).await?;
+        reader.begun().await?;
+        let received = runtime::timeout(CALL_READ_TIMEOUT, self.receive(reader)).await;
+        let (frame, bytes) = received.map_err(|_| Broken::Unfinished)??;
         let id = frame.header.correlation_id;
         let call: PeerCall = wire::message(&frame, FrameKind::Request)?;
         let body = wire::body(frame, call.body_crc)?;
         let place = self.places.acquire(1).await;
-        let bytes = self.bytes.acquire(body.len()).await;
         let work = self.admit(&call).map(|counted| {
             let kind = call.kind;
             (handler(Request { kind, body }), counted)
@@ -147,13 +159,35 @@ impl Calls<'_> {
         Ok(())
     }
 
+    /// The next frame, and the room that its body takes.
+    async fn receive(&self, reader: &mut Reader) -> Result<(Frame, Option<Permit>), Broken> {
+        let limits = match self.caller.means_this_node {
+            true => &CALLS,
+            false => &SMALL_CALLS,
+        };
+        let bytes = match reader.header(limits).await?.payload_length as usize {
+            0..=SMALL_BODY_BYTES => None,
+            length => Some(self.peers.guests.bytes.acquire(length).await),
+        };
+        Ok((reader.next(limits, &Cell::new(0)).await?, bytes))
+    }
+
     fn admit(&self, call: &PeerCall) -> Result<Permit, Reply> {
         let Peers { node, guests, .. } = self.peers;
+        let from = self.caller.id;
         let refuse = |code, words: String| {
-            node.warn(format!("a call of node {} is refused: {words}", self.from));
+            node.warn(format!("a call of node {from} is refused: {words}"));
             Reply::error(code, words)
         };
-        node.check_cluster(self.from, call.cluster_id.as_deref())
+        if !self.caller.means_this_node && call.kind != IDENTIFY {
+            let words = format!(
+                "its greeting does not name node {}, so it may only ask who is there: see whether another \
+                 program has the port of a node, and passes connections on",
+                node.id
+            );
+            return Err(refuse(ErrorCode::ClusterAuthorizationFailed, words));
+        }
+        node.check_cluster(from, call.cluster_id.as_deref())
             .map_err(|words| refuse(ErrorCode::InconsistentClusterId, words))?;
         guests.calls.try_acquire(1).ok_or_else(|| {
             let words = format!(

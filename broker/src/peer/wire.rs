@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::peers::PeerMessage;
 use corelog_protocol::native::{
-    DecodeError, Encoder, ErrorResponse, Frame, FrameError, FrameHeader, FrameKind, FrameLimits,
-    decode_frame,
+    DecodeError, Encoder, ErrorResponse, FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader,
+    FrameKind, FrameLimits, decode_frame,
 };
 
 use crate::runtime::{self, Connection, ReadHalf, WriteHalf};
@@ -38,6 +38,8 @@ const KEPT_BYTES: usize = 64 << 10;
 const WORDS_BYTES: usize = 2048;
 /// A connection ends when the other side has not taken one write for so long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A connection ends when a call is not whole so long after its first byte.
+pub(super) const CALL_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The kernel finds out that a silent node is gone, and no thread wakes up for it.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
@@ -50,6 +52,10 @@ pub(super) enum Broken {
     Socket(#[from] io::Error),
     #[error("the other side took no bytes for {WRITE_TIMEOUT:?}")]
     Stalled,
+    #[error(
+        "a call was not whole after {CALL_READ_TIMEOUT:?}: its sender has stalled, or other calls took all room"
+    )]
+    Unfinished,
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -76,6 +82,24 @@ pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf)
 }
 
 impl Reader {
+    /// Waits for the first byte of the next frame.
+    pub(super) async fn begun(&mut self) -> Result<(), Broken> {
+        if self.unread.is_empty() {
+            self.read().await?;
+        }
+        Ok(())
+    }
+
+    /// The header of the next frame, which stays unread.
+    pub(super) async fn header(&mut self, limits: &FrameLimits) -> Result<FrameHeader, Broken> {
+        loop {
+            if let Some(head) = self.unread.first_chunk::<FRAME_HEADER_BYTES>() {
+                return Ok(FrameHeader::decode(head, limits)?);
+            }
+            self.read().await?;
+        }
+    }
+
     /// The next frame. `reads` counts each time that bytes arrive.
     pub(super) async fn next(
         &mut self,
@@ -90,11 +114,16 @@ impl Reader {
                 }
                 return Ok(frame);
             }
-            self.unread.reserve(READ_BYTES);
-            if self.socket.read_buf(&mut self.unread).await? == 0 {
-                return Err(Broken::Closed);
-            }
+            self.read().await?;
             reads.set(reads.get() + 1);
+        }
+    }
+
+    async fn read(&mut self) -> Result<(), Broken> {
+        self.unread.reserve(READ_BYTES);
+        match self.socket.read_buf(&mut self.unread).await? {
+            0 => Err(Broken::Closed),
+            _ => Ok(()),
         }
     }
 }

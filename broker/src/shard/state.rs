@@ -181,6 +181,7 @@ impl ShardState {
             }
             self.report_applied(offset).await;
             self.raise_leader_epochs();
+            self.stock_producer_ids();
         }
     }
 
@@ -386,6 +387,7 @@ impl ShardState {
     /// Closes every partition, then the log. Everything taken before is answered.
     pub(super) async fn close_logs(&self) -> Result<(), LogError> {
         self.log.begin_close();
+        self.producer_ids.close();
         self.housekeeping_ends.trigger();
         let housekeeping = self.housekeeping.borrow_mut().take();
         if let Some(housekeeping) = housekeeping {

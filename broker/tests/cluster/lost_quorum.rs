@@ -3,7 +3,9 @@
 
 use corelog_broker::metadata_copy::MetadataCopy;
 use corelog_client::{BrokerId, ErrorCode};
-use corelog_protocol::native::{CreateTopicsRequest, ErrorResponse, FrameKind};
+use corelog_protocol::native::{
+    CreateTopicsRequest, ErrorResponse, FrameKind, InitProducerIdRequest, InitProducerIdResponse,
+};
 
 use super::Cluster;
 use super::users::{ALL, Operator, Traffic, all_but, eventually, says};
@@ -38,6 +40,22 @@ async fn without_a_quorum_a_broker_serves_on_and_changes_nothing_until_a_voter_i
     cluster.run(&away[1..]);
     operator.sees(&ALL, &ALL).await;
     traffic.flows_without(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_quorum_the_first_producer_of_a_broker_gets_an_id() {
+    let mut cluster = Cluster::start(3, "");
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&ALL, &ALL).await;
+    let left = operator.controller().await;
+    // With the first the shards have asked for their blocks, and the second is decided behind those.
+    operator.create("first", 3).await;
+    operator.create("second", 3).await;
+    all_but(left).into_iter().for_each(|id| cluster.kill(id));
+
+    let request = InitProducerIdRequest { current: None };
+    let given: InitProducerIdResponse = cluster.broker(left).connect().ask(&request);
+    assert_eq!(given.error, ErrorCode::None, "{:?}", given.error_message);
 }
 
 fn create_is_refused(cluster: &Cluster, id: i32) -> ErrorResponse {

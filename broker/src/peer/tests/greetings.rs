@@ -8,8 +8,8 @@ use corelog_protocol::native::peers::{PeerCall, PeerChallenge, PeerHello, PeerMe
 use corelog_protocol::native::{Frame, FrameHeader, FrameKind, HelloRequest, encode_frame};
 
 use super::super::greeting::GREETING_TIMEOUT;
-use super::super::serve::UNGREETED;
-use super::super::wire::{self, CALLS, Reader};
+use super::super::serve::{SMALL_BODY_BYTES, UNGREETED};
+use super::super::wire::{self, CALL_READ_TIMEOUT, CALLS, MAX_BODY_BYTES, Reader};
 use super::*;
 use crate::config::Secret;
 use crate::runtime::{Connection, WriteHalf};
@@ -32,6 +32,23 @@ impl ByHand {
 
     async fn connect() -> Self {
         Self::new(Connection::connect(socket_of(1)).await.unwrap())
+    }
+
+    /// Greeted by node 1, which has no secret.
+    async fn greeted(to: Option<BrokerId>) -> Self {
+        let mut guest = Self::connect().await;
+        guest
+            .send(FrameKind::Request, &PeerHello { to, ..hello() })
+            .await;
+        guest.receive().await.unwrap();
+        guest
+            .send(FrameKind::Request, &PeerProof { proof: Vec::new() })
+            .await;
+        assert_eq!(
+            guest.receive().await.unwrap().header.kind,
+            FrameKind::Response
+        );
+        guest
     }
 
     async fn accept(listener: &Listener) -> Self {
@@ -121,7 +138,7 @@ fn a_proof_is_good_for_one_side_of_one_connection() {
             });
             let answer = pair
                 .peers
-                .call_at(&address_of(2), &Echo::default(), SECOND)
+                .call_at(Some(ONE), &address_of(2), &Echo::default(), SECOND)
                 .await;
             assert_turned_away(answer, "does not know the secret");
 
@@ -166,7 +183,7 @@ fn another_cluster_is_turned_away_also_over_a_connection_that_stands() {
         assert_turned_away(pair.ping().await, words);
         assert_turned_away(
             pair.peers
-                .call_at(&address_of(1), &Echo::default(), SECOND)
+                .call_at(Some(ONE), &address_of(1), &Echo::default(), SECOND)
                 .await,
             words,
         );
@@ -251,5 +268,61 @@ fn greetings_that_stall_keep_no_node_out_and_end_in_time() {
             assert_eq!(connection.receive().await, None);
         }
         assert!(pair.world.age() < 3 * GREETING_TIMEOUT);
+    });
+}
+
+/// Whoever has the port of a dead node can pass on to node 1 a greeting for that node, or one for anybody.
+#[test]
+fn a_greeting_that_does_not_name_this_node_is_good_for_asking_who_is_there() {
+    let (one, two) = (with_secret(1, Some("a")), with_secret(2, Some("a")));
+    Pair::run_with(1, one, two, async |pair| {
+        let (peers, at, echo) = (&pair.peers, address_of(1), Echo::default());
+        let for_another = peers
+            .call_at(Some(BrokerId::new(3)), &at, &Who, SECOND)
+            .await;
+        assert_turned_away(for_another, "looks for node 3 where node 1 is");
+        let for_anybody = peers.call_at(None, &at, &echo, SECOND).await;
+        assert_turned_away(for_anybody, "may only ask who is there");
+        assert_eq!(pair.seen.calls.get(), 0);
+        assert_eq!(peers.call_at(None, &at, &Who, SECOND).await, Ok(()));
+    });
+}
+
+fn header_of_call(body: usize) -> Bytes {
+    let header = FrameHeader::for_frame(FrameKind::Request, PeerCall::API, 0, &[], body, &CALLS);
+    Bytes::copy_from_slice(&header.unwrap().encode())
+}
+
+#[test]
+fn who_does_not_name_this_node_gets_no_room() {
+    Pair::run(1, async |pair| {
+        let mut guest = ByHand::greeted(None).await;
+        guest.write(header_of_call(SMALL_BODY_BYTES + 1)).await;
+        assert_eq!(guest.receive().await, None);
+        assert!(pair.world.age() < SECOND, "it is not waited for");
+    });
+}
+
+#[test]
+fn all_guests_share_the_room_and_a_call_that_stalls_loses_it() {
+    Pair::run(1, async |pair| {
+        let mut in_body = ByHand::greeted(Some(ONE)).await;
+        in_body.write(header_of_call(MAX_BODY_BYTES)).await;
+        let mut in_header = ByHand::greeted(Some(ONE)).await;
+        in_header.write(header_of_call(0).slice(..1)).await;
+        sleep(SECOND).await;
+
+        let large = Echo {
+            bytes: vec![0; 2 * SMALL_BODY_BYTES].into(),
+            ..Echo::default()
+        };
+        pair.ping().await.unwrap();
+        assert_eq!(pair.call(&large).await, Err(LinkError::TimedOut));
+        assert_eq!(pair.seen.calls.get(), 1, "only the small one was read");
+
+        assert_eq!(in_body.receive().await, None);
+        assert_eq!(in_header.receive().await, None);
+        assert!(pair.world.age() < CALL_READ_TIMEOUT + SECOND);
+        pair.call(&large).await.unwrap();
     });
 }

@@ -138,7 +138,7 @@ fn a_call_to_an_address_leaves_no_connection() {
     Pair::run(1, async |pair| {
         let answer = pair
             .peers
-            .call_at(&address_of(1), &Echo::default(), SECOND)
+            .call_at(Some(ONE), &address_of(1), &Echo::default(), SECOND)
             .await;
         assert_eq!(answer, Ok((Bytes::new(), None)));
         sleep(SECOND).await;

@@ -35,6 +35,15 @@ impl Call for Echo {
     type Answer = (Bytes, Option<ShardId>);
 }
 
+/// Is answered by whoever is there.
+#[derive(Serialize, Deserialize)]
+struct Who;
+
+impl Call for Who {
+    const KIND: u16 = IDENTIFY;
+    type Answer = ();
+}
+
 fn after(after: Duration) -> Echo {
     Echo {
         after,
@@ -100,6 +109,9 @@ async fn welcome(mut arrivals: Arrivals, peers: Rc<Peers>, seen: Rc<Seen>) {
 }
 
 async fn echo(request: Request, seat: Seat) -> Reply {
+    if request.kind == Who::KIND {
+        return request.answer::<Who>(async |_| ()).await;
+    }
     if request.kind != Echo::KIND {
         return request.unknown();
     }

@@ -87,19 +87,28 @@ pub(super) async fn run(arguments: &StartArguments, format: Format) -> anyhow::R
 
 struct Signals {
     interrupt: Interrupt,
-    /// The terminal was closed.
-    hangup: Signal,
+    /// The terminal was closed. `None` under `nohup`.
+    hangup: Option<Signal>,
     start_again: Signal,
 }
 
 impl Signals {
     fn listen() -> io::Result<Self> {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let hangup = (!ignores_hangup(&status)).then(|| signal(SignalKind::hangup()));
         Ok(Self {
             interrupt: Interrupt::listen()?,
-            hangup: signal(SignalKind::hangup())?,
+            hangup: hangup.transpose()?,
             start_again: signal(SignalKind::user_defined1())?,
         })
     }
+}
+
+/// By the process's status in `/proc`, where signal 1 is the lowest bit of a mask.
+fn ignores_hangup(status: &str) -> bool {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 == 1)
 }
 
 struct Running {
@@ -122,7 +131,7 @@ impl Running {
             let event = tokio::select! {
                 Some(event) = self.events.recv() => event,
                 () = signals.interrupt.came() => return Ok(()),
-                _ = signals.hangup.recv() => return Ok(()),
+                Some(()) = async { signals.hangup.as_mut()?.recv().await } => return Ok(()),
                 _ = signals.start_again.recv() => {
                     self.start_missing()?;
                     continue;
@@ -279,5 +288,18 @@ impl Running {
             true => Ok(()),
             false => Err(anyhow!(failures.join("; "))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ignores_hangup;
+
+    #[test]
+    fn only_its_own_bit_among_the_ignored_signals_says_that_a_hangup_is_ignored() {
+        let status = |mask| format!("SigBlk:\t0000000000000001\nSigIgn:\t{mask}\n");
+        assert!(ignores_hangup(&status("0000000000001001")));
+        assert!(!ignores_hangup(&status("0000000000001000")));
+        assert!(!ignores_hangup(""));
     }
 }

@@ -26,9 +26,12 @@ impl Call for Ping {
 }
 
 async fn assert_a_node_is_served(when: &str) {
-    let (peers, address) = (Peers::new(&BrokerConfig::default()), address().into());
+    let config = BrokerConfig::default();
+    let (peers, address) = (Peers::new(&config), address().into());
     assert_eq!(
-        peers.call_at(&address, &Ping, SECOND / 10).await,
+        peers
+            .call_at(Some(config.broker_id), &address, &Ping, SECOND / 10)
+            .await,
         Ok(()),
         "{when}"
     );
