@@ -157,7 +157,7 @@ impl MetadataStore {
         records: &[MetadataRecord],
     ) -> Result<(), MetadataError> {
         self.check_not_stopped()?;
-        Ok(room::check(&self.storage, &mut self.log, records).await?)
+        Ok(room::check(&self.storage, &mut self.log, self.identity.broker, records).await?)
     }
 
     /// The log has grown by the interval.

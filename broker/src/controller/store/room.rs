@@ -2,6 +2,8 @@
 
 use std::io;
 
+use corelog_protocol::BrokerId;
+
 use super::entry::encode_records;
 use super::log_file::LogFile;
 use crate::metadata::MetadataRecord;
@@ -17,6 +19,7 @@ const FRAME_BYTES: usize = 256;
 pub(super) async fn check(
     storage: &Storage,
     log: &mut LogFile,
+    broker: BrokerId,
     records: &[MetadataRecord],
 ) -> io::Result<()> {
     let write_bytes = (encode_records(records).len() + FRAME_BYTES).next_multiple_of(BLOCK) as u64;
@@ -24,7 +27,8 @@ pub(super) async fn check(
         return log.hold_least_space(write_bytes).await;
     }
     log.hold_space(write_bytes).await?;
-    let partitions = records.iter().map(new_partitions).sum::<usize>() as u64;
+    let partitions = records.iter().map(|it| new_partitions(it, broker));
+    let partitions = partitions.sum::<usize>() as u64;
     let FreeSpace { bytes, files, .. } = storage.free_space()?;
     let (needed, needed_files) = (partitions * PARTITION_BYTES, partitions * PARTITION_FILES);
     if bytes < needed || files < needed_files {
@@ -50,10 +54,14 @@ fn needs_room(record: &MetadataRecord) -> bool {
     )
 }
 
-fn new_partitions(record: &MetadataRecord) -> usize {
+/// Those with a replica on `broker`: the others take no room on its disk.
+fn new_partitions(record: &MetadataRecord, broker: BrokerId) -> usize {
     match record {
         MetadataRecord::TopicCreated { partitions, .. }
-        | MetadataRecord::PartitionsAdded { partitions, .. } => partitions.len(),
+        | MetadataRecord::PartitionsAdded { partitions, .. } => partitions
+            .iter()
+            .filter(|it| it.replicas.contains(&broker))
+            .count(),
         _ => 0,
     }
 }

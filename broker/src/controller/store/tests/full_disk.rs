@@ -94,3 +94,27 @@ fn partitions_that_the_disk_has_no_room_for_are_refused_with_the_figures() {
         append(&mut store, &[created(0, 3)]).await.unwrap();
     });
 }
+
+#[test]
+fn partitions_of_other_brokers_need_no_room_on_this_disk() {
+    let mut simulator = Simulator::new(17);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let mut store = open(&disk, NEVER).await;
+        append(&mut store, &[created(0, 1)]).await.unwrap();
+        disk.leave_room(Some(100 << 10));
+        let spread = |here: usize| {
+            let mut partitions = vec![PartitionImage::on(&[BrokerId::new(2)]); 100];
+            partitions.extend(on_broker_1(here));
+            let (id, first) = (topic_id(0), PartitionIndex::new(1));
+            [MetadataRecord::PartitionsAdded {
+                id,
+                first,
+                partitions,
+            }]
+        };
+        let refused = store.check_room(&spread(50)).await.unwrap_err().to_string();
+        assert!(refused.contains("for 50 more partitions"), "{refused}");
+        store.check_room(&spread(3)).await.unwrap();
+    });
+}
