@@ -19,8 +19,9 @@ use crate::listener::kafka::{KafkaListener, Nodes};
 use crate::listener::native::NativeListener;
 use crate::listener::{Entrance, ListenerOptions, ReceiveBudget};
 use crate::log::{
-    CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions, Recovered,
-    RecoveryError, ShardLog, TopicPartition, recover_telling, remove_deleted_topics,
+    Absence, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
+    Recovered, RecoveryError, ShardLog, TopicPartition, recover_with_absences,
+    remove_deleted_topics,
 };
 use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
@@ -251,7 +252,8 @@ async fn begin_broker(
     progress.begin("reading the journals", 0);
     let topics = known_topics(&image, config.broker_id);
     let began = now();
-    let recovered = recover_telling(storage, &topics, progress).await?;
+    let absence = |id| absence_in(&image, id);
+    let recovered = recover_with_absences(storage, &topics, &absence, progress).await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
     if took > config.journal_recovery.unwrap_or(LONG_RECOVERY) {
@@ -339,6 +341,16 @@ pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopi
         }
     }
     known
+}
+
+/// Why a partition is not among the [`known_topics`], if its topic is known.
+fn absence_in(image: &MetadataImage, id: TopicPartition) -> Option<Absence> {
+    let topic = image.topic_by_id(id.topic_id)?;
+    let folder = topic.partition_folder(id.partition);
+    Some(match topic.partition(id.partition) {
+        Some(_) => Absence::Elsewhere { folder },
+        None => Absence::NotInTopic { folder },
+    })
 }
 
 /// Compaction's memory and its bytes a second are the broker's, and its shards share them evenly.

@@ -106,6 +106,12 @@ impl LogError {
         matches!(self, LogError::Io { source, .. } if passes(source))
     }
 
+    /// A folder or a file was removed while it was being looked at.
+    pub(crate) fn is_removal(&self) -> bool {
+        use io::ErrorKind::{Interrupted, NotFound};
+        matches!(self, LogError::Io { source, .. } if matches!(source.kind(), NotFound | Interrupted))
+    }
+
     pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LogError {
         let path = path.to_owned();
         move |source| LogError::Io {

@@ -56,6 +56,7 @@ pub(crate) use paths::DATA_FOLDER;
 pub use paths::ShardFile;
 pub(crate) use producers::{Producer, Producers, Run};
 pub use reading::{LogSlice, Portion, ReadBatches, Room};
+pub(crate) use recovery::{Absence, recover_with_absences};
 pub use recovery::{KnownTopics, Recovered, Suspect, recover, recover_telling};
 pub(crate) use recovery::{LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts};
 pub(crate) use resources::LEAST_HELD_BACK;

@@ -256,8 +256,13 @@ async fn sync_new_claims(
         return;
     }
     if let Err(error) = storage.sync_files(&claims).await {
+        // One of them was removed meanwhile. `NotFound` would say of all that they are nobody's.
+        let kind = match error.kind() {
+            io::ErrorKind::NotFound => io::ErrorKind::Interrupted,
+            _ => io::ErrorKind::Other,
+        };
         for owner in owners {
-            *owner = Err(io::Error::other(error.to_string()));
+            *owner = Err(io::Error::new(kind, error.to_string()));
         }
     }
 }

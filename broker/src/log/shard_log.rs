@@ -1,6 +1,7 @@
 //! The logs of one shard: starting them, closing them, and what goes on behind them.
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,7 +17,10 @@ use super::resources::{Lending, LogStats, Resources, UnderWay, failure_mark};
 use super::segments::Segments;
 use super::{Generation, LogError, LogFailure, LogOptions, TopicPartition};
 use crate::metrics::HistogramSnapshot;
-use crate::runtime::{BufferPool, Charge, FreeSpace, Permit, Storage};
+use crate::runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
+
+/// How often a partition that leaves looks whether its checkpoint waits for room on the disk.
+const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
 
 /// The logs of one shard. Cheap to clone; all clones are the same.
 #[derive(Clone)]
@@ -133,6 +137,44 @@ impl ShardLog {
         folder::remove_unopened(&resources.storage, id, &path).await
     }
 
+    /// Removes a partition, opened or not, that leaves this broker while its topic lives on. It may come back
+    /// under the same id, so a checkpoint says that it is empty before its files go. Only a checkpoint that finds
+    /// no room is not waited for: the files are that room, and no append is taken until one is written.
+    pub(crate) async fn give_up_partition(
+        &self,
+        id: TopicPartition,
+        folder: &str,
+    ) -> Result<(), LogError> {
+        let resources = self.resources();
+        if resources.end.is_closing() {
+            return Ok(());
+        }
+        let _under_way = self.parts.deletions.begin();
+        resources.check()?;
+        let last_group = resources.commits.formed();
+        let log = self.logs().give_up(id, last_group);
+        if let Some(log) = &log {
+            log.mark_deleted();
+        }
+        // It may hold bytes that go straight to the partition's segments.
+        resources.commits.flush_through(last_group).await?;
+        let mut checkpoint = pin!(resources.checkpoints.anew());
+        loop {
+            match timeout(LOOK_FOR_ROOM, checkpoint.as_mut()).await {
+                Ok(written) => break written?,
+                Err(_) if resources.disk_room.missing_for_checkpoint().is_some() => break,
+                Err(_) => {}
+            }
+        }
+        let Some(log) = log else {
+            let path = Path::new(DATA_FOLDER).join(folder);
+            return folder::remove_unopened(&resources.storage, id, &path).await;
+        };
+        log.compaction.ended().await;
+        drop(resources.checkpoints.turn().await);
+        folder::remove(&log).await
+    }
+
     /// Compacts the log that needs it most, of those for which `readable` gives an offset: everything
     /// below it is committed. `false` when no log needs it.
     ///
@@ -247,6 +289,11 @@ impl ShardLog {
     /// A small file would find room, or a segment that begins.
     pub(crate) async fn has_room(&self) -> bool {
         self.resources().disk_room.has_some().await
+    }
+
+    /// Appends are refused for lack of room, or would be.
+    pub(crate) async fn is_disk_full(&self) -> bool {
+        self.short_of_room_for().is_some() || !self.has_room().await
     }
 
     /// What the file system has left, if it says so.

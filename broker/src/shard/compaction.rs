@@ -15,6 +15,8 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(15);
 /// Ends when the log directory has stopped, which says why itself.
 pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
     loop {
+        // The topic may not be compacted any more, or keep its tombstones for longer.
+        shard.registered().await;
         let readable = |id| match shard.partitions.get(id) {
             Some(Slot::Open(partition)) => Some(partition.marks().last_stable_offset),
             Some(Slot::Unusable(_)) | None => None,

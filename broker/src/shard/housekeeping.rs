@@ -37,14 +37,18 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
         if shard.log.failure().is_none()
             && let Some(Slot::Open(partition)) = shard.partitions.get(*id)
         {
-            match partition.enforce_retention().await {
-                Ok(wait) => files_wait |= wait,
-                Err(refusal) => {
-                    let reason = &refusal.message;
-                    tracing::warn!(partition = %id, "retention was not enforced: {reason}");
+            // Retention may have been raised while the broker was away. On a full disk it may need the room to
+            // learn of that.
+            if shard.is_registered() || shard.log.is_disk_full().await {
+                match partition.enforce_retention().await {
+                    Ok(wait) => files_wait |= wait,
+                    Err(refusal) => {
+                        let reason = &refusal.message;
+                        tracing::warn!(partition = %id, "retention was not enforced: {reason}");
+                    }
                 }
+                shard.metrics.retention_checks.increment();
             }
-            shard.metrics.retention_checks.increment();
             partition.forget_idle_producers();
             if let Err(refusal) = router.abort_hanging_transactions(*id, &partition).await {
                 let reason = &refusal.message;

@@ -25,6 +25,8 @@ mod forwarder_tests;
 mod groups;
 mod hand_offs;
 mod housekeeping;
+#[cfg(test)]
+mod image_tests;
 mod ledger;
 mod message;
 #[cfg(test)]

@@ -152,7 +152,8 @@ impl Owner {
             && shard_of(topic.id, index, self.shards) == self.shard
     }
 
-    fn is_registered(self, image: &MetadataImage) -> bool {
+    /// The image holds the registration of this start, so it is no older than that.
+    pub(super) fn is_registered(self, image: &MetadataImage) -> bool {
         let registration = image.brokers.get(&self.broker);
         registration.is_some_and(|it| it.incarnation == self.incarnation)
             || is_planted(Canary::LeadsBeforeRegistration)

@@ -33,7 +33,9 @@ use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
 use crate::partition::{Questions, Refusal};
 use crate::runtime::latest::Subscriber;
-use crate::runtime::{BufferPool, MeshPort, Progress, Semaphore, ShutdownSignal, Task, spawn};
+use crate::runtime::{
+    BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
+};
 use crate::transaction::TransactionConfig;
 
 /// Fetches that may be under way to another shard for each other request that may: most of them
@@ -71,6 +73,7 @@ pub(crate) struct ShardState {
     pub(super) groups: Groups,
     pub(super) transactions: Transactions,
     image: RefCell<Arc<MetadataImage>>,
+    image_changed: Notify,
     pub(super) log: ShardLog,
     pub(super) pool: BufferPool,
     data_dir: PathBuf,
@@ -138,6 +141,7 @@ impl ShardState {
             groups: Groups::new(parts.coordinators, parts.offsets_topic),
             transactions: Transactions::new(parts.transactions),
             image: RefCell::new(Arc::new(MetadataImage::empty(parts.defaults))),
+            image_changed: Notify::new(),
             log: parts.log,
             pool: parts.pool,
             data_dir: parts.data_dir,
@@ -155,6 +159,18 @@ impl ShardState {
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.image.borrow())
+    }
+
+    /// Until then its image is what the last run left, and topics may have other settings by now.
+    pub(super) fn is_registered(&self) -> bool {
+        self.owner().is_registered(&self.image())
+    }
+
+    /// Resolves when it [is registered](Self::is_registered).
+    pub(super) async fn registered(&self) {
+        while !self.is_registered() {
+            self.image_changed.notified().await;
+        }
     }
 
     pub(super) fn request_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
@@ -194,7 +210,7 @@ impl ShardState {
         let changes = self.owner().changes(&self.image(), &new);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
-            .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(id))
+            .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(&new, id))
             .await;
         let suspects: HashMap<TopicPartition, &str> = start
             .iter()
@@ -238,6 +254,7 @@ impl ShardState {
         }
         self.metrics.partitions.set(self.partitions.len() as u64);
         self.image.replace(Arc::clone(&new));
+        self.image_changed.notify_waiters();
         self.start_all_coordinators();
         self.look_after_postponed();
     }
@@ -324,7 +341,8 @@ impl ShardState {
                     "a deleted topic of this name still has its folder; it is opened once that is removed",
                 )
             }
-            _ if error.may_pass() => {
+            // A new partition's folder may be the predecessor's, which that shard removes just now.
+            _ if error.may_pass() || (found.is_none() && error.is_removal()) => {
                 self.postponed.note(owned.id, found);
                 self.unusable(
                     owned,
@@ -351,18 +369,22 @@ impl ShardState {
     }
 
     /// From the first line on nobody finds the partition any more, and those who wait are told.
-    async fn delete(&self, id: TopicPartition) {
+    async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
         let Some(slot) = self.partitions.remove(id) else {
             return;
         };
         self.end_coordinator(id).await;
-        let deleted = match slot {
-            Slot::Open(partition) => {
-                partition.forget_deleted();
-                self.log.delete_partition(id).await
+        if let Slot::Open(partition) = &slot {
+            partition.forget_deleted();
+        }
+        let deleted = match (new.topic_by_id(id.topic_id), slot) {
+            (Some(topic), _) => {
+                let folder = topic.partition_folder(id.partition);
+                self.log.give_up_partition(id, &folder).await
             }
+            (None, Slot::Open(_)) => self.log.delete_partition(id).await,
             // The image still is the one that knows the topic.
-            Slot::Unusable(_) => match self.image().topic_by_id(id.topic_id) {
+            (None, Slot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
                     let folder = topic.partition_folder(id.partition);
                     self.log.delete_unopened(id, &folder).await
@@ -371,8 +393,7 @@ impl ShardState {
             },
         };
         if let Err(error) = deleted {
-            // The topic is gone all the same: its id is recorded as deleted, and the next start
-            // skips what is left of it.
+            // It is gone all the same: the metadata says so, and the next start skips what is left of it.
             tracing::error!(partition = %id, %error, "cannot remove a deleted partition's files");
         }
     }

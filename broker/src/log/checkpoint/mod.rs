@@ -209,6 +209,7 @@ impl Checkpointer {
                 start.high_watermark = log.high_watermark().min(start.next_offset);
             }
         }
+        partitions.extend(self.logs.given_up());
         let commits = &self.resources.commits;
         Checkpoint {
             generation: self.resources.generation,

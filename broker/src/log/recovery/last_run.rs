@@ -143,6 +143,8 @@ impl LastRun {
                 shard.overlay = overlay.partitions.keys().copied().collect();
                 shard.covered_sequence = overlay.covered_sequence;
                 shard.flushed_sequence = overlay.flushed_sequence;
+                // A shard names a suspect partition only once it has given up its log.
+                self.suspects.retain(|id, _| !shard.overlay.contains(id));
                 self.partitions.extend(overlay.partitions);
             }
         }

@@ -11,6 +11,7 @@
 //! served.
 
 pub(crate) mod adoption;
+mod departed;
 mod doubt;
 mod last_run;
 mod left_out;
@@ -32,6 +33,8 @@ use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_mark;
 use super::{Generation, PartitionStart, RecoveryError, TopicPartition};
 use crate::runtime::{Progress, Storage};
+pub(crate) use departed::Absence;
+use departed::finish_departures;
 use doubt::may_name;
 use last_run::{LastRun, LastShard, set_aside_folder};
 use left_out::find_left_out;
@@ -95,7 +98,18 @@ pub async fn recover_telling(
     topics: &KnownTopics,
     progress: &Progress,
 ) -> Result<Recovered, RecoveryError> {
-    let recovered = replay_journals(storage, topics, progress).await;
+    recover_with_absences(storage, topics, &|_| None, progress).await
+}
+
+/// As [`recover_telling`], and forgets the partitions that have left this broker. `absence` is asked about those
+/// that the last run speaks of and `topics` does not; it has no answer where their topic is unknown.
+pub(crate) async fn recover_with_absences(
+    storage: &Storage,
+    topics: &KnownTopics,
+    absence: &dyn Fn(TopicPartition) -> Option<Absence>,
+    progress: &Progress,
+) -> Result<Recovered, RecoveryError> {
+    let recovered = replay_journals(storage, topics, absence, progress).await;
     if let Err(RecoveryError::Io { .. }) = &recovered {
         failure_mark::leave(storage).await;
     }
@@ -105,6 +119,7 @@ pub async fn recover_telling(
 async fn replay_journals(
     storage: &Storage,
     topics: &KnownTopics,
+    absence: &dyn Fn(TopicPartition) -> Option<Absence>,
     progress: &Progress,
 ) -> Result<Recovered, RecoveryError> {
     progress.begin("reading the journals", 0);
@@ -124,7 +139,10 @@ async fn replay_journals(
     let disk_failed = disk_failed.map_err(RecoveryError::io("stat", mark))?;
     let journals = scan(storage, topics, &last_run, disk_failed).await?;
     let left_out = find_left_out(storage, topics, &last_run, &journals).await?;
-    let unknown = unknown_partitions(topics, &last_run, &journals);
+    let mut unknown = strangers(topics, &last_run, &journals);
+    let departed = finish_departures(storage, unknown.clone(), absence).await?;
+    unknown.retain(|id| !departed.contains(id) && !last_run.suspects.contains_key(id));
+    last_run.suspects.retain(|id, _| !departed.contains(id));
     let evidence: Vec<Evidence> = journals.iter().map(Evidence::of).collect();
 
     let partitions = std::mem::take(&mut last_run.partitions);
@@ -258,9 +276,9 @@ async fn scan(
     Ok(journals)
 }
 
-/// Partitions that checkpoints or journals speak of and that the metadata neither knows nor knows
-/// to be deleted: it was lost, or has gone back in time.
-fn unknown_partitions(
+/// Partitions that checkpoints or journals speak of and that the metadata neither has here nor knows
+/// to be deleted: they have left, or it was lost, or has gone back in time.
+fn strangers(
     topics: &KnownTopics,
     last_run: &LastRun,
     journals: &[ShardJournal],
@@ -268,11 +286,8 @@ fn unknown_partitions(
     let touched = journals.iter().flat_map(|it| &it.journal.touched);
     let spoken_of = last_run.partitions.keys().chain(touched);
     spoken_of
-        .filter(|id| {
-            !topics.partitions.contains_key(id)
-                && !topics.deleted.contains(&id.topic_id)
-                && !last_run.suspects.contains_key(id)
-        })
+        .chain(last_run.suspects.keys())
+        .filter(|id| !topics.partitions.contains_key(id) && !topics.deleted.contains(&id.topic_id))
         .copied()
         .collect()
 }

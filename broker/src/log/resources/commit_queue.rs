@@ -191,9 +191,8 @@ impl Commits {
 
     /// Asks for a flush of what has been appended so far without waiting for it.
     pub(crate) fn ask_for_flush(&self) {
-        let placing = u64::from(self.placing.get());
         let in_line = u64::from(!self.line.borrow().is_empty());
-        self.ask_for_flush_of(self.placed.get() + placing + in_line);
+        self.ask_for_flush_of(self.formed() + in_line);
     }
 
     fn ask_for_flush_of(&self, group: u64) {
@@ -225,6 +224,11 @@ impl Commits {
     /// The last group that has its place in the journal.
     pub(crate) fn placed(&self) -> u64 {
         self.placed.get()
+    }
+
+    /// The last group that was formed, whether or not it has its place yet.
+    pub(crate) fn formed(&self) -> u64 {
+        self.placed.get() + u64::from(self.placing.get())
     }
 
     pub(crate) fn flushed(&self) -> u64 {

@@ -10,6 +10,7 @@ mod compaction;
 mod copies;
 mod crowded;
 mod damaged_journals;
+mod departures;
 mod format_page;
 mod full_disk;
 mod left_out;

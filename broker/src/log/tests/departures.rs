@@ -1,0 +1,181 @@
+//! A partition leaves the broker while its topic lives on, and may come back.
+//!
+//! The story: `start.checkpoint` and the journal still tell of its old log. A start that takes that for lost
+//! records keeps the partition suspect for good, and one that goes on from there loses what the new log has
+//! acknowledged.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use super::model::Model;
+use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start, storage, synced};
+use crate::log::{Absence, LogConfig, PartitionLog, Recovered, recover, recover_with_absences};
+use crate::runtime::{Progress, Simulator, Storage};
+
+const FOLDER: &str = "topic-1";
+
+fn elsewhere() -> Absence {
+    let folder = FOLDER.to_owned();
+    Absence::Elsewhere { folder }
+}
+
+fn not_in_topic() -> Absence {
+    let folder = FOLDER.to_owned();
+    Absence::NotInTopic { folder }
+}
+
+/// Nothing may be suspect.
+async fn start_both(disk: &Storage) -> Rig {
+    let configs = [LogConfig::default(), LogConfig::default()];
+    start(disk.clone(), small_options(), &configs).await
+}
+
+/// A start whose metadata has only partition 0 here.
+async fn recover_without_it(disk: &Storage, absence: fn() -> Absence) -> Recovered {
+    let (topics, progress) = (known(1), Progress::default());
+    let absence = |_| Some(absence());
+    let recovered = recover_with_absences(disk, &topics, &absence, &progress).await;
+    recovered.unwrap()
+}
+
+async fn acknowledge(log: &PartitionLog, value: Vec<u8>) {
+    let bytes = batch(&[value], 1);
+    let appended = log.append(&bytes, log.log_end_offset(), EPOCH, None);
+    appended.await.unwrap();
+    synced(log).await;
+}
+
+/// Both partitions have a record in `start.checkpoint` and one in the journal.
+fn running(seed: u64) -> (Simulator, Storage, Rig) {
+    let mut simulator = Simulator::new(seed);
+    let disk = storage(&simulator);
+    let run = async || {
+        let rig = start_both(&disk).await;
+        for log in rig.logs.values() {
+            acknowledge(log, vec![1; 5000]).await;
+        }
+        rig
+    };
+    drop(simulator.run(run()));
+    simulator.kill();
+    let rig = simulator.run(run());
+    (simulator, disk, rig)
+}
+
+async fn give_up(rig: &Rig) {
+    let given_up = rig.shard.give_up_partition(partition(1), FOLDER).await;
+    given_up.unwrap();
+}
+
+async fn take_back(rig: &Rig) -> Rc<PartitionLog> {
+    let config = LogConfig::default();
+    let opened = rig.shard.open_partition(partition(1), FOLDER, config, None);
+    opened.await.unwrap()
+}
+
+fn has_files_in(simulator: &Simulator, folder: &str) -> bool {
+    let files = simulator.disk().files();
+    let is_inside = |path: &Path| path.to_string_lossy().starts_with(folder);
+    files.iter().any(|(path, _)| is_inside(path))
+}
+
+fn ends(rig: &Rig) -> [i64; 2] {
+    [0, 1].map(|index| rig.logs[&index].log_end_offset().get())
+}
+
+#[test]
+fn a_partition_that_has_left_is_forgotten_and_comes_back_empty() {
+    for absence in [elsewhere, not_in_topic] {
+        let (mut simulator, disk, rig) = running(1);
+        simulator.run(async move { give_up(&rig).await });
+        simulator.crash();
+        let found = simulator.run(recover_without_it(&disk, absence));
+        assert_eq!(found.suspects, []);
+        assert!(!found.knows(partition(1)));
+        assert!(!has_files_in(&simulator, "journal/set-aside"));
+        assert_eq!(ends(&simulator.run(start_both(&disk))), [2, 0]);
+    }
+}
+
+#[test]
+fn a_start_finishes_a_departure_wherever_the_power_was_cut() {
+    for steps in 1.. {
+        let (mut simulator, disk, rig) = running(steps);
+        let finished = simulator.run_steps(steps, async move { give_up(&rig).await });
+        simulator.crash();
+        let found = simulator.run(recover_without_it(&disk, elsewhere));
+        assert_eq!(found.suspects, [], "cut after {steps} steps");
+        assert!(!has_files_in(&simulator, "data/topic-1"), "{steps} steps");
+        assert_eq!(ends(&simulator.run(start_both(&disk))), [2, 0]);
+        if finished.is_some() {
+            assert!(steps > 5, "only {steps} cuts");
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_partition_that_comes_back_in_the_same_run_keeps_what_it_acknowledges() {
+    // The first goes straight to its segment, where the old log's journal must not overwrite it.
+    let values = [vec![2; 100_000], vec![3; 10]];
+    for steps in 1.. {
+        let (mut simulator, disk, rig) = running(steps);
+        let mut model = Model::default();
+        let (mut has_left, written) = (false, &mut model);
+        let finished = simulator.run_steps(steps, async {
+            let rig = rig;
+            give_up(&rig).await;
+            has_left = true;
+            let log = take_back(&rig).await;
+            for value in &values {
+                written.send([value.clone()]);
+                acknowledge(&log, value.clone()).await;
+                written.acknowledged += 1;
+            }
+        });
+        simulator.crash();
+        let context = format!("cut after {steps} steps");
+        simulator.run(async {
+            let rig = start_both(&disk).await;
+            match has_left {
+                true => model.check(&rig.logs[&1], &context).await.unwrap(),
+                false => assert!(matches!(ends(&rig), [2, 0 | 2]), "{context}"),
+            }
+        });
+        if finished.is_some() {
+            assert_eq!(model.acknowledged, values.len());
+            break;
+        }
+    }
+}
+
+#[test]
+fn records_of_a_partition_that_old_metadata_does_not_know_are_kept() {
+    let (mut simulator, disk, rig) = running(2);
+    drop(rig);
+    simulator.crash();
+    for _ in 0..2 {
+        let found = simulator.run(recover_without_it(&disk, not_in_topic));
+        let suspects: Vec<_> = found.suspects.iter().map(|it| it.topic_partition).collect();
+        assert_eq!(suspects, [partition(1)]);
+        assert!(has_files_in(&simulator, "data/topic-1"));
+    }
+    let found = simulator.run(recover_without_it(&disk, elsewhere));
+    assert_eq!(found.suspects, [], "it is another broker's now");
+}
+
+#[test]
+fn a_suspect_partition_that_leaves_and_comes_back_is_suspect_no_more() {
+    let (mut simulator, disk, rig) = running(3);
+    drop(rig);
+    simulator.crash();
+    simulator.run(async {
+        let found = recover(&disk, &known(1)).await.unwrap();
+        assert_eq!(found.suspects.len(), 1);
+        let rig = start(disk.clone(), small_options(), &[LogConfig::default()]).await;
+        give_up(&rig).await;
+        acknowledge(&*take_back(&rig).await, vec![2; 10]).await;
+    });
+    simulator.crash();
+    assert_eq!(ends(&simulator.run(start_both(&disk))), [2, 1]);
+}

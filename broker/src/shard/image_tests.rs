@@ -1,0 +1,279 @@
+//! What a shard does with its files as the metadata changes, and what it waits for.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_protocol::record::BatchBuilder;
+use corelog_protocol::{BrokerId, Compression, PartitionIndex, ShardId, Timestamp, TopicId};
+use futures_util::future::join;
+
+use super::ledger::append_of;
+use super::one_topic::{BROKER, INCARNATION, OneTopic};
+use super::partitions::Slot;
+use super::{OffsetsTopicOptions, Shard, ShardParts};
+use crate::config::BrokerConfig;
+use crate::log::{
+    JournalOptions, KnownTopics, LogOptions, ShardLog, TopicPartition, recover,
+    remove_deleted_topics,
+};
+use crate::metadata::{
+    BrokerDefaults, BrokerRegistration, Incarnation, MetadataImage, MetadataRecord, PartitionImage,
+};
+use crate::runtime::sim::Operation;
+use crate::runtime::{
+    BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, sleep, unix_millis,
+};
+
+const ORDERS: OneTopic = OneTopic {
+    id: TopicId::from_bytes([8; 16]),
+    name: "orders",
+    partitions: 1,
+    configs: &[],
+};
+const ID: TopicPartition = TopicPartition {
+    topic_id: ORDERS.id,
+    partition: PartitionIndex::new(0),
+};
+const FOLDER: &str = "data/orders-0";
+const PREDECESSOR: TopicId = TopicId::from_bytes([9; 16]);
+const SECOND: Duration = Duration::from_secs(1);
+
+fn empty() -> MetadataImage {
+    MetadataImage::empty(BrokerDefaults::default())
+}
+
+async fn start(disk: &SimulatedDisk, known: &KnownTopics, image: MetadataImage) -> Shard {
+    let storage = Storage::simulated(disk.clone());
+    let recovered = recover(&storage, known).await.unwrap();
+    let pool = BufferPool::new(32 << 20);
+    let options = LogOptions {
+        journal: JournalOptions {
+            file_bytes: 1 << 20,
+            files: 2,
+            checkpoint_bytes: 256 << 10,
+            ..JournalOptions::default()
+        },
+        write_out_bytes: 64 << 10,
+        ..LogOptions::default()
+    };
+    let id = ShardId::new(0);
+    let log = ShardLog::start(storage, pool.clone(), options, id, recovered.generation);
+    let shard = Shard::new(ShardParts {
+        id,
+        shards: 1,
+        broker_id: BROKER,
+        incarnation: INCARNATION,
+        mesh: Mesh::new(1, 16).pop().unwrap(),
+        log: log.await.unwrap(),
+        pool,
+        data_dir: "simulated".into(),
+        metrics: Rc::default(),
+        defaults: BrokerDefaults::default(),
+        mailbox_commands: 64,
+        mesh_messages: 16,
+        coordinators: Default::default(),
+        offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
+        transactions: Default::default(),
+    });
+    let (image, progress) = (Arc::new(image), Progress::default());
+    shard.open_partitions(image, &recovered, &progress).await;
+    shard
+}
+
+async fn apply(shard: &Shard, image: MetadataImage) {
+    shard.0.apply(Arc::new(image), None).await;
+}
+
+async fn produce(shard: &Shard, bytes: usize) {
+    let mut batch = BatchBuilder::new(Compression::None, bytes + 1024);
+    let (time, value) = (Timestamp::new(unix_millis()), vec![1; bytes]);
+    let appended = batch.append(time, Some(b"key".as_slice()), Some(&value), &[]);
+    appended.unwrap();
+    let (router, command) = (shard.router(), append_of(ID, None, batch.finish(None)));
+    router.produce(command, None).await.result.unwrap();
+}
+
+/// Why the partition is not served, if it is not.
+fn refusal(shard: &Shard) -> Option<String> {
+    match shard.0.partitions.get(ID).unwrap() {
+        Slot::Open(_) => None,
+        Slot::Unusable(refusal) => Some(refusal.message.to_string()),
+    }
+}
+
+/// Start and end.
+fn extent(shard: &Shard) -> (i64, i64) {
+    let Some(Slot::Open(partition)) = shard.0.partitions.get(ID) else {
+        panic!("it is not served: {:?}", refusal(shard));
+    };
+    let marks = partition.marks();
+    (marks.log_start_offset.get(), marks.high_watermark.get())
+}
+
+fn created(id: TopicId, broker: BrokerId) -> MetadataRecord {
+    MetadataRecord::TopicCreated {
+        id,
+        name: ORDERS.name.to_owned(),
+        internal: false,
+        configs: BTreeMap::new(),
+        partitions: vec![PartitionImage::on(&[broker])],
+    }
+}
+
+#[test]
+fn a_partition_that_was_on_another_broker_meanwhile_has_only_its_new_records() {
+    let mut simulator = Simulator::new(1);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let shard = start(&disk, &ORDERS.known(), ORDERS.image()).await;
+        produce(&shard, 100).await;
+        produce(&shard, 100).await;
+        let moved = empty().apply(&[created(ORDERS.id, BrokerId::new(2))]);
+        apply(&shard, moved.unwrap()).await;
+        apply(&shard, ORDERS.image()).await;
+        produce(&shard, 100).await;
+    });
+    simulator.crash();
+    simulator.run(async {
+        let shard = start(&disk, &ORDERS.known(), ORDERS.image()).await;
+        assert_eq!(extent(&shard), (0, 1));
+    });
+}
+
+/// Another shard removes the folder once this one has begun `head_start` operations on the disk.
+/// Gives what the first attempt to open the partition came to.
+fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Option<String> {
+    let mut simulator = Simulator::new(seed);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let shard = start(&disk, &KnownTopics::default(), empty()).await;
+        sleep(SECOND).await;
+        let storage = Storage::simulated(disk.clone());
+        let folder = Path::new(FOLDER);
+        storage.create_dir_all(folder).await.unwrap();
+        if is_claimed {
+            let claim = format!("version: 0\ntopic_id: {PREDECESSOR}");
+            let path = folder.join("partition.metadata");
+            disk.put(&path, claim.as_bytes()).unwrap();
+        }
+        let begun = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&begun);
+        disk.set_fault_hook(move |_: Operation, _: &Path| {
+            counted.set(counted.get() + 1);
+            None
+        });
+        let records = [
+            created(PREDECESSOR, BROKER),
+            MetadataRecord::TopicDeleted { id: PREDECESSOR },
+            created(ORDERS.id, BROKER),
+        ];
+        let open = async {
+            apply(&shard, empty().apply(&records).unwrap()).await;
+            begun.set(head_start);
+            refusal(&shard)
+        };
+        let remove = async {
+            while begun.get() < head_start {
+                sleep(Duration::from_micros(20)).await;
+            }
+            // Either fails where the new topic has claimed the folder first.
+            match is_claimed {
+                true => drop(remove_deleted_topics(&storage, &BTreeSet::from([PREDECESSOR])).await),
+                false => drop(storage.remove_dir(folder).await),
+            }
+        };
+        let (first, ()) = join(open, remove).await;
+        sleep(5 * SECOND).await;
+        assert_eq!(refusal(&shard), None, "seed {seed}, after {head_start}");
+        first
+    })
+}
+
+fn first_refusals(is_claimed: bool) -> Vec<String> {
+    let attempt = |seed: u32| open_while_folder_goes(seed.into(), is_claimed, seed % 8);
+    (0..32).filter_map(attempt).collect()
+}
+
+#[test]
+fn a_topic_that_is_made_again_is_served_once_its_predecessors_folder_is_gone() {
+    let refusals = first_refusals(true);
+    let has_waited = |it: &String| it.contains("still has its folder");
+    assert!(refusals.iter().any(has_waited), "{refusals:?}");
+}
+
+#[test]
+fn a_new_partition_whose_folder_is_removed_under_it_is_opened_again() {
+    let refusals = first_refusals(false);
+    assert!(!refusals.is_empty(), "no removal came in between");
+}
+
+/// A shard with two closed segments, whose image has the registration of another start.
+async fn unregistered(disk: &SimulatedDisk, topic: &OneTopic) -> Shard {
+    let shard = start(disk, &topic.known(), topic.image()).await;
+    for _ in 0..3 {
+        produce(&shard, 600_000).await;
+    }
+    let other = MetadataRecord::BrokerRegistered(BrokerRegistration {
+        incarnation: Incarnation::new(6),
+        ..BrokerRegistration::new(BROKER, "simulated", 1, 1)
+    });
+    apply(&shard, topic.image().apply(&[other]).unwrap()).await;
+    shard
+}
+
+fn register(image: &MetadataImage) -> MetadataImage {
+    let this = MetadataRecord::BrokerRegistered(BrokerRegistration {
+        incarnation: INCARNATION,
+        ..BrokerRegistration::new(BROKER, "simulated", 1, 1)
+    });
+    image.apply(&[this]).unwrap()
+}
+
+#[test]
+fn retention_waits_for_the_registration_unless_the_disk_is_full() {
+    let topic = OneTopic {
+        configs: &[("segment.bytes", "1048576"), ("retention.bytes", "1")],
+        ..ORDERS
+    };
+    for fills_up in [false, true] {
+        let mut simulator = Simulator::new(2);
+        let disk = simulator.disk();
+        simulator.run(async {
+            let shard = unregistered(&disk, &topic).await;
+            shard.keep_house(SECOND);
+            sleep(10 * SECOND).await;
+            assert_eq!(extent(&shard), (0, 3));
+            match fills_up {
+                true => disk.leave_room(Some(0)),
+                false => apply(&shard, register(&shard.0.image())).await,
+            }
+            sleep(10 * SECOND).await;
+            assert!(extent(&shard).0 > 0, "full disk: {fills_up}");
+        });
+    }
+}
+
+#[test]
+fn compaction_waits_for_the_registration_and_no_longer() {
+    let topic = OneTopic {
+        configs: &[("segment.bytes", "1048576"), ("cleanup.policy", "compact")],
+        ..ORDERS
+    };
+    let mut simulator = Simulator::new(3);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let shard = unregistered(&disk, &topic).await;
+        shard.compact_logs(3600 * SECOND);
+        sleep(30 * SECOND).await;
+        assert_eq!(shard.0.log.stats().compactions, 0);
+        apply(&shard, register(&shard.0.image())).await;
+        sleep(30 * SECOND).await;
+        assert!(shard.0.log.stats().compactions > 0);
+    });
+}
