@@ -71,7 +71,7 @@ impl Bench {
 
     /// Time passes, the log grows to `log_end`, and the leader looks: who is to join, and who to leave.
     fn review(&mut self, milliseconds: u64, log_end: i64) -> (Vec<BrokerId>, Vec<BrokerId>) {
-        self.clock = self.clock + Duration::from_millis(milliseconds);
+        self.clock += Duration::from_millis(milliseconds);
         self.leader.log_end = Offset::new(log_end);
         let is_live = |_, epoch| self.is_live && epoch == BROKER_EPOCH;
         let change = self

@@ -200,7 +200,10 @@ impl Cluster {
         };
         let read = async {
             let mut from = Offset::ZERO;
-            while !self.plan.is_unclean {
+            if self.plan.is_unclean {
+                return;
+            }
+            loop {
                 let news = partition.news();
                 let until = partition.marks().high_watermark;
                 let bytes = read(&life.log, from, until).await;
