@@ -68,7 +68,9 @@ impl Shared {
             return wanted;
         }
         let wanted = wanted.min(replica.marks().high_watermark);
-        let Some(in_sync) = replica.in_sync_mut() else {
+        // Until its epoch has begun, a leader's log may be cut.
+        let has_begun = replica.epoch_start().is_some();
+        let Some(in_sync) = replica.in_sync_mut().filter(|_| has_begun) else {
             return Offset::ZERO;
         };
         if in_sync.ask_for_log_start(wanted) {

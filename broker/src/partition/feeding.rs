@@ -64,6 +64,7 @@ impl Partition {
         shared.with_followers(leader_epoch, |_| Ok(()))?;
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let high_watermark = self.marks().high_watermark;
+        let epoch_start = shared.replica.borrow().epoch_start();
         shared.with_followers(leader_epoch, |in_sync| {
             let agreed = in_sync
                 .agreed(follower)
@@ -80,6 +81,7 @@ impl Partition {
                 from,
                 batches: read.map_err(|error| refuse_read(&error))?,
                 high_watermark,
+                epoch_start_offset: epoch_start.expect("who takes followers has begun"),
                 log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
                 dropped_tombstones_end,
             })

@@ -1,7 +1,7 @@
 //! The follower's end: its steps go through the mailbox to the partition's task, which carries out what
 //! [`follower`](super::follower) decides.
 
-use corelog_protocol::{ErrorCode, Offset};
+use corelog_protocol::{Durability, ErrorCode, Offset};
 
 use super::appending::refuse_append;
 use super::canary::{Canary, is_planted};
@@ -127,6 +127,10 @@ impl Shared {
             self.appending.set(share.batches.len());
             let appended = self.log.append_as_is(&share.batches).await;
             appended.map_err(|error| refuse_append(&error))?;
+        }
+        let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
+        if self.log.end_offset_at(Durability::Sync) < inherited_end {
+            self.log.ask_for_flush();
         }
         self.replica.borrow().check_tenure(tenure)?;
         self.replica.borrow_mut().follower()?.took(share);

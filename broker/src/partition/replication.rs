@@ -63,7 +63,7 @@ pub enum Finding {
     },
 }
 
-/// A piece of the leader's log, with its marks.
+/// A piece of the leader's log, with its marks. One follows every agreement, if need be without batches.
 #[derive(Clone, Debug)]
 pub struct Share<B = Bytes> {
     pub leader_epoch: LeaderEpoch,
@@ -72,6 +72,8 @@ pub struct Share<B = Bytes> {
     /// Whole batches as the leader holds them; none where only the marks are news.
     pub batches: B,
     pub high_watermark: Offset,
+    /// Where the leader's epoch began. What lies below is flushed on every topic: it may hold markers.
+    pub epoch_start_offset: Offset,
     /// Where the follower's log is to start.
     pub log_start_offset: Offset,
     pub dropped_tombstones_end: Offset,
@@ -85,6 +87,7 @@ impl<B> Share<B> {
             from: self.from,
             batches: change(self.batches),
             high_watermark: self.high_watermark,
+            epoch_start_offset: self.epoch_start_offset,
             log_start_offset: self.log_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,
         }

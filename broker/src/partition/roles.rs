@@ -87,6 +87,10 @@ impl Shared {
             self.log.note_epoch(replica.leader_epoch());
             let marks = log_marks(&self.log, replica.durability());
             replica.begin_epoch(marks);
+            // The repetition of a marker waits for that: nobody knows where the first one stands.
+            if marks.flushed_end_offset < marks.log_end_offset {
+                self.log.ask_for_flush();
+            }
         }
         drop(replica);
         self.advance();

@@ -26,7 +26,9 @@ impl PartitionLog {
     /// The group that says this of the log was flushed, and all before it.
     pub(crate) fn group_flushed(&self, to: &Mark) {
         let mut state = self.state_mut();
-        let is_awaited = state.awaits_flush_from(state.end_at(Durability::Sync));
+        let flushed_end = state.end_at(Durability::Sync);
+        let is_awaited =
+            state.awaits_flush_from(flushed_end) || flushed_end < self.flush_asked_until.get();
         let starts_later = state.group_flushed(to);
         let is_announced = starts_later || is_awaited;
         drop(state);

@@ -27,6 +27,8 @@ pub struct PartitionLog {
     changed: Notify,
     /// Marks advanced since `changed()` last resolved.
     news: Cell<bool>,
+    /// See [`PartitionLog::ask_for_flush`].
+    pub(super) flush_asked_until: Cell<Offset>,
     /// Held while this partition's bytes are written out.
     pub(crate) writing: Semaphore,
     /// Wakes a write-out that waits for a chunk on its way to the segment.
@@ -59,6 +61,7 @@ impl PartitionLog {
             state: RefCell::new(LogState::new(opened)),
             changed: Notify::new(),
             news: Cell::new(false),
+            flush_asked_until: Cell::new(Offset::ZERO),
             writing: Semaphore::new(1),
             bypasses: Notify::new(),
             read_aheads: ReadAheads::default(),
@@ -152,6 +155,12 @@ impl PartitionLog {
             self.resources.commits.ask_for_flush();
         }
         self.announce_change();
+    }
+
+    /// Has what is appended by now flushed soon, whatever the topic's durability, and that announced.
+    pub(crate) fn ask_for_flush(&self) {
+        self.flush_asked_until.set(self.log_end_offset());
+        self.resources.commits.ask_for_flush();
     }
 
     /// Has `bytes` more, or something else that changed, recorded by the next group.

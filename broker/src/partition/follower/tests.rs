@@ -204,6 +204,7 @@ fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
             from: Offset::new(from),
             batches: bytes.into(),
             high_watermark: Offset::new(70),
+            epoch_start_offset: Offset::new(80),
             log_start_offset: Offset::new(61),
             dropped_tombstones_end: Offset::ZERO,
         }

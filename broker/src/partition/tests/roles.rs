@@ -1,9 +1,11 @@
 //! All who wait at a partition when its role changes.
 
-use corelog_protocol::{BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint};
+use corelog_protocol::{
+    BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
+};
 
 use super::*;
-use crate::partition::{Claim, DeleteRecordsCommand, Identity, Leader, Protocol, Sender};
+use crate::partition::{Claim, DeleteRecordsCommand, Identity, Leader, Marker, Protocol, Sender};
 
 const OTHER: RouteHint = RouteHint {
     broker: BrokerId::new(2),
@@ -101,6 +103,32 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
             began.elapsed() < Duration::from_millis(1),
             "nobody has waited for a deadline"
         );
+    });
+}
+
+/// The marker that it repeats may be among what the epoch before left unflushed, which nobody else would flush.
+#[test]
+fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_not_flush() {
+    simulate("written", |rig| async move {
+        rig.partition.produce(produce(5)).await.result.unwrap();
+        for (leader, epoch) in [(Leader::Nobody, 4), (Leader::This, 5)] {
+            let assignment = Assignment {
+                leader,
+                ..Assignment::alone(LeaderEpoch::new(epoch))
+            };
+            rig.partition.assign(&assignment, &config("written"));
+        }
+        let marker = rig.partition.end_transaction(Marker {
+            producer: Identity {
+                id: ProducerId::new(1),
+                epoch: ProducerEpoch::ZERO,
+            },
+            epoch_after: ProducerEpoch::ZERO,
+            outcome: TransactionOutcome::Commit,
+            coordinator_epoch: None,
+        });
+        let answered = timeout(Duration::from_secs(1), marker).await;
+        assert_eq!(answered.unwrap().error_code(), ErrorCode::None);
     });
 }
 

@@ -106,9 +106,15 @@ async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bo
         if let Some(outcome) = attempt(cluster, batch.clone(), Acks::All, stamp.transactional).await
         {
             cluster.answered(&records, &outcome);
+            let leader_epoch = cluster.metadata.borrow().leader_epoch;
+            let is_deposed = outcome
+                .marks
+                .is_some_and(|it| it.leader_epoch < leader_epoch);
             match outcome.error_code() {
                 ErrorCode::None => break,
                 ErrorCode::OutOfOrderSequenceNumber if cluster.plan.is_unclean => return false,
+                // One that does not know that it was deposed lacks what its successor has taken.
+                ErrorCode::OutOfOrderSequenceNumber if is_deposed => {}
                 ErrorCode::RequestTimedOut => has_timed_out = true,
                 ErrorCode::NotLeaderOrFollower | ErrorCode::NotEnoughReplicas => {}
                 _ => cluster.fail(format!("a producer was told {:?}", outcome.result)),

@@ -250,8 +250,15 @@ fn describe(cluster: &Cluster) -> String {
     let lives = cluster.brokers.iter().filter_map(|it| cluster.life(it.id));
     let replicas = lives.map(|life| {
         let (marks, end) = (life.partition.marks(), life.log.log_end_offset());
+        let (reached, is_writing) = (
+            life.partition.reached(),
+            life.partition.shared.is_writing.get(),
+        );
         let epochs = life.log.with_epochs(<[_]>::to_vec);
-        format!("\nbroker {}: {marks:?}, log end {end}, {epochs:?}", life.id)
+        format!(
+            "\nbroker {}: {marks:?}, log end {end}, writing: {is_writing}, {reached:?}, {epochs:?}",
+            life.id
+        )
     });
     format!(
         "{:?}{}",
