@@ -176,14 +176,15 @@ async fn ask<F: Future<Output: 'static> + 'static>(
 }
 
 impl Cluster {
-    /// Records that nobody has sent yet. Few keys, so that compaction has work.
+    /// Records that nobody has sent yet. A key is in use for a while, so that compaction has work, and then
+    /// no more, so that its tombstone can go.
     fn make_up(&self, kind: Kind) -> Vec<Record> {
         let record = |_| {
             let number = self.model.borrow_mut().next_number();
             Record {
                 key: match kind {
                     Kind::Transactional(_) => format!("transaction {number}"),
-                    _ => format!("key {}", draw(0..12)),
+                    _ => format!("key {}", number / 4 + draw(0..8)),
                 },
                 number,
                 is_tombstone: self.plan.compacts && kind == Kind::Plain && one_in(3),
