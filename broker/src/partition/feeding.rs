@@ -19,6 +19,7 @@ use crate::runtime::now;
 impl Partition {
     /// Compares the log of a follower, whose broker has that epoch, with this one. What it had said before counts
     /// no more, and its position counts only if the logs agree.
+    #[doc(hidden)]
     pub fn judge(
         &self,
         follower: BrokerId,
@@ -53,6 +54,7 @@ impl Partition {
 
     /// The log from `from` on, for a follower that agreed: whole batches up to `max_bytes`, at least one if there
     /// is one. After a refusal the logs have to be compared again.
+    #[doc(hidden)]
     pub async fn share(
         &self,
         follower: BrokerId,
@@ -89,6 +91,7 @@ impl Partition {
     }
 
     /// Takes a follower's word on how far it has come, and answers whom that satisfies.
+    #[doc(hidden)]
     pub fn follower_reached(&self, follower: BrokerId, reached: Reached) -> Result<(), Refusal> {
         let shared = &self.shared;
         let log_end = shared.log.log_end_offset();
@@ -105,6 +108,7 @@ impl Partition {
     /// [`Partition::in_sync_change_refused`] ends it. To be called when followers have reached something, and
     /// several times within `lag_max`, which is how long one may take to meet the log end. `is_live` says
     /// whether a broker is unfenced, under that broker epoch.
+    #[doc(hidden)]
     pub fn review_in_sync(
         &self,
         lag_max: Duration,
@@ -132,6 +136,7 @@ impl Partition {
 
     /// The controller has not made this change, and no copy of the request is on its way to it. One that was
     /// only too late is ended by the assignment that came first.
+    #[doc(hidden)]
     pub fn in_sync_change_refused(&self, change: &InSyncChange) {
         if let Some(in_sync) = self.shared.replica.borrow_mut().in_sync_mut() {
             in_sync.refused(change);

@@ -18,6 +18,7 @@ use crate::runtime::oneshot;
 impl Partition {
     /// Puts a follower's step in line; its place is settled when this returns. The answer says where the log
     /// stands behind it: a share is in the log then, and not durable yet.
+    #[doc(hidden)]
     pub fn follow(&self, step: Step) -> impl Future<Output = Result<Position, Refusal>> + use<> {
         let shared = &self.shared;
         let (reply, answer) = oneshot::channel();
@@ -39,6 +40,7 @@ impl Partition {
     }
 
     /// What a follower has to tell its leader; nothing before their logs agree.
+    #[doc(hidden)]
     pub fn reached(&self) -> Option<Reached> {
         let shared = &self.shared;
         let agrees = shared.replica.borrow_mut().follower().ok()?.agrees();

@@ -9,7 +9,8 @@
 //! A partition is here because this broker is one of its replicas. Whether it leads or follows is a
 //! role that changes (`roles`). A leader gives its log to followers (`feeding`) and keeps track of
 //! them (`in_sync`); what a follower is sent goes through the same mailbox and task (`following`),
-//! by the rules of `follower`. Whoever carries these messages (`replication`) is outside.
+//! by the rules of `follower`. Whoever carries these messages (`replication`) is outside. What
+//! it calls is hidden from the crate's documentation: that is the broker's own, and may change.
 //!
 //! A partition that nobody uses is a parked task: no buffer, no timer, an empty mailbox.
 //!
@@ -48,12 +49,14 @@ mod transactions;
 mod waiting_fetch;
 
 pub(crate) use assignment::not_leader;
+#[doc(hidden)]
 pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::{batch_end, next_offset};
 pub(crate) use batches::Batches;
 pub(crate) use enlisting::{Claim, Question, Questions};
 pub(crate) use mailbox::Origin;
 pub(crate) use reading::has_more;
+#[doc(hidden)]
 pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
 pub(crate) use reply::ProduceReply;
 pub use request::{
@@ -150,6 +153,7 @@ impl Partition {
     }
 
     /// Starts the task of a partition whose log is open, in the role that `assignment` gives it.
+    #[doc(hidden)]
     pub fn open(
         assignment: &Assignment<'_>,
         config: &TopicConfig,

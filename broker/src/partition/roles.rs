@@ -16,6 +16,7 @@ impl Partition {
     /// Takes what the metadata says of the partition now. It counts at once: a change of role refuses all
     /// who wait. Otherwise a produce that waits is answered at the new durability, and one that is still in the
     /// mailbox is checked by the new rules.
+    #[doc(hidden)]
     pub fn assign(&self, assignment: &Assignment<'_>, config: &TopicConfig) {
         let shared = &self.shared;
         let log_config = LogConfig::from(config);
@@ -73,6 +74,7 @@ impl Partition {
 
     /// Resolves when the log has grown, a mark has moved or the role has changed; also without any of that.
     /// It counts from the call, not from the first poll.
+    #[doc(hidden)]
     pub fn news(&self) -> impl Future<Output = ()> + '_ {
         self.shared.news.notified()
     }
