@@ -2,7 +2,7 @@
 
 use corelog_protocol::native::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic,
-    OffsetFetchRequest, OffsetFetchResponse,
+    OffsetFetchRequest, OffsetFetchResponse, StableOffsetFetchRequest, StableOffsetFetchResponse,
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 
@@ -45,7 +45,7 @@ pub(super) async fn check(client: &mut Client, tries: u32, group: &'static str) 
     }
 }
 
-/// The one offset that the group has, if it has one; `None` without an answer.
+/// The one offset that the group has, if it has one, once no transaction may change it; `None` without an answer.
 pub(super) async fn fetch(
     client: &mut Client,
     tries: u32,
@@ -56,18 +56,31 @@ pub(super) async fn fetch(
         member: None,
         topics: None,
     };
-    let error_of = |it: &OffsetFetchResponse| it.error;
-    let told = client
-        .ask(tries, (Target::Group(group), &request, &[]), error_of)
-        .await?
-        .message;
+    // An offset may stay pending for ever where its transaction's coordinator has lost its disk.
+    let told = if client.cluster.model().has_lost_a_coordinator() {
+        let asked = (Target::Group(group), &request, &[][..]);
+        client.ask(tries, asked, error_of_fetch).await?.message
+    } else {
+        let request = StableOffsetFetchRequest(request);
+        let error_of = |it: &StableOffsetFetchResponse| error_of_fetch(&it.0);
+        let asked = (Target::Group(group), &request, &[][..]);
+        client.ask(tries, asked, error_of).await?.message.0
+    };
     client.expect(
         "a fetch of offsets",
-        told.error,
+        error_of_fetch(&told),
         &[ErrorCode::GroupIdNotFound],
     );
     let mut partitions = told.topics.iter().flat_map(|topic| &topic.partitions);
     Some(partitions.find_map(|it| it.offset).map(Offset::get))
+}
+
+fn error_of_fetch(answer: &OffsetFetchResponse) -> ErrorCode {
+    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut errors = partitions.map(|it| it.error);
+    errors
+        .find(|it| *it != ErrorCode::None)
+        .unwrap_or(answer.error)
 }
 
 pub(super) fn commit_of(topic_id: TopicId, offset: i64) -> Vec<OffsetCommitTopic> {
