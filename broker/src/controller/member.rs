@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ShardId};
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
 use super::applied::Applied;
@@ -262,6 +263,11 @@ impl Controller {
     {
         let (began, mut watch) = (now(), self.quorum.watch());
         loop {
+            // Whoever decides, this node would never see the effect.
+            if let Some(error) = self.quorum.failed().now_or_never() {
+                let message = error.to_string();
+                return Err(ControllerError::Storage { message });
+            }
             let answer = match self.quorum.role() {
                 Role::Leads { .. } => here().await,
                 Role::Follows(Some(leader)) => self.ask_there(leader, call).await,

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use corelog_protocol::ErrorCode;
-use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use super::super::{NewTopic, alone};
