@@ -1,3 +1,5 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -12,6 +14,7 @@ import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.TopicPartition;
 
 /**
  * Each broker of a cluster is killed in its turn, the controller and the group's coordinator among them. One producer and
@@ -61,7 +64,12 @@ final class KilledBrokers {
             send();
             cluster.kill(killed);
             send();
-            readAllOf(others);
+            // A member of version 2 fetches nothing while it knows no coordinator, and the group's may be the one killed.
+            if (Checks.client.equals("java-2")) {
+                readWithoutGroup(cluster, others);
+            } else {
+                readAllOf(others);
+            }
             cluster.startAgain();
             readAllOf(all);
             consumer.commitSync();
@@ -82,10 +90,23 @@ final class KilledBrokers {
         }
     }
 
+    private void readWithoutGroup(ClusterProcess cluster, List<Integer> partitions) throws Exception {
+        try (var reader = Records.consumer("bootstrap.servers", cluster.address)) {
+            var assigned = partitions.stream().map(partition -> new TopicPartition(TOPIC, partition)).toList();
+            reader.assign(assigned);
+            reader.seekToBeginning(assigned);
+            var counts = new int[PARTITIONS];
+            Checks.eventually("all of partitions " + partitions + " is read without a group", () -> {
+                reader.poll(Duration.ofMillis(100)).forEach(record -> counts[record.partition()]++);
+                return partitions.stream().allMatch(partition -> counts[partition] == sent[partition]);
+            });
+        }
+    }
+
     private void readAllOf(List<Integer> partitions) throws Exception {
         Checks.eventually("all of partitions " + partitions + " is read", () -> {
             for (var record : consumer.poll(Duration.ofMillis(100))) {
-                read.get(record.partition()).put(record.offset(), Records.text(record.value()));
+                read.get(record.partition()).put(record.offset(), new String(record.value(), UTF_8));
             }
             return partitions.stream().allMatch(partition -> read.get(partition).size() >= sent[partition]);
         });
