@@ -29,18 +29,26 @@ fn binary() -> PathBuf {
     }
 }
 
-/// A start fills the journals with zeros: by default 256 MiB for each core, of which a test needs
-/// next to nothing.
-const SMALL_JOURNALS: (&str, &str) = ("CORELOG_JOURNAL_FILE_BYTES", "4 MiB");
+/// What a broker is started with unless a test speaks of it: the words that it would use, the variable, the value.
+const DEFAULTS: [(&str, &str, &str); 2] = [
+    // A start fills the journals with zeros: by default 256 MiB for each core, of which a test needs next to nothing.
+    ("journal.file", "CORELOG_JOURNAL_FILE_BYTES", "4 MiB"),
+    // The first check comes at any moment of its interval, and would delete records that tests stamp with past times.
+    (
+        "log.retention.check",
+        "CORELOG_LOG_RETENTION_CHECK_INTERVAL_MS",
+        "86400000",
+    ),
+];
 
-/// Whether a test chose its journals itself, by an option or in its configuration file.
-fn speaks_of_journals(arguments: &[&str]) -> bool {
-    let names_them = |text: &str| text.contains("journal.file");
+/// Whether a test chose a setting itself, by an option or in its configuration file.
+fn speaks_of(setting: &str, arguments: &[&str]) -> bool {
+    let names_it = |text: &str| text.contains(setting);
     let file = arguments
         .iter()
         .position(|argument| *argument == "--config")
         .and_then(|at| std::fs::read_to_string(arguments.get(at + 1)?).ok());
-    arguments.iter().any(|argument| names_them(argument)) || file.is_some_and(|it| names_them(&it))
+    arguments.iter().any(|argument| names_it(argument)) || file.is_some_and(|it| names_it(&it))
 }
 
 /// A broker's process. Dropped, it is killed.
@@ -126,9 +134,10 @@ impl BrokerProcess {
                 command.args([address, "127.0.0.1:0"]);
             }
         }
-        if !speaks_of_journals(&arguments) {
-            let (name, value) = SMALL_JOURNALS;
-            command.env(name, value);
+        for (setting, name, value) in DEFAULTS {
+            if !speaks_of(setting, &arguments) {
+                command.env(name, value);
+            }
         }
         let mut child = command
             .args(["--cores", &cores.to_string()])

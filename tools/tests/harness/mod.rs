@@ -120,6 +120,8 @@ fn spawn(
             "--set",
             "journal.files=2",
         ])
+        // The first check comes at any moment of its interval, and would delete the old records of fixtures.
+        .args(["--set", "log.retention.check.interval.ms=86400000"])
         .env("RUST_LOG", "error")
         .stdout(Stdio::piped())
         .spawn()
