@@ -59,13 +59,13 @@ impl Controller {
     pub(super) async fn decide(&self, command: Command) -> Result<Executed, ControllerError> {
         let concerns_others = command != Command::AllocateProducerIds;
         let removed = match command {
-            Command::UnregisterBroker { id, .. } => Some(id),
+            Command::UnregisterBroker { id, .. } => self.member(id),
             _ => None,
         };
         let done = self.submit(Work::Command(command)).await?;
         let (mut outcome, offset) = (done.outcome.expect("a command has an outcome"), done.offset);
-        if let Some(broker) = removed {
-            outcome = self.expel(broker, outcome).await?;
+        if let Some(member) = removed {
+            outcome = self.expel(member, outcome).await?;
         }
         if done.has_changed && concerns_others && self.image().brokers.len() > 1 {
             let _ = timeout(SPREAD_TIMEOUT, self.spread(offset)).await;
@@ -85,13 +85,11 @@ impl Controller {
 
     /// A broker that is removed leaves the quorum too. A voter stays until its vote is taken, or a new disk takes
     /// its place; then, like a dedicated controller, it is a member without a registration.
-    async fn expel(&self, broker: BrokerId, outcome: Outcome) -> Result<Outcome, ControllerError> {
-        let is_silent_member = self.member(broker).is_some()
-            && broker != self.own.config.broker_id
-            && !self.sessions.borrow().lives(broker, now());
+    async fn expel(&self, member: Member, outcome: Outcome) -> Result<Outcome, ControllerError> {
+        let broker = member.broker;
         match &outcome {
             Outcome::UnregisterBroker(Ok(_)) => {
-                if let Err(error) = self.quorum.expel(broker).await {
+                if let Err(error) = self.expel_unless_replaced(member).await {
                     tracing::warn!(
                         "broker {broker} is removed, and still a member of the quorum: {error}"
                     );
@@ -99,13 +97,33 @@ impl Controller {
                 Ok(outcome)
             }
             Outcome::UnregisterBroker(Err(error))
-                if error.code == ErrorCode::BrokerIdNotRegistered && is_silent_member =>
+                if error.code == ErrorCode::BrokerIdNotRegistered && !self.runs(broker).await =>
             {
-                self.quorum.expel(broker).await?;
+                self.expel_unless_replaced(member).await?;
                 Ok(Outcome::UnregisterBroker(Ok(0)))
             }
             _ => Ok(outcome),
         }
+    }
+
+    /// The broker's new disk may have joined since the command came.
+    async fn expel_unless_replaced(&self, member: Member) -> Result<(), MembersError> {
+        match self.member(member.broker) {
+            Some(it) if it.directory == member.directory => self.quorum.expel(it.broker).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// A node that has just joined has sent no heartbeat yet, so it is asked.
+    async fn runs(&self, broker: BrokerId) -> bool {
+        if broker == self.own.config.broker_id || self.sessions.borrow().lives(broker, now()) {
+            return true;
+        }
+        let Some(address) = self.address_of(broker) else {
+            return false;
+        };
+        let there = identify(&self.peers, &address).await;
+        there.is_ok_and(|it| it.broker == broker)
     }
 
     /// A node that could not register is not admitted: it would take the place of the folder that can.
@@ -142,7 +160,7 @@ impl Controller {
     }
 
     pub(super) async fn enrol(&self, call: Register) -> Result<(), ControllerError> {
-        let Register { node, registration } = call;
+        let (node, registration) = (call.node, &call.registration);
         let broker = registration.id;
         self.check_active()?;
         if !self.is_member(node, broker) {
@@ -163,7 +181,7 @@ impl Controller {
         {
             return Err(id_in_use(broker, &before.peer_address()));
         }
-        self.submit(Work::Register(registration)).await.map(drop)
+        self.submit(Work::Register(call)).await.map(drop)
     }
 
     /// A new cluster serves only once its metadata is as safe as the list of its nodes promises.

@@ -53,6 +53,9 @@ pub(super) struct Join {
 pub(super) struct Register {
     pub node: NodeNumber,
     pub registration: BrokerRegistration,
+    /// The start that is registered under its id, as far as it knows. The call of a start that has died may arrive
+    /// after that of the next one, and is known by this.
+    pub replaces: Option<Incarnation>,
 }
 
 /// To every voter, so that the next controller knows who lives when it takes over.

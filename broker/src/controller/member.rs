@@ -13,6 +13,7 @@ use corelog_protocol::{BrokerId, ShardId};
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
+use super::active::no_member;
 use super::applied::Applied;
 use super::calls::{Execute, Executed, Heard, Register, ViewCluster};
 use super::cluster::{ClusterView, ControllerError, VoterChange};
@@ -154,6 +155,11 @@ impl Controller {
         self.quorum.members().nodes.len() == 1 && self.own.config.cluster_nodes.len() <= 1
     }
 
+    /// By the controller's last answer to a heartbeat.
+    pub(super) fn is_expelled(&self) -> bool {
+        self.answered.get().is_some_and(|it| !it.is_member)
+    }
+
     /// The active controller, if this node knows of one.
     pub(super) fn active(&self) -> Option<BrokerId> {
         match self.quorum.role() {
@@ -213,18 +219,22 @@ impl Controller {
     /// Registers this start, however long there is no controller, and returns when it serves. That takes heartbeats.
     pub(crate) async fn register(&self, broker: BrokerRegistration) -> Result<(), EnterError> {
         let (id, incarnation) = (broker.id, broker.incarnation);
-        let call = Register {
-            node: self.quorum.node(),
-            registration: broker,
-        };
         let mut waiting = Waiting::new(&self.own);
         self.own
             .progress
             .wait("registering with the cluster".to_owned());
-        while let Err(error) = self.ask(&call, || self.enrol(call.clone())).await {
-            match error {
-                ControllerError::NoController => waiting.pause(self.why_no_controller()).await,
-                error => waiting.after(error).await?,
+        loop {
+            let call = Register {
+                node: self.quorum.node(),
+                registration: broker.clone(),
+                replaces: self.image().brokers.get(&id).map(|it| it.incarnation),
+            };
+            match self.ask(&call, || self.enrol(call.clone())).await {
+                Ok(()) => break,
+                // A node that was removed hears of no controller but by the answers to its heartbeats.
+                Err(_) if self.is_expelled() => return Err(EnterError::Refused(no_member(id))),
+                Err(ControllerError::NoController) => waiting.pause(self.why_no_controller()).await,
+                Err(error) => waiting.after(error).await?,
             }
         }
         self.own

@@ -49,7 +49,7 @@ impl Controller {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let answered = self.answered.get();
         let mut failures = Vec::from_iter(self.metadata_failure());
-        if answered.is_some_and(|it| !it.is_member) {
+        if self.is_expelled() {
             failures.push(no_member(me));
         }
         let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());

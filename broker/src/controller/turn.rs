@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use corelog_protocol::{ErrorCode, TopicId};
 
+use super::calls::Register;
 use super::cluster::ControllerError;
 use super::command::{Command, Outcome};
 use super::decide::brokers::{self, RegistrationError};
@@ -24,7 +25,7 @@ pub(super) const TURN_JOBS: usize = 64;
 
 pub(super) enum Work {
     Command(Command),
-    Register(BrokerRegistration),
+    Register(Register),
     /// The only member of its cluster registers, and serves at once.
     RegisterAlone(BrokerRegistration),
     /// Whatever the sessions ask for when its turn has come.
@@ -135,7 +136,10 @@ impl Turns {
                 draft.records.extend(decision.records);
                 return Ok(Some(decision.outcome));
             }
-            Work::Register(broker) => brokers::register(image, broker.clone())?,
+            Work::Register(call) => {
+                brokers::check_order(image, &call.registration, call.replaces)?;
+                brokers::register(image, call.registration.clone())?
+            }
             Work::RegisterAlone(broker) => brokers::register_alone(image, broker.clone()),
             Work::Sessions => {
                 let verdicts = self.sessions.borrow().verdicts(image, now());
@@ -232,6 +236,7 @@ impl From<RegistrationError> for ControllerError {
     fn from(error: RegistrationError) -> Self {
         let code = match error {
             RegistrationError::IdInUse { .. } => ErrorCode::DuplicateBrokerRegistration,
+            RegistrationError::Overtaken { .. } => ErrorCode::NotController,
             _ => ErrorCode::InvalidRegistration,
         };
         Self::refused(code, error.to_string())

@@ -45,6 +45,23 @@ pub(crate) enum RegistrationError {
     VersionsApart { other: BrokerId },
     #[error("the registration names no shard: a broker has at least one")]
     NoShards,
+    #[error(
+        "waiting for the metadata, which knows a later start of broker {id} than this node does"
+    )]
+    Overtaken { id: BrokerId },
+}
+
+/// A start takes the place only of the one that it knows of. One that lives catches up, and asks again.
+pub(crate) fn check_order(
+    image: &MetadataImage,
+    broker: &BrokerRegistration,
+    replaces: Option<Incarnation>,
+) -> Result<(), RegistrationError> {
+    let registered = image.brokers.get(&broker.id).map(|it| it.incarnation);
+    match registered == replaces || registered == Some(broker.incarnation) {
+        true => Ok(()),
+        false => Err(RegistrationError::Overtaken { id: broker.id }),
+    }
 }
 
 /// A broker has started. It is fenced until it has applied this, and what an earlier start led is taken from it.

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 
 use super::super::{NewTopic, alone};
 use super::*;
+use crate::metadata::Incarnation;
 use crate::runtime::sim::{Fault, Operation};
 use crate::runtime::{SimulatedDisk, Simulator, Storage};
 
@@ -72,6 +73,30 @@ fn commands_that_wait_together_see_each_other_and_share_an_entry() {
             controller.close().await.unwrap();
         });
     }
+}
+
+#[test]
+fn the_late_registration_of_a_start_that_has_died_leaves_the_next_start_registered() {
+    run(2, 1, async |controller, _| {
+        let id = controller.own.config.broker_id;
+        let registered = || controller.image().brokers[&id].incarnation;
+        let start = || Register {
+            node: controller.quorum.node(),
+            registration: BrokerRegistration {
+                incarnation: Incarnation::draw(),
+                ..BrokerRegistration::clone(&controller.image().brokers[&id])
+            },
+            replaces: Some(registered()),
+        };
+        let (dead, next) = (start(), start());
+        for _ in 0..2 {
+            controller.enrol(next.clone()).await.unwrap();
+        }
+        let refusal = controller.enrol(dead).await.unwrap_err();
+        assert!(refusal.code().is_retriable(), "{refusal}");
+        assert_eq!(registered(), next.registration.incarnation);
+        controller.close().await.unwrap();
+    });
 }
 
 #[test]
