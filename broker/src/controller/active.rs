@@ -9,6 +9,7 @@ use super::calls::{Execute, Executed, Heartbeat, Join, Register, ViewCluster};
 use super::cluster::{ControllerError, VoterChange};
 use super::command::{Command, Outcome};
 use super::decide::brokers::check_directory;
+use super::decide::unregister::refuse_running;
 use super::forming::VOTERS;
 use super::member::Controller;
 use super::node::{id_in_use, identify};
@@ -62,6 +63,15 @@ impl Controller {
             Command::UnregisterBroker { id, .. } => self.member(id),
             _ => None,
         };
+        if let Some(member) = removed
+            && self.runs(member).await
+        {
+            self.check_active()?;
+            return Ok(Executed {
+                outcome: refuse_running(member.broker),
+                offset: self.image().offset,
+            });
+        }
         let done = self.submit(Work::Command(command)).await?;
         let (mut outcome, offset) = (done.outcome.expect("a command has an outcome"), done.offset);
         if let Some(member) = removed {
@@ -89,7 +99,7 @@ impl Controller {
         let broker = member.broker;
         match &outcome {
             Outcome::UnregisterBroker(Ok(_)) => {
-                if let Err(error) = self.expel_unless_replaced(member).await {
+                if let Err(error) = self.quorum.expel(member).await {
                     tracing::warn!(
                         "broker {broker} is removed, and still a member of the quorum: {error}"
                     );
@@ -97,33 +107,28 @@ impl Controller {
                 Ok(outcome)
             }
             Outcome::UnregisterBroker(Err(error))
-                if error.code == ErrorCode::BrokerIdNotRegistered && !self.runs(broker).await =>
+                if error.code == ErrorCode::BrokerIdNotRegistered =>
             {
-                self.expel_unless_replaced(member).await?;
+                self.quorum.expel(member).await?;
                 Ok(Outcome::UnregisterBroker(Ok(0)))
             }
             _ => Ok(outcome),
         }
     }
 
-    /// The broker's new disk may have joined since the command came.
-    async fn expel_unless_replaced(&self, member: Member) -> Result<(), MembersError> {
-        match self.member(member.broker) {
-            Some(it) if it.directory == member.directory => self.quorum.expel(it.broker).await,
-            _ => Ok(()),
-        }
-    }
-
-    /// A node that has just joined has sent no heartbeat yet, so it is asked.
-    async fn runs(&self, broker: BrokerId) -> bool {
+    /// Whether a process runs on that node's folder. It is asked, since one that starts sends no heartbeats yet.
+    async fn runs(&self, member: Member) -> bool {
+        let broker = member.broker;
         if broker == self.own.config.broker_id || self.sessions.borrow().lives(broker, now()) {
             return true;
         }
         let Some(address) = self.address_of(broker) else {
             return false;
         };
+        let registered = self.image().brokers.get(&broker).map(|it| it.directory);
+        let folder = registered.unwrap_or(member.directory);
         let there = identify(&self.peers, &address).await;
-        there.is_ok_and(|it| it.broker == broker)
+        there.is_ok_and(|it| (it.broker, it.directory) == (broker, folder))
     }
 
     /// A node that could not register is not admitted: it would take the place of the folder that can.

@@ -5,7 +5,7 @@ mod alter_settings;
 pub(super) mod brokers;
 mod elections;
 mod placement;
-mod unregister;
+pub(super) mod unregister;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;

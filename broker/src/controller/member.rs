@@ -132,8 +132,10 @@ impl Controller {
     /// A registration that was there at the start may be older than `cluster.nodes`; a new one is not.
     fn learn_addresses(&self, old: Option<&MetadataImage>, new: &MetadataImage) {
         for broker in new.brokers.values() {
-            let before = old.and_then(|old| old.brokers.get(&broker.id));
-            let is_new = before.is_some_and(|it| it.incarnation != broker.incarnation);
+            let is_new = old.is_some_and(|old| {
+                let before = old.brokers.get(&broker.id);
+                before.is_none_or(|it| it.incarnation != broker.incarnation)
+            });
             if is_new || self.peers.address(broker.id).is_none() {
                 self.peers.learn(broker.id, broker.peer_address());
             }
@@ -223,29 +225,34 @@ impl Controller {
         self.own
             .progress
             .wait("registering with the cluster".to_owned());
+        let serves = |image: &MetadataImage| {
+            let own = image.brokers.get(&id);
+            own.is_some_and(|it| it.incarnation == incarnation && !it.fenced)
+        };
         loop {
             let call = Register {
                 node: self.quorum.node(),
                 registration: broker.clone(),
                 replaces: self.image().brokers.get(&id).map(|it| it.incarnation),
             };
-            match self.ask(&call, || self.enrol(call.clone())).await {
-                Ok(()) => break,
+            let answer = self.ask(&call, || self.enrol(call.clone())).await;
+            if let Some(error) = self.quorum.failed().now_or_never() {
+                return Err(error.into());
+            }
+            match answer {
+                Ok(()) => {
+                    waiting.tell("catching up with the cluster".to_owned());
+                    // Asking again changes nothing, unless the registration was removed meanwhile.
+                    if timeout(PATIENCE, self.until(serves)).await.is_ok() {
+                        return Ok(());
+                    }
+                }
                 // A node that was removed hears of no controller but by the answers to its heartbeats.
                 Err(_) if self.is_expelled() => return Err(EnterError::Refused(no_member(id))),
                 Err(ControllerError::NoController) => waiting.pause(self.why_no_controller()).await,
                 Err(error) => waiting.after(error).await?,
             }
         }
-        self.own
-            .progress
-            .wait("catching up with the cluster".to_owned());
-        self.until(|image| {
-            let own = image.brokers.get(&id);
-            own.is_some_and(|it| it.incarnation == incarnation && !it.fenced)
-        })
-        .await;
-        Ok(())
     }
 
     pub(crate) async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {

@@ -102,7 +102,7 @@ impl Node {
         });
         spawn(Rc::clone(self).answer_peers(arrivals)).detach();
 
-        // It names no cluster, so that nodes of any answer it.
+        // Unless `cluster.id` is set it names no cluster, so that nodes of any answer it.
         let asking = Peers::new(config);
         let store = match opened {
             Opened::Store(store) => {
@@ -398,11 +398,15 @@ impl<'a> Waiting<'a> {
     }
 
     pub(super) async fn pause(&mut self, words: String) {
+        self.tell(words);
+        sleep(PAUSE).await;
+    }
+
+    pub(super) fn tell(&mut self, words: String) {
         if words != self.told {
             tracing::info!("{words}");
             self.own.progress.wait(words.clone());
             self.told = words;
         }
-        sleep(PAUSE).await;
     }
 }

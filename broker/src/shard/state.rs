@@ -333,7 +333,7 @@ impl ShardState {
             LogError::ForeignFolder { found: owner, .. }
                 if owner
                     .parse::<TopicId>()
-                    .is_ok_and(|id| image.is_deleted(id)) =>
+                    .is_ok_and(|id| image.is_deleted(id) || self.is_dropped(id, image)) =>
             {
                 self.postponed.note(owned.id, found);
                 self.unusable(
@@ -351,6 +351,11 @@ impl ShardState {
             }
             _ => self.unusable(owned, &error.to_string()),
         }
+    }
+
+    /// A recovery of the cluster drops topics without a record of their deletion.
+    fn is_dropped(&self, topic: TopicId, new: &MetadataImage) -> bool {
+        self.image().topic_by_id(topic).is_some() && new.topic_by_id(topic).is_none()
     }
 
     fn unusable(&self, owned: &OwnedPartition, reason: &str) -> Slot {

@@ -18,10 +18,9 @@ pub(super) fn unregister(
     abandon_partitions: bool,
 ) -> Decision {
     if let Err((code, message)) = check(image, id, abandon_partitions) {
-        let error = TopicError::named(&format!("broker {id}"), code, message);
         return Decision {
             records: Vec::new(),
-            outcome: Outcome::UnregisterBroker(Err(error)),
+            outcome: refuse(id, code, message),
         };
     }
     let mut placement = Placement::new(image);
@@ -44,6 +43,20 @@ pub(super) fn unregister(
     }
 }
 
+/// For a broker that is fenced and runs: it is starting, or its disk hangs.
+pub(crate) fn refuse_running(id: BrokerId) -> Outcome {
+    refuse(id, ErrorCode::InvalidRequest, running(id))
+}
+
+fn running(id: BrokerId) -> String {
+    format!("broker {id} is running: stop it first")
+}
+
+fn refuse(id: BrokerId, code: ErrorCode, message: String) -> Outcome {
+    let error = TopicError::named(&format!("broker {id}"), code, message);
+    Outcome::UnregisterBroker(Err(error))
+}
+
 fn check(
     image: &MetadataImage,
     id: BrokerId,
@@ -54,7 +67,7 @@ fn check(
         return Err((ErrorCode::BrokerIdNotRegistered, message));
     };
     let refusal = match sole_replicas(image, id) {
-        _ if !broker.fenced => format!("broker {id} is running: stop it first"),
+        _ if !broker.fenced => running(id),
         Some(partitions) if !abandon_partitions => format!(
             "broker {id} holds the only replica of {partitions}: start it again. {}",
             remedy_for_lost_disk(id)

@@ -173,13 +173,17 @@ pub(super) fn set_wants_vote(
     Ok((next != *members).then_some(next))
 }
 
-/// The members without `broker`, if it is one.
+/// The members without the broker of `member`, if that is its newest disk.
 pub(super) fn expel(
     members: &Members,
     sight: &Sight,
-    broker: BrokerId,
+    member: Member,
 ) -> Result<Option<Members>, MembersError> {
+    let broker = member.broker;
     let nodes = nodes_of(members, broker);
+    if nodes.last().map(|it| members.nodes[it].directory) != Some(member.directory) {
+        return Ok(None);
+    }
     if nodes.contains(&sight.leader) || nodes.iter().any(|node| is_voter(members, *node)) {
         return refuse(format!(
             "broker {broker} is a voter: first run `corelog cluster voters remove {broker}`"
@@ -187,7 +191,7 @@ pub(super) fn expel(
     }
     let mut next = members.clone();
     next.nodes.retain(|node, _| !nodes.contains(node));
-    Ok((next != *members).then_some(next))
+    Ok(Some(next))
 }
 
 /// More than one while a disk is being replaced.

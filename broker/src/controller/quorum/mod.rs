@@ -179,9 +179,10 @@ impl Quorum {
         self.node.change_members(set).await
     }
 
-    /// Removes a learner for good. A broker that is no member is no error; a voter is refused.
-    pub(crate) async fn expel(&self, broker: BrokerId) -> Result<(), MembersError> {
-        let expel = |members: &_, sight: &_| Ok(((), members::expel(members, sight, broker)?));
+    /// Removes a learner for good. One that is no member, or whose broker has another disk by now, is no error;
+    /// a voter is refused.
+    pub(crate) async fn expel(&self, member: Member) -> Result<(), MembersError> {
+        let expel = |members: &_, sight: &_| Ok(((), members::expel(members, sight, member)?));
         self.node.change_members(expel).await
     }
 

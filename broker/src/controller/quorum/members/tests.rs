@@ -56,13 +56,21 @@ fn a_node_that_asks_again_gets_its_number_until_it_has_used_it() {
 }
 
 #[test]
+fn a_removal_that_comes_after_the_broker_s_new_disk_expels_nobody() {
+    let sight = sight(&[1]);
+    let (_, replaced) = admit(&members(2, &[1]), &sight, member(2, 9, false)).unwrap();
+    let late = expel(&replaced.unwrap(), &sight, member(2, 2, false));
+    assert_eq!(late.unwrap(), None);
+}
+
+#[test]
 fn the_highest_number_is_not_given_again_when_its_node_was_expelled() {
     let sight = sight(&[1]);
-    let members = expel(&members(2, &[1]), &sight, BrokerId::new(2))
+    let members = expel(&members(2, &[1]), &sight, member(2, 2, false))
         .unwrap()
         .unwrap();
     assert!(is_removed(&members, NodeNumber(2)));
-    assert_eq!(expel(&members, &sight, BrokerId::new(2)).unwrap(), None);
+    assert_eq!(expel(&members, &sight, member(2, 2, false)).unwrap(), None);
     assert_eq!(
         admit(&members, &sight, member(2, 2, false)).unwrap().0,
         NodeNumber(3)
@@ -132,7 +140,7 @@ fn what_would_cost_the_majority_is_refused_with_its_remedy() {
     assert!(set(&four, &[1, 2, 3], 4, true).contains("has not caught up"));
     assert!(set(&four, &[1, 2, 3], 5, true).contains("no member"));
     assert!(set(&members(2, &[1]), &[1, 2], 1, false).contains("the only voter"));
-    assert!(words(expel(&four, &sight(&[1]), BrokerId::new(3))).contains("voters remove 3"));
+    assert!(words(expel(&four, &sight(&[1]), member(3, 3, true))).contains("voters remove 3"));
 }
 
 #[test]

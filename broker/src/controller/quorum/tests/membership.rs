@@ -6,6 +6,7 @@ use corelog_protocol::BrokerId;
 
 use super::super::calls::{Append, AskVote, Envelope, Refusal};
 use super::cluster::{CLUSTER_ID, Cluster};
+use super::expel;
 use crate::controller::store::{Entry, EntryId, EntryKind, NodeNumber, Vote};
 use crate::peer::{Peers, Seat};
 use crate::runtime::sim::{World, seeds};
@@ -93,7 +94,7 @@ fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
         set_wants_vote(&cluster, second, false).await;
         cluster.leader_among(last..=last).await;
         for gone in [first, second] {
-            let expelled = cluster.on(last, async move |it| it.expel(BrokerId::new(gone)).await);
+            let expelled = cluster.on(last, async move |it| expel(&it, BrokerId::new(gone)).await);
             expelled.await.unwrap().unwrap();
             cluster.machine(gone).kill();
         }
@@ -118,7 +119,7 @@ fn calls_of_strangers_and_calls_that_do_not_fit_change_nothing() {
         let cluster = Cluster::formed(&world, 4).await;
         let before = cluster.leader().await;
         let (leader, term) = before;
-        let expelled = cluster.on(leader, async |it| it.expel(BrokerId::new(4)).await);
+        let expelled = cluster.on(leader, async |it| expel(&it, BrokerId::new(4)).await);
         expelled.await.unwrap().unwrap();
         let number = |broker| cluster.quorum(broker).unwrap().node();
         let (to, member, removed) = (number(leader), number(leader % 3 + 1), number(4));

@@ -6,3 +6,16 @@ mod leaders;
 mod membership;
 mod model;
 mod random;
+
+use corelog_protocol::BrokerId;
+
+use super::{MembersError, Quorum};
+
+/// Expels the broker with the newest disk that this node knows of it.
+async fn expel(quorum: &Quorum, broker: BrokerId) -> Result<(), MembersError> {
+    let members = quorum.members();
+    match members.nodes.values().rfind(|it| it.broker == broker) {
+        Some(member) => quorum.expel(*member).await,
+        None => Ok(()),
+    }
+}

@@ -7,6 +7,7 @@ use corelog_protocol::BrokerId;
 
 use super::super::members;
 use super::cluster::Cluster;
+use super::expel;
 use crate::controller::canary::{self, Canary};
 use crate::controller::store::{NodeNumber, Vote};
 use crate::runtime::sim::{World, seeds};
@@ -103,7 +104,7 @@ impl Story {
         let is_formed = members.voters.iter().all(|voters| voters.len() >= 3);
         for asked in self.cluster.brokers().filter(|_| is_formed) {
             drop(self.cluster.on(asked, async move |quorum| match what {
-                0 => quorum.expel(broker).await,
+                0 => expel(&quorum, broker).await,
                 _ => quorum.set_wants_vote(broker, what > 2).await,
             }));
         }
