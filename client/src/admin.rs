@@ -5,7 +5,9 @@ mod cluster;
 mod configs;
 mod group_offsets;
 mod groups;
+mod moves;
 mod partitions;
+mod replicas;
 mod transactions;
 
 use std::collections::HashMap;
@@ -19,12 +21,15 @@ use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
 
 pub use cluster::{ClusterDescription, ClusterStatus};
 pub use corelog_protocol::native::{
-    BrokerInfo, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind,
-    ConfigSource, ConfigType, CreatedTopic, DeleteUntil, GroupKind, GroupState, ListedGroup,
-    ListedTransaction, MorePartitions, NewTopic, OffsetQuery, PartitionDescription,
-    ProducerDescription, QuorumMember, RegisteredBroker, TopicDescription, TopicSelector,
+    BrokerInfo, BrokerStanding, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource,
+    ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic, DeleteUntil, Election, GroupKind,
+    GroupState, ListedGroup, ListedTransaction, MorePartitions, NewTopic, OffsetQuery,
+    PartitionDescription, PartitionReplicas, ProducerDescription, QuorumMember, Reassignment,
+    RegisteredBroker, ReplicaLog, TopicDescription, TopicReplicas, TopicSelector,
 };
 pub use groups::{GroupDescription, GroupMember};
+pub use moves::{Drain, ElectionKind, MoveResult};
+pub use replicas::{Disk, Replicas};
 pub use transactions::{TransactionDescription, TransactionFilter};
 
 use crate::cluster::Cluster;

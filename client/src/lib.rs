@@ -152,12 +152,13 @@ mod transform;
 mod troubles;
 
 pub use admin::{
-    Admin, BrokerInfo, ClusterDescription, ClusterStatus, ConfigChange, ConfigDescription,
-    ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic,
-    DeleteUntil, GroupDescription, GroupKind, GroupMember, GroupState, ListedGroup,
-    ListedTransaction, MorePartitions, NewTopic, OffsetQuery, PartitionDescription,
-    ProducerDescription, QuorumMember, RegisteredBroker, TopicDescription, TopicListing,
-    TopicSelector, TransactionDescription, TransactionFilter,
+    Admin, BrokerInfo, BrokerStanding, ClusterDescription, ClusterStatus, ConfigChange,
+    ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType,
+    CreatedTopic, DeleteUntil, Disk, Drain, Election, ElectionKind, GroupDescription, GroupKind,
+    GroupMember, GroupState, ListedGroup, ListedTransaction, MorePartitions, MoveResult, NewTopic,
+    OffsetQuery, PartitionDescription, PartitionReplicas, ProducerDescription, QuorumMember,
+    Reassignment, RegisteredBroker, ReplicaLog, Replicas, TopicDescription, TopicListing,
+    TopicReplicas, TopicSelector, TransactionDescription, TransactionFilter,
 };
 pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_iso_duration};
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};

@@ -20,9 +20,8 @@ use corelog_protocol::{
 use kafka_protocol::records::RecordBatchEncoder;
 
 fn fixture(name: &str, make: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/fixtures")
-        .join(name);
+    // Tests run in their package's folder.
+    let path = PathBuf::from("tests/fixtures").join(name);
     if !path.exists() && std::env::var_os("CORELOG_WRITE_FIXTURES").is_some() {
         std::fs::write(&path, make()).unwrap();
     }
@@ -441,6 +440,67 @@ fn frames_about_the_cluster_keep_their_bytes() {
         "remove_broker_response.bin",
         Response,
         samples::remove_broker_response(),
+    );
+}
+
+#[test]
+fn messages_about_moves_and_upgrades_keep_their_bytes() {
+    use FrameKind::{Request, Response};
+    golden(
+        "describe_replicas_request.bin",
+        Request,
+        samples::describe_replicas_request(),
+    );
+    golden(
+        "describe_replicas_response.bin",
+        Response,
+        samples::describe_replicas_response(),
+    );
+    golden(
+        "elect_leaders_request.bin",
+        Request,
+        samples::elect_leaders_request(),
+    );
+    golden(
+        "elect_leaders_response.bin",
+        Response,
+        samples::elect_leaders_response(),
+    );
+    golden("reassign_request.bin", Request, samples::reassign_request());
+    golden(
+        "reassign_response.bin",
+        Response,
+        samples::reassign_response(),
+    );
+    golden(
+        "drain_broker_request.bin",
+        Request,
+        samples::drain_broker_request(),
+    );
+    golden(
+        "drain_broker_response.bin",
+        Response,
+        samples::drain_broker_response(),
+    );
+    golden(
+        "finalize_upgrade_request.bin",
+        Request,
+        samples::finalize_upgrade_request(),
+    );
+    golden(
+        "finalize_upgrade_response.bin",
+        Response,
+        samples::finalize_upgrade_response(),
+    );
+    golden(
+        "alter_broker_configs_request.bin",
+        Request,
+        samples::alter_broker_configs_request(),
+    );
+    golden(
+        "alter_broker_configs_response.bin",
+        Response,
+        samples::alter_broker_configs_response(),
     );
 }
 

@@ -129,6 +129,18 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt::<ChangeVoterResponse>,
     attempt::<RemoveBrokerRequest>,
     attempt::<RemoveBrokerResponse>,
+    attempt::<DescribeReplicasRequest>,
+    attempt::<DescribeReplicasResponse>,
+    attempt::<ElectLeadersRequest>,
+    attempt::<ElectLeadersResponse>,
+    attempt::<ReassignRequest>,
+    attempt::<ReassignResponse>,
+    attempt::<DrainBrokerRequest>,
+    attempt::<DrainBrokerResponse>,
+    attempt::<FinalizeUpgradeRequest>,
+    attempt::<FinalizeUpgradeResponse>,
+    attempt::<AlterBrokerConfigsRequest>,
+    attempt::<AlterBrokerConfigsResponse>,
 ];
 
 fn all_metadata() -> Vec<Vec<u8>> {
@@ -204,6 +216,18 @@ fn all_metadata() -> Vec<Vec<u8>> {
         metadata_of(&samples::change_voter_response()),
         metadata_of(&samples::remove_broker_request()),
         metadata_of(&samples::remove_broker_response()),
+        metadata_of(&samples::describe_replicas_request()),
+        metadata_of(&samples::describe_replicas_response()),
+        metadata_of(&samples::elect_leaders_request()),
+        metadata_of(&samples::elect_leaders_response()),
+        metadata_of(&samples::reassign_request()),
+        metadata_of(&samples::reassign_response()),
+        metadata_of(&samples::drain_broker_request()),
+        metadata_of(&samples::drain_broker_response()),
+        metadata_of(&samples::finalize_upgrade_request()),
+        metadata_of(&samples::finalize_upgrade_response()),
+        metadata_of(&samples::alter_broker_configs_request()),
+        metadata_of(&samples::alter_broker_configs_response()),
     ]
 }
 

@@ -103,6 +103,18 @@ fn messages_about_the_cluster_round_trip() {
     round_trips(samples::change_voter_response());
     round_trips(samples::remove_broker_request());
     round_trips(samples::remove_broker_response());
+    round_trips(samples::describe_replicas_request());
+    round_trips(samples::describe_replicas_response());
+    round_trips(samples::elect_leaders_request());
+    round_trips(samples::elect_leaders_response());
+    round_trips(samples::reassign_request());
+    round_trips(samples::reassign_response());
+    round_trips(samples::drain_broker_request());
+    round_trips(samples::drain_broker_response());
+    round_trips(samples::finalize_upgrade_request());
+    round_trips(samples::finalize_upgrade_response());
+    round_trips(samples::alter_broker_configs_request());
+    round_trips(samples::alter_broker_configs_response());
 }
 
 #[test]

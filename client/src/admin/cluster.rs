@@ -1,15 +1,16 @@
-//! The brokers and the quorum: looking at them, changing the voters, and removing a broker.
+//! The brokers and the quorum: looking at them, changing the voters, removing a broker, and ending an upgrade.
 
 use corelog_protocol::native::{
-    ChangeVoterRequest, DescribeClusterRequest, MetadataRequest, QuorumMember, RegisteredBroker,
-    RemoveBrokerRequest,
+    ApiKey, ChangeVoterRequest, DescribeClusterRequest, FinalizeUpgradeRequest, MetadataRequest,
+    QuorumMember, RegisteredBroker, RemoveBrokerRequest,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 
 use super::calls::Repeat;
 use super::{Admin, BrokerInfo};
-use crate::error::{AdminError, words};
+use crate::connection::name_of;
+use crate::error::{AdminError, RequestError, words};
 
 /// The cluster and its live brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,9 +160,51 @@ impl Admin {
         let response = response.await?;
         accept(id, response.error, response.error_message).map(|()| response.abandoned)
     }
+
+    /// Raises the cluster's feature level, which ends an upgrade: from then on brokers write what older programs cannot read,
+    /// and none of those can join. [`Replicas::highest_feature_level`](super::Replicas::highest_feature_level) is the level
+    /// that all brokers know. A cluster that is at the level stays there.
+    ///
+    /// # Errors
+    /// A level that some registered broker does not know or that is below the cluster's, a cluster without a controller, or
+    /// no answer within `default.api.timeout.ms`.
+    pub async fn finalize_upgrade(&self, level: u16) -> Result<(), AdminError> {
+        let request = FinalizeUpgradeRequest {
+            level,
+            validate_only: false,
+        };
+        let response = self.call("finalizing the upgrade", &request, Repeat::Idempotent);
+        let response = response.await?;
+        accept_for_all(
+            ApiKey::FinalizeUpgrade,
+            response.error,
+            response.error_message,
+        )
+    }
 }
 
-fn accept(id: BrokerId, code: ErrorCode, message: Option<String>) -> Result<(), AdminError> {
+/// The outcome of a change that concerns no broker in particular.
+pub(super) fn accept_for_all(
+    api: ApiKey,
+    code: ErrorCode,
+    message: Option<String>,
+) -> Result<(), AdminError> {
+    match code {
+        ErrorCode::None => Ok(()),
+        code => Err(RequestError::Broker {
+            request: name_of(api),
+            code,
+            message: words(code, message),
+        }
+        .into()),
+    }
+}
+
+pub(super) fn accept(
+    id: BrokerId,
+    code: ErrorCode,
+    message: Option<String>,
+) -> Result<(), AdminError> {
     match code {
         ErrorCode::None => Ok(()),
         code => Err(AdminError::Broker {

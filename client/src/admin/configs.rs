@@ -1,11 +1,13 @@
 //! Settings of topics and brokers.
 
 use corelog_protocol::native::{
-    AlterTopic, AlterTopicConfigsRequest, ConfigResourceDescription, DescribeConfigsRequest,
+    AlterBrokerConfigsRequest, AlterTopic, AlterTopicConfigsRequest, ApiKey,
+    ConfigResourceDescription, DescribeConfigsRequest,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::calls::OneBroker;
+use super::cluster;
 use super::{
     Admin, ConfigChange, ConfigDescription, ConfigResource, ConfigResourceKind, Repeat, accept,
     missing,
@@ -38,6 +40,29 @@ impl Admin {
             .find(|altered| altered.name == topic)
             .ok_or_else(|| missing("altering a topic", topic))?;
         accept(answer.error, &answer.error_message, topic)
+    }
+
+    /// Changes settings that brokers take while they run, such as the throttles of replication: all changes, or none. Without
+    /// a broker, they hold for all that do not set something else themselves.
+    ///
+    /// # Errors
+    /// A change that is refused, or no answer within `default.api.timeout.ms`.
+    pub async fn alter_broker_configs(
+        &self,
+        broker: Option<BrokerId>,
+        changes: &[ConfigChange],
+    ) -> Result<(), AdminError> {
+        let request = AlterBrokerConfigsRequest {
+            broker,
+            changes: changes.to_vec(),
+        };
+        let response = self.call("altering settings of brokers", &request, Repeat::Idempotent);
+        let response = response.await?;
+        let (code, message) = (response.error, response.error_message);
+        match broker {
+            Some(id) => cluster::accept(id, code, message),
+            None => cluster::accept_for_all(ApiKey::AlterBrokerConfigs, code, message),
+        }
     }
 
     /// Settings of topics and brokers: for each its value, where that comes from, its default, type and meaning. The

@@ -113,5 +113,11 @@ pub(crate) fn name_of(api: ApiKey) -> &'static str {
         ApiKey::DescribeCluster => "DescribeCluster",
         ApiKey::ChangeVoter => "ChangeVoter",
         ApiKey::RemoveBroker => "RemoveBroker",
+        ApiKey::DescribeReplicas => "DescribeReplicas",
+        ApiKey::ElectLeaders => "ElectLeaders",
+        ApiKey::Reassign => "Reassign",
+        ApiKey::DrainBroker => "DrainBroker",
+        ApiKey::FinalizeUpgrade => "FinalizeUpgrade",
+        ApiKey::AlterBrokerConfigs => "AlterBrokerConfigs",
     }
 }

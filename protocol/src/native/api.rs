@@ -77,6 +77,18 @@ api_keys! {
     DescribeGroups = 38,
     /// Deletes groups without members.
     DeleteGroups = 39,
+    /// Who holds and leads partitions, and how far a broker's replicas reach.
+    DescribeReplicas = 40,
+    /// Gives partitions other leaders.
+    ElectLeaders = 41,
+    /// Moves replicas to other brokers.
+    Reassign = 42,
+    /// Moves leaders, or replicas too, away from a broker.
+    DrainBroker = 43,
+    /// Raises the cluster's feature level.
+    FinalizeUpgrade = 44,
+    /// Changes settings of brokers that run.
+    AlterBrokerConfigs = 45,
     /// Which shard of which broker looks after a transactional id.
     FindTransactionCoordinator = 48,
     /// Makes a producer the owner of a transactional id.

@@ -1,7 +1,7 @@
-//! The messages about brokers and the quorum.
+//! The messages about brokers, the quorum and moves of replicas.
 
 use corelog_protocol::native::*;
-use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 pub(crate) fn describe_cluster_response() -> DescribeClusterResponse {
     DescribeClusterResponse {
@@ -56,5 +56,151 @@ pub(crate) fn remove_broker_response() -> RemoveBrokerResponse {
         error: ErrorCode::InvalidRequest,
         error_message: Some("broker 4 is alive".to_owned()),
         abandoned: 3,
+    }
+}
+
+fn brokers(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId::new).collect()
+}
+
+pub(crate) fn describe_replicas_request() -> DescribeReplicasRequest {
+    DescribeReplicasRequest {
+        topics: Some(vec![TopicSelector::Name("orders".to_owned())]),
+        with_logs: true,
+    }
+}
+
+pub(crate) fn describe_replicas_response() -> DescribeReplicasResponse {
+    let partition = PartitionReplicas {
+        index: PartitionIndex::new(3),
+        leader: Some(BrokerId::new(1)),
+        leader_epoch: LeaderEpoch::new(7),
+        min_in_sync: 2,
+        replicas: brokers(&[1, 2, 4, 3]),
+        in_sync: brokers(&[1]),
+        eligible: brokers(&[2]),
+        adding: brokers(&[4]),
+        removing: brokers(&[3]),
+        last_known_leader: Some(BrokerId::new(0)),
+        successor: Some(BrokerId::new(2)),
+        recovering_since: Some(LeaderEpoch::new(0)),
+        logs: vec![ReplicaLog {
+            broker: BrokerId::new(2),
+            log_start_offset: Offset::new(10),
+            high_watermark: Offset::new(90),
+            log_end_offset: Offset::new(100),
+            last_epoch: Some(LeaderEpoch::new(6)),
+            size_bytes: 4096,
+        }],
+    };
+    DescribeReplicasResponse {
+        broker: BrokerId::new(2),
+        feature_level: 2,
+        disk_bytes: Some(1 << 40),
+        disk_free_bytes: Some(0),
+        brokers: vec![BrokerStanding {
+            id: BrokerId::new(3),
+            fenced: true,
+            draining: true,
+            rack: Some("east".to_owned()),
+            highest_feature_level: 2,
+        }],
+        topics: vec![TopicReplicas {
+            error: ErrorCode::None,
+            name: "orders".to_owned(),
+            id: TopicId::from_bytes([7; 16]),
+            internal: true,
+            throttled: true,
+            partitions: vec![partition],
+        }],
+    }
+}
+
+pub(crate) fn elect_leaders_request() -> ElectLeadersRequest {
+    ElectLeadersRequest {
+        unclean: true,
+        validate_only: true,
+        partitions: vec![Election {
+            topic: "orders".to_owned(),
+            partition: PartitionIndex::new(3),
+            leader: Some(BrokerId::new(0)),
+        }],
+    }
+}
+
+pub(crate) fn elect_leaders_response() -> ElectLeadersResponse {
+    ElectLeadersResponse {
+        partitions: vec![MoveOutcome {
+            error: ErrorCode::ElectionNotNeeded,
+            message: Some("broker 1 leads it".to_owned()),
+        }],
+    }
+}
+
+pub(crate) fn reassign_request() -> ReassignRequest {
+    let to = |partition, replicas| Reassignment {
+        topic: "orders".to_owned(),
+        partition: PartitionIndex::new(partition),
+        replicas,
+    };
+    ReassignRequest {
+        validate_only: true,
+        partitions: vec![to(3, Some(brokers(&[1, 2, 4]))), to(4, None)],
+    }
+}
+
+pub(crate) fn reassign_response() -> ReassignResponse {
+    ReassignResponse {
+        partitions: vec![MoveOutcome {
+            error: ErrorCode::InvalidReplicaAssignment,
+            message: Some("there is no broker 4".to_owned()),
+        }],
+    }
+}
+
+pub(crate) fn drain_broker_request() -> DrainBrokerRequest {
+    DrainBrokerRequest {
+        id: BrokerId::new(4),
+        draining: true,
+        replicas: true,
+        validate_only: true,
+    }
+}
+
+pub(crate) fn drain_broker_response() -> DrainBrokerResponse {
+    DrainBrokerResponse {
+        error: ErrorCode::BrokerIdNotRegistered,
+        message: Some("there is no broker 4".to_owned()),
+    }
+}
+
+pub(crate) fn finalize_upgrade_request() -> FinalizeUpgradeRequest {
+    FinalizeUpgradeRequest {
+        level: 2,
+        validate_only: true,
+    }
+}
+
+pub(crate) fn finalize_upgrade_response() -> FinalizeUpgradeResponse {
+    FinalizeUpgradeResponse {
+        error: ErrorCode::InvalidUpdateVersion,
+        error_message: Some("broker 4 knows level 1 only".to_owned()),
+    }
+}
+
+pub(crate) fn alter_broker_configs_request() -> AlterBrokerConfigsRequest {
+    AlterBrokerConfigsRequest {
+        broker: Some(BrokerId::new(0)),
+        changes: vec![ConfigChange {
+            name: "leader.replication.throttled.rate".to_owned(),
+            value: Some("1048576".to_owned()),
+        }],
+    }
+}
+
+pub(crate) fn alter_broker_configs_response() -> AlterBrokerConfigsResponse {
+    AlterBrokerConfigsResponse {
+        error: ErrorCode::InvalidRequest,
+        error_message: Some("`listen` does not change while brokers run".to_owned()),
     }
 }

@@ -300,6 +300,17 @@ fn begin(
             let answer = cluster::remove_broker(router, decode(request)?);
             change(server, answer, Reply::RemoveBroker)
         }
+        ApiKey::DescribeReplicas
+        | ApiKey::ElectLeaders
+        | ApiKey::Reassign
+        | ApiKey::DrainBroker
+        | ApiKey::FinalizeUpgrade
+        | ApiKey::AlterBrokerConfigs => {
+            return Err(Refusal::new(
+                ErrorCode::UnsupportedVersion,
+                format!("this broker does not serve {api}"),
+            ));
+        }
         ApiKey::Hello => {
             return Err(Refusal::new(
                 ErrorCode::InvalidRequest,

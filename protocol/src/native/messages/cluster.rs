@@ -1,5 +1,7 @@
-//! DescribeCluster, ChangeVoter and RemoveBroker: the brokers and the quorum, as an operator sees and changes them.
+//! DescribeCluster, ChangeVoter, RemoveBroker, FinalizeUpgrade and AlterBrokerConfigs: the brokers and the quorum, as an
+//! operator sees and changes them.
 
+use super::ConfigChange;
 use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode};
 
@@ -95,5 +97,39 @@ fields! {
         pub error_message: Option<String>,
         /// How many partitions begin anew.
         pub abandoned: u32,
+    }
+
+    /// Raises the cluster's feature level. Programs that do not know the level can no longer join.
+    #[derive(Copy)]
+    pub struct FinalizeUpgradeRequest: FinalizeUpgradeRequestArgs {
+        /// The level.
+        pub level: u16,
+        /// True to check the request and change nothing.
+        pub validate_only: bool,
+    }
+
+    /// Without an error, the cluster is at the level.
+    pub struct FinalizeUpgradeResponse: FinalizeUpgradeResponseArgs {
+        /// Why the controller refused.
+        pub error: ErrorCode,
+        /// The particulars, for a person.
+        pub error_message: Option<String>,
+    }
+
+    /// Changes settings that brokers take while they run: all of them or none. Keys not named keep their values.
+    #[derive(Default)]
+    pub struct AlterBrokerConfigsRequest: AlterBrokerConfigsRequestArgs {
+        /// The broker; none: all that do not set something else themselves.
+        pub broker: Option<BrokerId>,
+        /// The changes.
+        pub changes: Vec<ConfigChange>,
+    }
+
+    /// Without an error, the settings are in force.
+    pub struct AlterBrokerConfigsResponse: AlterBrokerConfigsResponseArgs {
+        /// Why the controller refused.
+        pub error: ErrorCode,
+        /// The particulars, for a person.
+        pub error_message: Option<String>,
     }
 }
