@@ -1,5 +1,7 @@
 //! The command line.
 
+mod cluster;
+
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
@@ -8,6 +10,7 @@ use corelog_protocol::{Acks, Compression, Durability};
 use crate::cores::CoreChoice;
 use crate::quantity::ByteSize;
 use crate::servers::{Against, Servers};
+use cluster::ClusterArgs;
 
 /// What the shares in the report are shares of.
 const SHARES: &str = "\
@@ -128,7 +131,7 @@ pub(crate) struct Args {
 
     /// Records a second for the latency part, sent whether or not earlier ones
     /// returned and counted from the time each was due. Default: one record at
-    /// a time. With --verify: of all producers together, 10,000 by default
+    /// a time. With --verify: of all producers together, 10,000 by default, 2,000 for a cluster
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,
 
@@ -151,7 +154,7 @@ pub(crate) struct Args {
     /// that no acknowledged record is lost or doubled, that those of a key keep
     /// their order, and that groups process each at least once, and exactly once
     /// where they store offsets with their results
-    #[arg(long, conflicts_with_all = ["topic", "records", "consumers", "batch_size", "linger_ms", "acks", "compression"])]
+    #[arg(long, conflicts_with_all = ["topic", "records", "consumers", "batch_size", "linger_ms", "compression"])]
     pub(crate) verify: bool,
 
     /// Measure transactions instead, each figure in turn with the same work without them; about two
@@ -172,7 +175,8 @@ pub(crate) struct Args {
     #[arg(long, requires = "verify", default_value_t = 1000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) keys: u32,
 
-    /// Kill the broker (SIGKILL) and start it again, about every so many seconds
+    /// Kill the broker (SIGKILL) and start it again, about every so many seconds. Of a cluster: any
+    /// broker, and now and then all
     #[arg(long, requires = "verify", conflicts_with = "brokers", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) kill_every: Option<u64>,
 
@@ -210,6 +214,9 @@ pub(crate) struct Args {
         conflicts_with = "brokers"
     )]
     pub(crate) data_dir: PathBuf,
+
+    #[command(flatten)]
+    pub(crate) of_cluster: ClusterArgs,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -312,7 +319,15 @@ mod tests {
             &["--group", "101"],
             &["--keys", "4", "--group", "4"],
             &["--kill-every", "5", "--verify", "--brokers", "a:1"],
-            &["--acks", "1", "--verify"],
+            &[
+                "--pause-every",
+                "1",
+                "--verify",
+                "--cluster",
+                "3",
+                "--brokers",
+                "a:1",
+            ],
             &["--workload", "produce", "--verify"],
             &["--workload", "produce", "--transactions"],
             &["--keys", "4", "--verify", "--transactions"],

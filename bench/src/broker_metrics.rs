@@ -88,7 +88,7 @@ fn sample(line: &str) -> Option<Sample> {
 }
 
 /// HTTP/1.0: the reply ends with the connection, so no framing is to be read.
-fn get(address: SocketAddr, path: &str) -> Result<String> {
+pub(crate) fn get(address: SocketAddr, path: &str) -> Result<String> {
     let mut socket = TcpStream::connect_timeout(&address, PATIENCE)?;
     socket.set_read_timeout(Some(PATIENCE))?;
     socket.set_write_timeout(Some(PATIENCE))?;

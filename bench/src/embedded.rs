@@ -1,12 +1,13 @@
 //! A broker inside this process: the only file that knows the broker crate.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use corelog_broker::broker::Broker;
-use corelog_broker::config::{BrokerConfig, ByteSize, Cores, ListenAddress};
+use corelog_broker::config::{BrokerConfig, ByteSize, ConfigLayers, Cores, ListenAddress};
 
 use crate::broker_metrics::Samples;
 use crate::report::BrokerFigures;
@@ -22,6 +23,20 @@ pub(crate) fn journal_bypass_bytes() -> usize {
 /// Whether a thread of this process is the broker's; it names its threads so.
 pub(crate) fn is_broker_thread(name: &str) -> bool {
     name.starts_with("shard-") || name == "control"
+}
+
+/// Is the broker of a configuration file until it is told to stop, and logs as `corelog-broker` does.
+pub(crate) fn serve_node<T>(file: &Path, stop: &Receiver<T>) -> Result<()> {
+    let name = file.display().to_string();
+    let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {name}"))?;
+    let mut layers = ConfigLayers::new();
+    layers.file(&name, &text)?;
+    corelog_broker::logging::start();
+    let Some(broker) = Broker::start_unless(layers.build()?, || stop.try_recv().is_ok())? else {
+        return Ok(());
+    };
+    stop.recv().context("nobody listens for signals")?;
+    Ok(broker.stop()?)
 }
 
 /// How a broker is started.

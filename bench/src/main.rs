@@ -44,7 +44,7 @@ use report::compare::Comparison;
 use scratch::Scratch;
 use servers::{Against, Servers};
 use suite::Suite;
-use verify::{VerifyPlan, VerifyReport};
+use verify::VerifyPlan;
 use workload::ledger::RecordsLost;
 
 /// The broker's: it measures the same with a broker in this process as with one of its own.
@@ -56,8 +56,9 @@ fn main() -> ExitCode {
         return code;
     }
     let args = Args::parse();
+    let is_cluster = args.of_cluster.cluster.is_some();
     // The embedded broker and the clients log; only what needs attention is shown.
-    start_logging(if args.verify && args.transactions {
+    start_logging(if args.verify && (args.transactions || is_cluster) {
         // Each of a dozen clients would tell of each kill.
         "warn,corelog_client=error"
     } else {
@@ -82,8 +83,8 @@ fn main() -> ExitCode {
     }
     if args.verify {
         return match run_verification(&args) {
-            Ok(report) if report.is_good() => ExitCode::SUCCESS,
-            Ok(_) => ExitCode::FAILURE,
+            Ok(true) => ExitCode::SUCCESS,
+            Ok(false) => ExitCode::FAILURE,
             Err(error) => failed(&error),
         };
     }
@@ -144,16 +145,22 @@ fn show_workloads(name: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-fn run_verification(args: &Args) -> Result<VerifyReport> {
+/// False if a fault was found.
+fn run_verification(args: &Args) -> Result<bool> {
     let plan = VerifyPlan::new(args, &cores::available())?;
     interrupt::watch()?;
+    if let Some(cluster) = &plan.cluster {
+        let report = verify::replicated::run(&plan, cluster)?;
+        show_report(args, &report)?;
+        return Ok(report.is_good());
+    }
     let report = verify::run(plan)?;
     let text = match args.format {
         Format::Text => report.to_text(),
         Format::Json => report.to_json().context("cannot write JSON")? + "\n",
     };
     show(args, &text)?;
-    Ok(report)
+    Ok(report.is_good())
 }
 
 /// Proves or measures; false if a fault was found.

@@ -37,6 +37,18 @@ impl Scratch {
         self.folder.path()
     }
 
+    /// Leaves the folder of a run that has found a fault, and says so. That of an interrupted run goes.
+    pub(crate) fn keep_as_evidence(self) {
+        let is_empty = fs::read_dir(self.path()).is_ok_and(|mut files| files.next().is_none());
+        if !is_empty && !crate::interrupt::requested() {
+            let folder = self.folder.keep();
+            eprintln!(
+                "corelog-bench: the brokers' files and logs stay in {}",
+                folder.display()
+            );
+        }
+    }
+
     /// A path inside the folder.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)

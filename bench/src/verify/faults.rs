@@ -36,7 +36,8 @@ pub(crate) enum FaultKind {
     NotExactlyOnce,
     /// A consumer failed for good.
     ConsumerFailed,
-    /// A reader at `read_committed` was given a record of a transaction that was open or aborted.
+    /// A reader at `read_committed` was given a record of a transaction that was open or aborted; a record
+    /// that was refused is in the log.
     AbortedRead,
     /// A transaction is in the log in part.
     TornTransaction,
@@ -52,6 +53,16 @@ pub(crate) enum FaultKind {
     Hanging,
     /// A client with a transactional id failed for good, or stood still, without a reason.
     ProducerFailed,
+    /// A record is in the log, and a reader was never given it.
+    Unseen,
+    /// A partition's end is below what was acknowledged, read or told before.
+    EndWentBack,
+    /// A group's offset is below one that was confirmed or told before.
+    CommitLost,
+    /// A record stands before one that was acknowledged or read before it was sent.
+    Cycle,
+    /// The files of a partition's replicas hold different batches.
+    ReplicasDiffer,
     /// Something that the run is to prove never came about.
     NotTested,
 }
@@ -78,6 +89,11 @@ impl fmt::Display for FaultKind {
             Self::NotFenced => "not fenced",
             Self::Hanging => "hanging transaction",
             Self::ProducerFailed => "producer failed",
+            Self::Unseen => "unseen",
+            Self::EndWentBack => "end went back",
+            Self::CommitLost => "commit lost",
+            Self::Cycle => "cycle",
+            Self::ReplicasDiffer => "replicas differ",
             Self::NotTested => "not tested",
         })
     }

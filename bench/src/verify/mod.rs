@@ -15,19 +15,25 @@
 //! | `log`, `processed`, `store`, `faults` | the judgement: plain state, without clients |
 //! | `report` | the verdict |
 //! | `transactions` | the proof of `--transactions`, with clients and a judgement of its own |
+//! | `cluster` | several brokers, and what befalls them |
+//! | `replicated`, `history` | the proof of `--cluster`: its clients, and its judgement |
 
 mod broker;
 mod churn;
+mod cluster;
 mod faults;
+mod history;
 mod load;
 mod log;
 mod members;
 mod plan;
 mod processed;
+pub(crate) mod replicated;
 mod report;
 mod store;
 pub(crate) mod transactions;
 
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -52,7 +58,6 @@ use members::Group;
 use processed::Processed;
 use store::Store;
 
-pub(crate) use broker::serve_if_called;
 pub(crate) use plan::VerifyPlan;
 pub(crate) use report::VerifyReport;
 
@@ -120,6 +125,11 @@ impl Run {
             .map(|index| TopicPartition::new(self.topic.as_str(), PartitionIndex::new(index)))
             .collect()
     }
+}
+
+/// In a process that a verification has started as a broker: serves. `None` in any other.
+pub(crate) fn serve_if_called() -> Option<ExitCode> {
+    broker::serve_if_called().or_else(cluster::serve_if_called)
 }
 
 /// Runs the whole verification. The report says what held; an error means that it could not be found out.

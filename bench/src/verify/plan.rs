@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use corelog_protocol::Durability;
+use corelog_protocol::{Acks, Durability};
 
+use super::cluster::ClusterPlan;
 use crate::args::Args;
 use crate::cores::CoreLayout;
 use crate::quantity::ByteSize;
@@ -38,9 +39,20 @@ mod transactions {
     pub(super) const MOST_APPENDERS: usize = 100;
 }
 
+/// What is different with `--cluster`.
+mod cluster {
+    pub(super) const PRODUCERS: usize = 3;
+    pub(super) const GROUP: usize = 2;
+    pub(super) const RATE: u64 = 2_000;
+    /// The history holds about 80 bytes for each when it is judged.
+    pub(super) const MOST_RECORDS: u64 = 20_000_000;
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct VerifyPlan {
     pub(crate) brokers: Option<String>,
+    pub(crate) cluster: Option<ClusterPlan>,
+    pub(crate) acks: Acks,
     pub(crate) partitions: i32,
     pub(crate) producers: usize,
     /// Members of each of the two groups; with `--transactions`, jobs.
@@ -76,9 +88,22 @@ impl VerifyPlan {
             args.brokers.as_ref().is_none_or(Servers::are_native),
             "--verify speaks Corelog's own protocol: name the brokers without kafka://"
         );
+        let cluster = ClusterPlan::new(args, available_cores)?;
+        let acks = args.acks.unwrap_or(Acks::All);
+        ensure!(
+            acks == Acks::All || (acks == Acks::Leader && cluster.is_some()),
+            "--acks {acks} promises nothing to verify: use all, or 1 with --cluster"
+        );
+        ensure!(
+            cluster.is_none() || args.transactions || args.churn_every.is_none(),
+            "--churn-every is for one broker, or for --transactions: leave it out with --cluster"
+        );
         let (producers, group, rate, most_records) = if args.transactions {
             use transactions::{APPENDERS, JOBS, MOST_RECORDS, RATE};
             (APPENDERS, JOBS, RATE, MOST_RECORDS)
+        } else if cluster.is_some() {
+            use cluster::{GROUP, MOST_RECORDS, PRODUCERS, RATE};
+            (PRODUCERS, GROUP, RATE, MOST_RECORDS)
         } else {
             (1, GROUP, RATE, MOST_RECORDS)
         };
@@ -100,6 +125,8 @@ impl VerifyPlan {
         );
         let plan = Self {
             brokers: args.brokers.as_ref().map(|it| it.list().to_owned()),
+            cluster,
+            acks,
             partitions: args.partitions.unwrap_or(PARTITIONS),
             producers,
             group: args.group.map_or(group, usize::from),
@@ -120,7 +147,12 @@ impl VerifyPlan {
         Ok(plan)
     }
 
-    /// That proof always has kills and churn.
+    /// Bytes of all records that are sent, about.
+    pub(super) fn log_bytes(&self) -> u64 {
+        self.rate * self.duration.as_secs() * (self.record_size as u64 + OVERHEAD)
+    }
+
+    /// That proof always has churn, and on one broker kills.
     fn with_transactions(mut self) -> Result<Self> {
         use transactions::{CHURN_EVERY_S, KILL_EVERY_S, MOST_APPENDERS};
         ensure!(
@@ -138,10 +170,18 @@ impl VerifyPlan {
             self.partitions,
             self.group
         );
+        ensure!(
+            self.acks == Acks::All,
+            "--acks {}: transactions need all",
+            self.acks
+        );
         for (flag, every, default) in [
             ("--kill-every", &mut self.kill_every, KILL_EVERY_S),
             ("--churn-every", &mut self.churn_every, CHURN_EVERY_S),
         ] {
+            if self.cluster.is_some() && flag == "--kill-every" {
+                continue;
+            }
             let every = *every.get_or_insert(Duration::from_secs(default));
             ensure!(
                 every <= self.duration,
@@ -190,6 +230,10 @@ mod tests {
     fn what_cannot_be_verified_is_refused_by_name() {
         for (arguments, named) in [
             (&["--keys", "2", "--producers", "3"][..], "--keys 2"),
+            (&["--acks", "1"], "--acks 1"),
+            (&["--acks", "0", "--cluster", "3"], "--acks 0"),
+            (&["--cluster", "3", "--churn-every", "1"], "--churn-every"),
+            (&["--cluster", "3", "--cut-every", "60"], "--cut-every 60"),
             (&["--record-size", "8"], "--record-size 8"),
             (&["--record-size", "2MiB"], "--record-size 2 MiB"),
             (&["--rate", "1000000", "--duration", "300"], "--rate"),

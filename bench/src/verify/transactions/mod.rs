@@ -17,12 +17,14 @@
 //! | `topics` | their settings |
 //! | `proxy` | late bytes |
 //! | `outages` | when the broker is killed, and which requests are late |
+//! | `on_cluster` | the same proof with `--cluster` |
 //! | `report` | the verdict, and what has to have happened for one |
 
 mod appender;
 mod client;
 mod history;
 mod job;
+mod on_cluster;
 mod outages;
 mod proxy;
 mod reader;
@@ -66,7 +68,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// What all tasks and threads of a run share.
 struct Run {
     plan: VerifyPlan,
-    proxy: Proxy,
+    servers: String,
+    /// A cluster has none.
+    proxy: Option<Proxy>,
     payloads: Payloads,
     /// Nothing more is appended or disturbed.
     over: AtomicBool,
@@ -82,10 +86,35 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Run {
+    fn new(plan: VerifyPlan, servers: String, proxy: Option<Proxy>) -> Result<Arc<Self>> {
+        let partitions = usize::try_from(plan.partitions).context("partitions")?;
+        Ok(Arc::new(Self {
+            servers,
+            proxy,
+            payloads: Payloads::new(plan.record_size),
+            over: AtomicBool::new(false),
+            caught_up: AtomicBool::new(false),
+            history: Mutex::new(History::new(partitions, plan.producers)),
+            events: Mutex::default(),
+            faults: Mutex::default(),
+            plan,
+        }))
+    }
+
+    /// An error leaves no report, so it tells what was found before it.
+    fn with_faults_so_far<T>(&self, result: Result<T>) -> Result<T> {
+        if let Err(error) = &result {
+            let mut found = lock(&self.faults).clone();
+            found.add(self.history().faults().clone());
+            ensure!(found.is_empty(), "{error:#}\nUntil then:\n{found}");
+        }
+        result
+    }
+
     /// Clients come back quickly, so that they are at work again when their late requests arrive.
     fn config(&self) -> ClientConfig {
         ClientConfig::new()
-            .set("bootstrap.servers", self.proxy.address())
+            .set("bootstrap.servers", &self.servers)
             .set("retry.backoff.ms", 10)
             .set("retry.backoff.max.ms", 200)
             .set("reconnect.backoff.ms", 10)
@@ -152,6 +181,9 @@ pub(crate) fn run(plan: VerifyPlan) -> Result<TransactionsReport> {
     let progress = Progress::start(plan.duration + plan.duration / 10);
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
+    if let Some(cluster) = &plan.cluster {
+        return on_cluster::run(&plan, cluster, scratch, &progress);
+    }
     let runtime = super::runtime(&plan)?;
     let proxy = runtime.block_on(Proxy::start())?;
     let broker = BrokerProcess::start(Setup {
@@ -161,69 +193,80 @@ pub(crate) fn run(plan: VerifyPlan) -> Result<TransactionsReport> {
         advertised_port: proxy.address().port(),
     })?;
     proxy.lead_to(broker.servers().parse().context("the broker's address")?);
-    let partitions = usize::try_from(plan.partitions).context("partitions")?;
-    let run = Arc::new(Run {
-        proxy,
-        payloads: Payloads::new(plan.record_size),
-        over: AtomicBool::new(false),
-        caught_up: AtomicBool::new(false),
-        history: Mutex::new(History::new(partitions, plan.producers)),
-        events: Mutex::default(),
-        faults: Mutex::default(),
-        plan,
-    });
-    if let Err(error) = runtime.block_on(verify(&run, broker, &progress)) {
-        let mut found = lock(&run.faults).clone();
-        found.add(run.history().faults().clone());
-        ensure!(found.is_empty(), "{error:#}\nUntil then:\n{found}");
-        return Err(error);
-    }
-    Ok(TransactionsReport::of(&run, began.elapsed()))
+    let run = Run::new(plan, proxy.address().to_string(), Some(proxy))?;
+    run.with_faults_so_far(runtime.block_on(verify(&run, broker, &progress)))?;
+    Ok(TransactionsReport::of(&run, None, began.elapsed()))
 }
 
 async fn verify(run: &Arc<Run>, broker: BrokerProcess, progress: &Progress) -> Result<()> {
     topics::create(run).await?;
     progress.step("appending, processing and disturbing", run.plan.duration);
-    let lists = tokio::spawn(reader::read_along(Arc::clone(run), Topic::Lists));
-    let outputs = tokio::spawn(reader::read_along(Arc::clone(run), Topic::Outputs));
-    let seats = |role, count| -> Vec<_> {
-        let keep = |index| tokio::spawn(seat::keep(Arc::clone(run), role, index));
-        (0..count).map(keep).collect()
-    };
-    let appenders = seats(Role::Appender, run.plan.producers);
-    let jobs = seats(Role::Job, run.plan.group);
+    let clients = Clients::start(run);
     let trapping = tokio::spawn(outages::set_traps(Arc::clone(run)));
     // Not one of the runtime's threads: the brokers that it starts would inherit the clients' core.
     let killing = std::thread::spawn({
         let run = Arc::clone(run);
         move || run.end_on_error(outages::kill(&run, broker))
     });
-    wait_out(run).await;
+    run.sleep_unless_over(run.plan.duration).await;
+    wait_for_all_events(run).await;
     let killed = killing.join();
     let mut broker = killed.map_err(|_| anyhow!("the killer's thread panicked"))??;
     ensure!(!interrupt::requested(), "interrupted: nothing was judged");
 
     progress.step("catching up and reading all", run.plan.duration / 10);
     trapping.await.context("the traps' task panicked")?;
-    join_all(appenders).await?;
-    let lists = lists.await.context("a reader panicked")??;
-    let outputs = outputs.await.context("a reader panicked")??;
-    catch_up(run, lists, outputs).await?;
-    run.caught_up.store(true, Ordering::Relaxed);
-    join_all(jobs).await?;
+    clients.finish(run).await?;
 
     // What counts is what a start makes of the files.
     broker.kill_and_restart()?;
+    read_last(run).await?;
+    broker.stop()
+}
+
+/// All who write and read while the load lasts.
+struct Clients {
+    lists: JoinHandle<Result<Reader>>,
+    outputs: JoinHandle<Result<Reader>>,
+    appenders: Vec<JoinHandle<Result<()>>>,
+    jobs: Vec<JoinHandle<Result<()>>>,
+}
+
+impl Clients {
+    fn start(run: &Arc<Run>) -> Self {
+        let seats = |role, count| -> Vec<_> {
+            let keep = |index| tokio::spawn(seat::keep(Arc::clone(run), role, index));
+            (0..count).map(keep).collect()
+        };
+        Self {
+            lists: tokio::spawn(reader::read_along(Arc::clone(run), Topic::Lists)),
+            outputs: tokio::spawn(reader::read_along(Arc::clone(run), Topic::Outputs)),
+            appenders: seats(Role::Appender, run.plan.producers),
+            jobs: seats(Role::Job, run.plan.group),
+        }
+    }
+
+    /// When the load is over: lets the jobs catch up, and ends them.
+    async fn finish(self, run: &Run) -> Result<()> {
+        join_all(self.appenders).await?;
+        let lists = self.lists.await.context("a reader panicked")??;
+        let outputs = self.outputs.await.context("a reader panicked")??;
+        catch_up(run, lists, outputs).await?;
+        run.caught_up.store(true, Ordering::Relaxed);
+        join_all(self.jobs).await
+    }
+}
+
+async fn read_last(run: &Run) -> Result<()> {
     for topic in [Topic::Lists, Topic::Outputs] {
         let mut reader = Reader::of_all(run, topic, Pass::Last).await?;
         reader.read_to_the_end(run).await?;
     }
-    broker.stop()
+    Ok(())
 }
 
-/// Ends the load when it has lasted long enough and, within patience, all has happened that is to be proved.
-async fn wait_out(run: &Run) {
-    run.sleep_unless_over(run.plan.duration).await;
+/// Ends the load when, within patience, all has happened that is to be proved.
+async fn wait_for_all_events(run: &Run) {
     let began = Instant::now();
     while !run.is_over() && began.elapsed() < PATIENCE && !report::not_tested(run).is_empty() {
         run.sleep_unless_over(10 * LOOK).await;

@@ -26,6 +26,7 @@ const TRAPS_FOR_AN_ID: u32 = 50;
 const LONGEST_DELAY_LOG2: f64 = 9.0;
 
 pub(super) async fn set_traps(run: Arc<Run>) {
+    let Some(proxy) = &run.proxy else { return };
     let mut random = run.random("traps");
     for api in TRAPPED.into_iter().cycle() {
         run.sleep_unless_over(TRAP_EVERY).await;
@@ -41,12 +42,12 @@ pub(super) async fn set_traps(run: Arc<Run>) {
             },
             delay: Duration::from_secs_f64(millis / 1e3),
         };
-        run.proxy.set_trap(api, trap);
+        proxy.set_trap(api, trap);
         if random.random_ratio(1, TRAPS_FOR_AN_ID) {
-            run.proxy.set_trap(ApiKey::InitTransactions, trap);
+            proxy.set_trap(ApiKey::InitTransactions, trap);
         }
     }
-    run.proxy.remove_traps();
+    proxy.remove_traps();
 }
 
 /// Kills the broker again and again, each time after something was committed. Gives it back at the end.

@@ -9,11 +9,12 @@ use serde::Serialize;
 
 use super::history::Totals;
 use super::outages::TRAPPED;
-use super::proxy::Late;
+use super::proxy::{Late, Proxy};
 use super::seat::Role;
 use super::{Run, lock};
 use crate::machine::peak_memory_bytes;
 use crate::quantity::{ByteSize, Thousands};
+use crate::verify::cluster::ClusterReport;
 use crate::verify::faults::{FaultKind, Faults};
 
 /// What has happened so far.
@@ -56,31 +57,37 @@ impl Events {
         }
     }
 
-    /// What a run must have seen to prove anything, and has not.
-    fn lacking(&self, late: &BTreeMap<ApiKey, Late>) -> Vec<String> {
+    /// What a run must have seen to prove anything, and has not. `late` is `None` for a cluster, which counts its own
+    /// disturbances.
+    fn lacking(&self, late: Option<&BTreeMap<ApiKey, Late>>) -> Vec<String> {
         let needed = [
             (self.commits, "transaction was committed"),
             (self.aborts_with_records, "record in the log was aborted"),
             (self.crashes_in_commit, "commit stayed without an answer"),
             (self.processed, "job was given a record"),
-            (self.recoveries.len() as u64, "commit followed a kill"),
             (self.appenders.zombies_fenced, "zombie appender was fenced"),
             (self.jobs.zombies_fenced, "zombie job was fenced"),
         ];
-        let lacking = needed.into_iter().filter(|(count, _)| *count == 0);
+        let after_kill = late.map(|_| (self.recoveries.len() as u64, "commit followed a kill"));
+        let lacking = needed
+            .into_iter()
+            .chain(after_kill)
+            .filter(|(count, _)| *count == 0);
         let never_late = TRAPPED
             .into_iter()
-            .filter(|api| late.get(api).is_none_or(|late| late.delivered == 0));
+            .filter(|api| late.is_some_and(|all| all.get(api).is_none_or(|it| it.delivered == 0)));
         lacking
             .map(|(_, what)| format!("no {what}"))
             .chain(never_late.map(|api| format!("no late {api} reached the broker")))
             .collect()
     }
 
-    fn judge(&self, late: &BTreeMap<ApiKey, Late>, faults: &mut Faults) {
+    fn judge(&self, late: Option<&BTreeMap<ApiKey, Late>>, faults: &mut Faults) {
         for lacking in self.lacking(late) {
             faults.note(FaultKind::NotTested, || lacking);
         }
+        // A broker that was paused or cut off makes requests late that nobody counts.
+        let Some(late) = late else { return };
         let fenced = self.fenced_without_successor;
         let reasons = late.get(&ApiKey::InitTransactions).map_or(0, |it| it.held);
         if fenced > reasons {
@@ -95,8 +102,8 @@ impl Events {
 }
 
 pub(super) fn not_tested(run: &Run) -> Vec<String> {
-    let late = run.proxy.late();
-    run.events().lacking(&late)
+    let late = run.proxy.as_ref().map(Proxy::late);
+    run.events().lacking(late.as_ref())
 }
 
 #[derive(Debug, Serialize)]
@@ -122,6 +129,8 @@ pub(crate) struct TransactionsReport {
     fenced_without_successor: u64,
     /// By API.
     late: BTreeMap<String, Late>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<ClusterReport>,
     /// Of this process, without the broker.
     peak_memory_bytes: Option<u64>,
     elapsed_s: f64,
@@ -129,11 +138,11 @@ pub(crate) struct TransactionsReport {
 }
 
 impl TransactionsReport {
-    pub(super) fn of(run: &Run, elapsed: Duration) -> Self {
+    pub(super) fn of(run: &Run, cluster: Option<ClusterReport>, elapsed: Duration) -> Self {
         let (totals, mut faults) = run.history().finish();
         faults.add(lock(&run.faults).clone());
-        let (mut events, late) = (run.events().clone(), run.proxy.late());
-        events.judge(&late, &mut faults);
+        let (mut events, late) = (run.events().clone(), run.proxy.as_ref().map(Proxy::late));
+        events.judge(late.as_ref(), &mut faults);
         events.recoveries.sort_unstable();
         let recoveries = &events.recoveries;
         let millis = |duration: &Duration| duration.as_secs_f64() * 1e3;
@@ -157,8 +166,10 @@ impl TransactionsReport {
             fenced_without_successor: events.fenced_without_successor,
             late: late
                 .iter()
+                .flatten()
                 .map(|(api, it)| (api.to_string(), *it))
                 .collect(),
+            cluster,
             peak_memory_bytes: peak_memory_bytes(),
             elapsed_s: elapsed.as_secs_f64(),
             faults,
@@ -247,6 +258,9 @@ impl fmt::Display for TransactionsReport {
         )?;
         self.write_work(out)?;
         self.write_mishaps(out)?;
+        if let Some(cluster) = &self.cluster {
+            write!(out, "{cluster:14}")?;
+        }
         write!(out, "took          {:.0} s", self.elapsed_s)?;
         if let Some(bytes) = self.peak_memory_bytes {
             write!(out, ", and {} MiB without the broker", bytes >> 20)?;
@@ -291,7 +305,7 @@ mod tests {
 
     fn judged(events: &Events, late: &BTreeMap<ApiKey, Late>) -> Faults {
         let mut faults = Faults::default();
-        events.judge(late, &mut faults);
+        events.judge(Some(late), &mut faults);
         faults
     }
 

@@ -444,7 +444,11 @@ impl KafkaAdmin {
         let durability = topic.durability.to_string();
         let levels = self.levels().await?;
         ensure!(levels.have(topic.durability), "{}", levels.why());
-        let new = NewTopic::new(topic.name, topic.partitions, TopicReplication::Fixed(1))
+        // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every single broker
+        // understands -1 for that (KIP-464).
+        let brokers = self.0.inner().fetch_metadata(None, ANSWER)?.brokers().len();
+        let replicas = TopicReplication::Fixed(if brokers > 1 { -1 } else { 1 });
+        let new = NewTopic::new(topic.name, topic.partitions, replicas)
             .set("max.message.bytes", &largest);
         let new = match (levels, topic.durability) {
             (Levels::All, _) => new.set("durability", &durability),

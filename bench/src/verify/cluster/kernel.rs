@@ -1,0 +1,34 @@
+//! The system calls that the standard library lacks.
+
+#![expect(unsafe_code, reason = "each call takes numbers alone")]
+
+use std::io;
+use std::process::Child;
+
+use libc::c_int;
+
+fn checked(result: c_int) -> io::Result<()> {
+    match result {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
+/// Nobody has waited for the child's end, so its id is nobody else's.
+pub(super) fn signal(child: &Child, signal: c_int) -> io::Result<()> {
+    let id = libc::pid_t::try_from(child.id()).map_err(io::Error::other)?;
+    // SAFETY: kill(2) touches no memory of ours.
+    checked(unsafe { libc::kill(id, signal) })
+}
+
+/// Has this process killed when the thread ends that started it, even if it is paused then.
+pub(super) fn die_with_parent() -> io::Result<()> {
+    // SAFETY: with this option prctl(2) takes one number.
+    checked(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) })
+}
+
+/// Gives this thread, and what it starts from now on, a table of mounts of its own.
+pub(super) fn unshare_mounts() -> io::Result<()> {
+    // SAFETY: unshare(2) touches no memory of ours, and with this flag no file descriptor.
+    checked(unsafe { libc::unshare(libc::CLONE_NEWNS) })
+}

@@ -1,0 +1,321 @@
+//! A cluster of broker processes, and what befalls it from outside. It knows nothing of the load, so every proof can
+//! have one.
+//!
+//! It lives on the thread that made it: its processes end with that thread, and its mounts are that thread's.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `plan` | what the command line asks for |
+//! | `node` | a broker's process |
+//! | `network`, `disk` | the links between brokers, and their file systems |
+//! | `disturbances` | kills, pauses, cuts, stalled and full disks, restarts and drains |
+//! | `replicas` | whether all copies are equal in the end |
+
+mod disk;
+mod disturbances;
+mod kernel;
+mod network;
+mod node;
+mod plan;
+mod replicas;
+
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use corelog_client::{Admin, ClientConfig, PartitionInfo};
+use corelog_protocol::Durability;
+use serde::Serialize;
+use tokio::sync::Mutex;
+
+use super::faults::Faults;
+use super::{LOOK, VerifyPlan};
+use crate::interrupt;
+use crate::quantity::Thousands;
+use crate::workload::payload::Epoch;
+use disk::Disk;
+use network::Network;
+use node::Node;
+use plan::Disturbance;
+
+pub(crate) use disk::OwnMounts;
+pub(crate) use node::serve_if_called;
+pub(crate) use plan::ClusterPlan;
+
+/// How long the cluster may take to do what it is waited for.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// How long one question of the operator may take: the broker that is asked may be paused.
+const QUESTION: Duration = Duration::from_secs(5);
+/// Of a broker's own disk, beside the records.
+const DISK_BYTES: u64 = 1 << 30;
+
+/// Small brokers, whose journals are used over and over, and whose own topics reach every broker.
+const SETTINGS: &str = "\
+kafka.listen = \"\"
+shard.memory.bytes = \"128 MiB\"
+socket.request.max.bytes = \"16 MiB\"
+journal.file.bytes = \"8 MiB\"
+log.cleaner.backoff.ms = 500
+offsets.topic.num.partitions = 6
+transaction.state.log.num.partitions = 6
+";
+
+pub(crate) struct Cluster {
+    plan: ClusterPlan,
+    seed: u64,
+    duration: Duration,
+    durability: Option<Durability>,
+    epoch: Epoch,
+    nodes: Vec<Mutex<Node>>,
+    network: Network,
+    servers: String,
+    /// The operator.
+    admin: Admin,
+    diary: RefCell<Diary>,
+}
+
+struct Diary {
+    /// What happened when, by the clocks of the history and of the brokers' logs.
+    file: File,
+    counts: BTreeMap<Disturbance, u64>,
+    kills: Vec<Kill>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Kill {
+    /// After the run's epoch.
+    pub(crate) at: Duration,
+    /// The partitions of the load's topics that the victims led, by index.
+    pub(crate) led: Vec<usize>,
+}
+
+/// What befell a cluster, and what it was like in the end.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ClusterReport {
+    disturbances: BTreeMap<Disturbance, u64>,
+    /// Those of all partitions that were compared.
+    replicas: usize,
+    batches_compared: u64,
+}
+
+impl Cluster {
+    /// Before any thread is started that is to see the brokers' files.
+    pub(crate) fn prepare(plan: &ClusterPlan) -> Result<Option<OwnMounts>> {
+        plan.needs_disks().then(OwnMounts::enter).transpose()
+    }
+
+    /// Starts the brokers in a folder, and waits until all are ready. `session` is that of groups' members.
+    pub(crate) async fn start(
+        (plan, of_cluster): (&VerifyPlan, &ClusterPlan),
+        (folder, mounts): (&Path, Option<OwnMounts>),
+        session: Duration,
+        epoch: Epoch,
+    ) -> Result<Self> {
+        let mut nodes = Vec::new();
+        for id in (1..).take(of_cluster.brokers) {
+            let mut node = Node::new(id, folder.join(format!("broker-{id}")))?;
+            let bytes = DISK_BYTES + 2 * plan.log_bytes();
+            let disk = mounts
+                .as_ref()
+                .map(|it| Disk::mount(it, &node.folder, bytes));
+            node.disk = disk.transpose()?;
+            nodes.push(node);
+        }
+        let list = |of: fn(&Node) -> String| nodes.iter().map(of).collect::<Vec<_>>().join(",");
+        let listed = list(|node| format!("{}@{}", node.id, node.peers.address));
+        let servers = list(|node| node.clients.address.to_string());
+        let (session, heartbeat) = (session.as_millis(), session.as_millis() / 4);
+        let settings = format!(
+            "cluster.nodes = \"{listed}\"\n{SETTINGS}\
+             group.consumer.session.timeout.ms = {session}\n\
+             group.consumer.min.session.timeout.ms = {session}\n\
+             group.consumer.heartbeat.interval.ms = {heartbeat}\n\
+             group.consumer.min.heartbeat.interval.ms = {heartbeat}\n"
+        );
+        let network = Network::default();
+        let mut cores = of_cluster.cores.iter().copied().cycle();
+        for node in &mut nodes {
+            let cores: Vec<_> = cores.by_ref().take(plan.cores.broker.len()).collect();
+            node.configure(&settings, &cores)?;
+            node.start(&network)?;
+        }
+        let began = Instant::now();
+        for place in 0..nodes.len() {
+            while !node::is_ready(nodes[place].http()).await {
+                nodes.iter_mut().try_for_each(Node::ensure_alive)?;
+                ensure!(!interrupt::requested(), "interrupted: nothing was judged");
+                ensure!(began.elapsed() < PATIENCE, "the brokers form no cluster");
+                tokio::time::sleep(LOOK).await;
+            }
+        }
+        let file = File::create(folder.join("disturbances.log"));
+        Ok(Self {
+            plan: of_cluster.clone(),
+            seed: plan.seed,
+            duration: plan.duration,
+            durability: plan.durability,
+            epoch,
+            nodes: nodes.into_iter().map(Mutex::new).collect(),
+            network,
+            admin: operator(&servers).await?,
+            servers,
+            diary: RefCell::new(Diary {
+                file: file.context("cannot write the list of disturbances")?,
+                counts: BTreeMap::new(),
+                kills: Vec::new(),
+            }),
+        })
+    }
+
+    /// For `bootstrap.servers`.
+    pub(crate) fn servers(&self) -> &str {
+        &self.servers
+    }
+
+    pub(crate) fn kills(&self) -> Vec<Kill> {
+        self.diary().kills.clone()
+    }
+
+    /// Waits until every partition has a leader, and all its replicas in sync.
+    pub(crate) async fn wait_until_in_sync(&self) -> Result<()> {
+        for node in &self.nodes {
+            let (id, http) = {
+                let node = node.lock().await;
+                (node.id, node.http())
+            };
+            let what = format!("broker {id} is ready");
+            self.wait_until(&what, async || node::is_ready(http).await)
+                .await?;
+        }
+        let is_whole = |it: &PartitionInfo| {
+            it.leader.is_some() && it.in_sync_replicas.len() == it.replicas.len()
+        };
+        self.wait_until("all replicas are in sync", async || {
+            let partitions = self.partitions(true).await;
+            partitions.is_ok_and(|all| all.iter().all(|(_, it)| is_whole(it)))
+        })
+        .await
+    }
+
+    /// Stops all brokers and compares their files of a topic, which nobody writes to or compacts.
+    pub(crate) async fn stop_and_compare(
+        &self,
+        topic: &str,
+        faults: &mut Faults,
+    ) -> Result<ClusterReport> {
+        self.wait_until_in_sync().await?;
+        let mut partitions = self.partitions(false).await?;
+        partitions.retain(|(name, _)| name == topic);
+        self.note("stop of all");
+        let mut nodes = Vec::new();
+        for node in &self.nodes {
+            let mut node = node.lock().await;
+            node.signal(libc::SIGTERM)?;
+            nodes.push(node);
+        }
+        for node in &mut nodes {
+            node.wait().await?;
+        }
+        let mut report = ClusterReport {
+            disturbances: self.diary().counts.clone(),
+            replicas: 0,
+            batches_compared: 0,
+        };
+        for (_, partition) in partitions {
+            let name = format!("{topic}-{}", partition.partition);
+            let holds = |id| partition.replicas.iter().any(|it| it.get() == id);
+            let holders = nodes.iter().filter(|node| holds(node.id));
+            let folders = holders.map(|node| (node.id, node.data_dir().join("data").join(&name)));
+            let folders: Vec<_> = folders.collect();
+            report.replicas += folders.len();
+            report.batches_compared += replicas::compare(&folders, faults)?;
+        }
+        Ok(report)
+    }
+
+    /// The partitions of all topics, each with its topic's name.
+    async fn partitions(&self, with_internal: bool) -> Result<Vec<(String, PartitionInfo)>> {
+        let mut topics = self.admin.list_topics().await?;
+        topics.retain(|topic| with_internal || !topic.internal);
+        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let mut all = Vec::new();
+        for (name, listed) in names.iter().zip(self.admin.list_partitions(&names).await?) {
+            all.extend(listed?.into_iter().map(|it| ((*name).to_owned(), it)));
+        }
+        Ok(all)
+    }
+
+    /// Empty if nobody tells.
+    async fn led_by(&self, brokers: &[i32]) -> Vec<usize> {
+        let all = self.partitions(false).await.unwrap_or_default().into_iter();
+        let led = all.filter(|(_, it)| it.leader.is_some_and(|id| brokers.contains(&id.get())));
+        led.filter_map(|(_, it)| usize::try_from(it.partition.get()).ok())
+            .collect()
+    }
+
+    async fn wait_until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
+        let began = Instant::now();
+        while !holds().await {
+            self.ensure_alive()?;
+            ensure!(!interrupt::requested(), "interrupted: nothing was judged");
+            ensure!(
+                began.elapsed() < PATIENCE,
+                "it did not come true within {} s that {what}",
+                PATIENCE.as_secs()
+            );
+            tokio::time::sleep(5 * LOOK).await;
+        }
+        Ok(())
+    }
+
+    /// Of the brokers that nothing befalls just now.
+    fn ensure_alive(&self) -> Result<()> {
+        let mut idle = self.nodes.iter().filter_map(|node| node.try_lock().ok());
+        idle.try_for_each(|mut node| node.ensure_alive())
+    }
+
+    fn note(&self, what: &str) {
+        let (elapsed, now) = (self.epoch.elapsed().as_secs_f64(), jiff::Timestamp::now());
+        if let Err(error) = writeln!(self.diary().file, "{now:.3} {elapsed:9.3} s  {what}") {
+            tracing::warn!(%error, "cannot write the list of disturbances");
+        }
+    }
+
+    fn diary(&self) -> RefMut<'_, Diary> {
+        self.diary.borrow_mut()
+    }
+}
+
+async fn operator(servers: &str) -> Result<Admin> {
+    let config = ClientConfig::new().set("bootstrap.servers", servers);
+    let admin = Admin::new(&config)
+        .await
+        .context("cannot reach the brokers")?;
+    Ok(admin.with_timeouts(QUESTION, QUESTION))
+}
+
+/// The width is that of the lines' first words.
+impl fmt::Display for ClusterReport {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = out.width().unwrap_or(0);
+        let counts = self.disturbances.iter();
+        let counts: Vec<_> = counts
+            .map(|(it, count)| format!("{count} x {}", it.name()))
+            .collect();
+        if !counts.is_empty() {
+            writeln!(out, "{:width$}{}", "disturbed", counts.join(", "))?;
+        }
+        writeln!(
+            out,
+            "{:width$}{} compared, in {} batches",
+            "replicas",
+            self.replicas,
+            Thousands(self.batches_compared)
+        )
+    }
+}

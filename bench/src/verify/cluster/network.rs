@@ -1,0 +1,211 @@
+//! The links between brokers. Each broker is listed under the address of a proxy, which learns from the greeting who
+//! calls. Clients go past the proxies, so they still reach a leader that is cut off from all others.
+//!
+//! A cut link holds its bytes and delivers them when it is mended, as TCP does. A proxy refuses connections only while
+//! its broker is dead: the controller takes a refusal for a death.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use bytes::{Bytes, BytesMut};
+use corelog_protocol::native::peers::{PeerHello, PeerMessage};
+use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
+
+/// Room for one read from a socket.
+const READ_BYTES: usize = 64 << 10;
+/// Reads that one direction of a connection holds; then the sender waits.
+const READS_HELD: usize = 64;
+const BACKLOG: u32 = 1024;
+/// After a connection could not be accepted.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// What is done to the bytes that one broker sends another, whoever has dialled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trouble {
+    Held,
+    Delayed(Duration),
+    /// Connections end, and new ones at once.
+    Closed,
+}
+
+/// From a broker to a broker.
+pub(super) type Link = (i32, i32);
+
+type Troubles = BTreeMap<Link, Trouble>;
+
+#[derive(Default)]
+pub(super) struct Network(watch::Sender<Troubles>);
+
+/// Takes connections until it is closed or dropped.
+pub(super) struct Proxy(JoinHandle<()>);
+
+/// A port of the loopback network that stays ours while nobody listens there.
+pub(super) struct Port {
+    pub(super) address: SocketAddr,
+    _reserved: TcpSocket,
+}
+
+impl Port {
+    pub(super) fn reserve() -> Result<Self> {
+        let socket = bound((Ipv4Addr::LOCALHOST, 0).into()).context("cannot reserve a port")?;
+        Ok(Self {
+            address: socket.local_addr().context("cannot tell the port")?,
+            _reserved: socket,
+        })
+    }
+}
+
+fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+impl Network {
+    /// These links have this trouble from now on, and all others none.
+    pub(super) fn trouble(&self, links: &[Link], trouble: Trouble) {
+        let troubles = links.iter().map(|link| (*link, trouble)).collect();
+        self.0.send_replace(troubles);
+    }
+
+    pub(super) fn mend(&self) {
+        self.0.send_replace(Troubles::new());
+    }
+
+    /// Leads from a port to the broker `id` at its own address.
+    pub(super) fn proxy(&self, port: &Port, id: i32, broker: SocketAddr) -> Result<Proxy> {
+        let listener = bound(port.address).and_then(|socket| socket.listen(BACKLOG));
+        let listener = listener.context("a proxy cannot listen")?;
+        let accepting = accept(listener, id, broker, self.0.subscribe());
+        Ok(Proxy(tokio::spawn(accepting)))
+    }
+}
+
+impl Proxy {
+    /// Returns when its port refuses connections. Those that it has last as long as their ends do.
+    pub(super) async fn close(mut self) {
+        self.0.abort();
+        let _cancelled = (&mut self.0).await;
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn accept(
+    listener: TcpListener,
+    id: i32,
+    broker: SocketAddr,
+    troubles: watch::Receiver<Troubles>,
+) {
+    loop {
+        match listener.accept().await {
+            // Brokers are killed: an error only ends the connection.
+            Ok((caller, _)) => drop(tokio::spawn(relay(caller, id, broker, troubles.clone()))),
+            Err(error) => {
+                tracing::warn!(%error, "a proxy cannot accept a connection");
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn relay(
+    mut caller: TcpStream,
+    id: i32,
+    broker: SocketAddr,
+    mut troubles: watch::Receiver<Troubles>,
+) -> io::Result<()> {
+    let (from, greeting) = read_greeting(&mut caller).await?;
+    let called = TcpStream::connect(broker).await?;
+    caller.set_nodelay(true)?;
+    called.set_nodelay(true)?;
+    let (calls, to_caller) = caller.into_split();
+    let (answers, to_called) = called.into_split();
+    let (there, back) = ((from, id), (id, from));
+    let mut directions = JoinSet::new();
+    directions.spawn(pass(greeting, calls, to_called, there, troubles.clone()));
+    directions.spawn(pass(
+        Bytes::new(),
+        answers,
+        to_caller,
+        back,
+        troubles.clone(),
+    ));
+    let is_closed = |all: &Troubles| {
+        [there, back]
+            .iter()
+            .any(|link| all.get(link) == Some(&Trouble::Closed))
+    };
+    tokio::select! {
+        _ = troubles.wait_for(is_closed) => {}
+        _ = directions.join_all() => {}
+    }
+    Ok(())
+}
+
+/// Who calls, and the bytes that said so.
+async fn read_greeting(caller: &mut TcpStream) -> io::Result<(i32, Bytes)> {
+    let mut head = [0; FRAME_HEADER_BYTES];
+    caller.read_exact(&mut head).await?;
+    let header = FrameHeader::decode(&head, &FrameLimits::default()).map_err(io::Error::other)?;
+    let mut metadata = vec![0; header.metadata_length as usize];
+    caller.read_exact(&mut metadata).await?;
+    let hello = PeerHello::decode(&metadata).map_err(io::Error::other)?;
+    Ok((hello.from.get(), [&head[..], &metadata].concat().into()))
+}
+
+/// One direction of a connection. Its end travels as its bytes do: no bytes stand for it.
+async fn pass(
+    first: Bytes,
+    mut source: OwnedReadHalf,
+    mut sink: OwnedWriteHalf,
+    link: Link,
+    mut troubles: watch::Receiver<Troubles>,
+) {
+    let (enter, mut under_way) = mpsc::channel(READS_HELD);
+    let reading = async {
+        let mut buffer = BytesMut::from(first);
+        loop {
+            if buffer.is_empty() {
+                buffer.reserve(READ_BYTES);
+                let _ended = source.read_buf(&mut buffer).await;
+            }
+            let is_end = buffer.is_empty();
+            let read = (Instant::now(), buffer.split().freeze());
+            if enter.send(read).await.is_err() || is_end {
+                return;
+            }
+        }
+    };
+    let writing = async move {
+        while let Some((sent, bytes)) = under_way.recv().await {
+            let passes = troubles.wait_for(|all| all.get(&link) != Some(&Trouble::Held));
+            match passes.await.map(|all| all.get(&link).copied()) {
+                Ok(Some(Trouble::Delayed(delay))) => tokio::time::sleep_until(sent + delay).await,
+                Ok(None) => {}
+                Ok(Some(_)) | Err(_) => return,
+            }
+            if bytes.is_empty() || sink.write_all(&bytes).await.is_err() {
+                return;
+            }
+        }
+    };
+    tokio::join!(reading, writing);
+}

@@ -1,0 +1,89 @@
+//! Which cluster a verification has, and what befalls it.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde::Serialize;
+
+use crate::args::Args;
+
+/// What befalls a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Disturbance {
+    Kill,
+    Pause,
+    Cut,
+    Stall,
+    Fill,
+    Restart,
+    Drain,
+}
+
+impl Disturbance {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::Pause => "pause",
+            Self::Cut => "cut",
+            Self::Stall => "stall",
+            Self::Fill => "fill",
+            Self::Restart => "restart",
+            Self::Drain => "drain",
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterPlan {
+    pub(crate) brokers: usize,
+    /// With the rest between two of a kind.
+    pub(super) disturbances: Vec<(Disturbance, Duration)>,
+    /// Those that the brokers share out.
+    pub(super) cores: Vec<usize>,
+}
+
+impl ClusterPlan {
+    pub(crate) fn new(args: &Args, available_cores: &[usize]) -> Result<Option<Self>> {
+        let of_cluster = &args.of_cluster;
+        let Some(brokers) = of_cluster.cluster else {
+            return Ok(None);
+        };
+        let asked = [
+            (Disturbance::Kill, args.kill_every),
+            (Disturbance::Pause, of_cluster.pause_every),
+            (Disturbance::Cut, of_cluster.cut_every),
+            (Disturbance::Stall, of_cluster.stall_every),
+            (Disturbance::Fill, of_cluster.fill_every),
+            (Disturbance::Restart, of_cluster.restart_every),
+            (Disturbance::Drain, of_cluster.drain_every),
+        ];
+        let mut disturbances = Vec::new();
+        for (disturbance, every) in asked {
+            let Some(every) = every else { continue };
+            ensure!(
+                every <= args.duration_s(),
+                "--{}-every {every} is more than --duration {}",
+                disturbance.name(),
+                args.duration_s()
+            );
+            disturbances.push((disturbance, Duration::from_secs(every)));
+        }
+        Ok(Some(Self {
+            brokers: brokers.into(),
+            disturbances,
+            cores: available_cores.to_vec(),
+        }))
+    }
+
+    /// Whether all that befalls the cluster is an operator's work, which no client is to notice.
+    pub(crate) fn is_gentle(&self) -> bool {
+        let mut kinds = self.disturbances.iter();
+        kinds.all(|(it, _)| matches!(it, Disturbance::Restart | Disturbance::Drain))
+    }
+
+    pub(super) fn needs_disks(&self) -> bool {
+        let mut kinds = self.disturbances.iter();
+        kinds.any(|(it, _)| matches!(it, Disturbance::Stall | Disturbance::Fill))
+    }
+}

@@ -1,0 +1,342 @@
+//! What the clients of a cluster did and were told, and whether one log could have told them all that.
+//!
+//! A partition is a list, a send appends to it, a poll reads it. Every send is kept with its times, and so is the first
+//! read of every offset: 56 bytes for a record. Polls, ends and commits are judged as they come; `verdict` judges the
+//! rest against the log that is there in the end. There are no clients and no clock here.
+//!
+//! The caller notes that something begins before it does, and that it has ended after it has. So an operation seems
+//! longer than it was, and a slow machine causes no fault.
+
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::fmt;
+use std::time::Duration;
+
+use corelog_protocol::Acks;
+
+use super::faults::{FaultKind, Faults};
+
+pub(super) use verdict::Verdict;
+
+/// No reader is believed that begins so far behind all that was read: the table of reads would grow by it.
+const LARGEST_LEAP: usize = 1 << 20;
+
+/// What a record says that it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RecordId {
+    pub(super) producer: u16,
+    /// Counts the producer's records, of all partitions.
+    pub(super) number: u32,
+}
+
+impl fmt::Display for RecordId {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "record {} of producer {}", self.number, self.producer)
+    }
+}
+
+/// Microseconds since the run began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Moment(u64);
+
+impl From<Duration> for Moment {
+    fn from(elapsed: Duration) -> Self {
+        Self(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
+    }
+}
+
+impl Moment {
+    fn since(self, earlier: Self) -> Duration {
+        Duration::from_micros(self.0.saturating_sub(earlier.0))
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:.3} s", self.0 as f64 / 1e6)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// No answer has come, or none that says whether the record was written.
+    Unknown,
+    /// The record never left the producer.
+    Refused,
+    Acknowledged {
+        offset: u32,
+        at: Moment,
+    },
+}
+
+#[derive(Clone, Copy)]
+struct Send {
+    partition: usize,
+    at: Moment,
+    outcome: Outcome,
+}
+
+/// The first time that anybody was given an offset.
+#[derive(Clone, Copy)]
+struct Read {
+    record: RecordId,
+    at: Moment,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReaderKind {
+    /// Reads every partition from its beginning.
+    Alone,
+    /// Reads what the group gives it, from where the group has committed.
+    Member,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ReaderId(usize);
+
+struct Reader {
+    kind: ReaderKind,
+    /// The offset that is due in each partition; `None` where a member has just been given it.
+    next: Vec<Option<usize>>,
+}
+
+#[derive(Clone, Default)]
+struct Partition {
+    reads: Vec<Option<Read>>,
+    /// The highest end that anybody has been shown: by an acknowledgement of all replicas, by a poll, or when asked.
+    end: usize,
+    /// The group's members were given all below this.
+    given_to_group: usize,
+    /// The highest commit that was confirmed, or that anybody has been shown.
+    committed: usize,
+    /// The highest commit that was sent.
+    commit_sent: usize,
+    /// The last commit that had no answer. It may still arrive, and set the group back.
+    commit_in_doubt: Option<usize>,
+    /// The log when all is over; `None` for what is no record of this run.
+    last: Vec<Option<RecordId>>,
+}
+
+/// What was known of a partition when a question was asked. No answer may be below it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Known {
+    partition: usize,
+    offset: usize,
+}
+
+pub(super) struct History {
+    acks: Acks,
+    /// By producer and number.
+    sends: Vec<Vec<Send>>,
+    partitions: Vec<Partition>,
+    readers: Vec<Reader>,
+    faults: Faults,
+}
+
+impl History {
+    pub(super) fn new(partitions: usize, producers: usize, acks: Acks) -> Self {
+        Self {
+            acks,
+            sends: vec![Vec::new(); producers],
+            partitions: vec![Partition::default(); partitions],
+            readers: Vec::new(),
+            faults: Faults::default(),
+        }
+    }
+
+    /// For what the clients find themselves; and what was found so far.
+    pub(super) fn faults(&mut self) -> &mut Faults {
+        &mut self.faults
+    }
+
+    pub(super) fn send(&mut self, producer: u16, partition: usize, at: Moment) -> RecordId {
+        let sends = &mut self.sends[usize::from(producer)];
+        let number = u32::try_from(sends.len()).expect("the plan bounds the records");
+        sends.push(Send {
+            partition,
+            at,
+            outcome: Outcome::Unknown,
+        });
+        RecordId { producer, number }
+    }
+
+    pub(super) fn settle(&mut self, record: RecordId, outcome: Outcome) {
+        let send = &mut self.sends[usize::from(record.producer)][record.number as usize];
+        send.outcome = outcome;
+        if let (Outcome::Acknowledged { offset, .. }, Acks::All) = (outcome, self.acks) {
+            let end = &mut self.partitions[send.partition].end;
+            *end = (*end).max(offset as usize + 1);
+        }
+    }
+
+    pub(super) fn add_reader(&mut self, kind: ReaderKind) -> ReaderId {
+        let first = (kind == ReaderKind::Alone).then_some(0);
+        let next = vec![first; self.partitions.len()];
+        self.readers.push(Reader { kind, next });
+        ReaderId(self.readers.len() - 1)
+    }
+
+    /// The group has given a member this partition.
+    pub(super) fn assign(&mut self, member: ReaderId, partition: usize) {
+        self.readers[member.0].next[partition] = None;
+    }
+
+    /// A reader was given what stands at an offset; `None` if that is no record of this run.
+    pub(super) fn poll(
+        &mut self,
+        reader: ReaderId,
+        (partition, offset): (usize, usize),
+        record: Option<RecordId>,
+        at: Moment,
+    ) {
+        let told = |what: &str| {
+            let reader = reader.0;
+            format!("partition {partition}, offset {offset}, reader {reader}, at {at}: {what}")
+        };
+        let record = record.filter(|it| self.was_sent_to(partition, *it));
+        let (state, faults) = (&mut self.partitions[partition], &mut self.faults);
+        if offset > state.reads.len() + LARGEST_LEAP {
+            return faults.note(FaultKind::Stranger, || told("no log is so long"));
+        }
+        let reader = &mut self.readers[reader.0];
+        match reader.next[partition].replace(offset + 1) {
+            Some(due) if offset < due => {
+                faults.note(FaultKind::PollWentBack, || told(&format!("{due} was due")));
+            }
+            Some(due) if offset > due => {
+                faults.note(FaultKind::PollSkipped, || told(&format!("{due} was due")));
+            }
+            None if offset > state.given_to_group => {
+                let what = || told(&format!("the group was at {}", state.given_to_group));
+                faults.note(FaultKind::Skipped, what);
+            }
+            Some(_) | None => {}
+        }
+        if reader.kind == ReaderKind::Member {
+            state.given_to_group = state.given_to_group.max(offset + 1);
+        }
+        state.end = state.end.max(offset + 1);
+        let Some(record) = record else {
+            return faults.note(FaultKind::Stranger, || told("nobody has sent that here"));
+        };
+        if state.reads.len() <= offset {
+            state.reads.resize(offset + 1, None);
+        }
+        let first = state.reads[offset].get_or_insert(Read { record, at });
+        if first.record != record {
+            let (earlier, then) = (first.record, first.at);
+            let what = || told(&format!("{record}, where {earlier} was read at {then}"));
+            faults.note(FaultKind::InconsistentOffsets, what);
+        }
+    }
+
+    /// Before the end of a partition is asked for.
+    pub(super) fn ask_end(&self, partition: usize) -> Known {
+        let offset = self.partitions[partition].end;
+        Known { partition, offset }
+    }
+
+    pub(super) fn tell_end(&mut self, known: Known, end: usize, at: Moment) {
+        let Known { partition, offset } = known;
+        if end < offset {
+            let what = || format!("partition {partition}, at {at}: {end}, after it was {offset}");
+            self.faults.note(FaultKind::EndWentBack, what);
+        }
+        let highest = &mut self.partitions[partition].end;
+        *highest = (*highest).max(end);
+    }
+
+    pub(super) fn commit(&mut self, partition: usize, offset: usize) {
+        let sent = &mut self.partitions[partition].commit_sent;
+        *sent = (*sent).max(offset);
+    }
+
+    pub(super) fn confirm_commit(&mut self, partition: usize, offset: usize) {
+        let committed = &mut self.partitions[partition].committed;
+        *committed = (*committed).max(offset);
+    }
+
+    pub(super) fn doubt_commit(&mut self, partition: usize, offset: usize) {
+        let state = &mut self.partitions[partition];
+        state.commit_in_doubt = Some(offset);
+    }
+
+    /// Before the group's offset in a partition is asked for.
+    pub(super) fn ask_committed(&self, partition: usize) -> Known {
+        let offset = self.partitions[partition].committed;
+        Known { partition, offset }
+    }
+
+    pub(super) fn tell_committed(&mut self, known: Known, committed: usize, at: Moment) {
+        let Known { partition, offset } = known;
+        let state = &mut self.partitions[partition];
+        let told = format!("partition {partition}, at {at}: the group is at {committed}");
+        if committed < offset && state.commit_in_doubt != Some(committed) {
+            let what = || format!("{told}, after it was at {offset}");
+            self.faults.note(FaultKind::CommitLost, what);
+        }
+        if committed > state.commit_sent {
+            let what = || format!("{told}, which nobody has committed");
+            self.faults.note(FaultKind::Skipped, what);
+        }
+        state.committed = state.committed.max(committed);
+    }
+
+    /// Whether the group and every other reader were given all up to these ends.
+    pub(super) fn is_read_up_to(&self, ends: &[usize]) -> bool {
+        let mut ends = ends.iter().enumerate();
+        ends.all(|(partition, end)| self.read_by_all(partition) >= *end)
+    }
+
+    /// The next record of the log that is there in the end.
+    pub(super) fn find(&mut self, (partition, offset): (usize, usize), record: Option<RecordId>) {
+        let record = record.filter(|it| self.was_sent_to(partition, *it));
+        let last = &mut self.partitions[partition].last;
+        let due = last.len();
+        let told =
+            |what: &str| format!("partition {partition}, offset {offset}, in the end: {what}");
+        if offset != due {
+            let kind = match offset < due {
+                true => FaultKind::PollWentBack,
+                false => FaultKind::PollSkipped,
+            };
+            self.faults.note(kind, || told(&format!("{due} was due")));
+        }
+        if record.is_none() {
+            let what = || told("nobody has sent that here");
+            self.faults.note(FaultKind::Stranger, what);
+        }
+        if (due..due + LARGEST_LEAP).contains(&offset) {
+            last.resize(offset, None);
+            last.push(record);
+        }
+    }
+
+    /// From a moment to the first acknowledgement of a record that was sent to this partition after it.
+    pub(super) fn wait_after(&self, partition: usize, moment: Moment) -> Option<Duration> {
+        let first = self.sends.iter().filter_map(|sends| {
+            let later = &sends[sends.partition_point(|send| send.at < moment)..];
+            later.iter().find_map(|send| match send.outcome {
+                Outcome::Acknowledged { at, .. } if send.partition == partition => Some(at),
+                _ => None,
+            })
+        });
+        first.min().map(|at| at.since(moment))
+    }
+
+    fn was_sent_to(&self, partition: usize, record: RecordId) -> bool {
+        let sends = self.sends.get(usize::from(record.producer));
+        let send = sends.and_then(|sends| sends.get(record.number as usize));
+        send.is_some_and(|send| send.partition == partition)
+    }
+
+    fn read_by_all(&self, partition: usize) -> usize {
+        let reached = self.readers.iter().map(|reader| match reader.kind {
+            ReaderKind::Alone => reader.next[partition].unwrap_or(0),
+            ReaderKind::Member => self.partitions[partition].given_to_group,
+        });
+        reached.min().unwrap_or(usize::MAX)
+    }
+}

@@ -1,0 +1,161 @@
+//! The history against the log that is there in the end.
+
+use std::time::Duration;
+
+use corelog_protocol::Acks;
+
+use super::{History, Moment, Outcome, RecordId, Send};
+use crate::verify::faults::{FaultKind, Faults};
+
+#[derive(Debug, Default)]
+pub(crate) struct Verdict {
+    pub(crate) sent: u64,
+    pub(crate) acknowledged: u64,
+    pub(crate) in_the_log: u64,
+    /// Records that stand twice at acks=1, where no broker can tell a retry from a new record.
+    pub(crate) written_again: u64,
+    /// From a send to its acknowledgement.
+    pub(crate) longest_wait: Duration,
+    pub(crate) faults: Faults,
+}
+
+/// By producer and number: the first offset at which each record stands.
+type Places = Vec<Vec<Option<u32>>>;
+
+impl History {
+    pub(crate) fn judge(&self) -> Verdict {
+        let mut verdict = Verdict {
+            faults: self.faults.clone(),
+            ..Verdict::default()
+        };
+        let mut places: Places = self.sends.iter().map(|it| vec![None; it.len()]).collect();
+        for partition in 0..self.partitions.len() {
+            self.judge_log(partition, &mut places, &mut verdict);
+        }
+        self.judge_sends(&places, &mut verdict);
+        for partition in 0..self.partitions.len() {
+            self.judge_reads(partition, &mut verdict.faults);
+            self.judge_times(partition, &mut verdict.faults);
+        }
+        verdict
+    }
+
+    /// Each record once, and those of a producer in its order. A key has one producer and one partition, so that is
+    /// every key's order too.
+    fn judge_log(&self, partition: usize, places: &mut Places, verdict: &mut Verdict) {
+        let mut newest = vec![0; self.sends.len()];
+        for (offset, record) in (0..).zip(&self.partitions[partition].last) {
+            let Some(record) = *record else { continue };
+            let told = |what: String| format!("partition {partition}, offset {offset}: {what}");
+            let producer = usize::from(record.producer);
+            verdict.in_the_log += 1;
+            let first = *places[producer][record.number as usize].get_or_insert(offset);
+            if first != offset && self.acks == Acks::All {
+                let what = || told(format!("{record} stands at {first} too"));
+                verdict.faults.note(FaultKind::Duplicate, what);
+            } else if first != offset {
+                verdict.written_again += 1;
+            } else if record.number < newest[producer] {
+                let what = || told(format!("{record} stands behind {}", newest[producer]));
+                verdict.faults.note(FaultKind::OutOfOrder, what);
+            }
+            newest[producer] = newest[producer].max(record.number);
+            if self.send_of(record).outcome == Outcome::Refused {
+                let what = || told(format!("{record} was refused"));
+                verdict.faults.note(FaultKind::AbortedRead, what);
+            }
+        }
+    }
+
+    /// What was acknowledged stands where its producer was told.
+    fn judge_sends(&self, places: &Places, verdict: &mut Verdict) {
+        for (producer, (sends, places)) in (0..).zip(self.sends.iter().zip(places)) {
+            for (number, (send, place)) in (0..).zip(sends.iter().zip(places)) {
+                verdict.sent += 1;
+                let Outcome::Acknowledged { offset, at } = send.outcome else {
+                    continue;
+                };
+                verdict.acknowledged += 1;
+                verdict.longest_wait = verdict.longest_wait.max(at.since(send.at));
+                let (record, partition) = (RecordId { producer, number }, send.partition);
+                if self.last_at(partition, offset as usize) == Some(record) {
+                    continue;
+                }
+                let told =
+                    || format!("partition {partition}: {record} got offset {offset} at {at}");
+                match place {
+                    None => verdict.faults.note(FaultKind::Lost, told),
+                    Some(place) => verdict.faults.note(FaultKind::InconsistentOffsets, || {
+                        format!("{}, and stands at {place}", told())
+                    }),
+                }
+            }
+        }
+    }
+
+    /// What was read stays, and all that stays was read.
+    fn judge_reads(&self, partition: usize, faults: &mut Faults) {
+        let state = &self.partitions[partition];
+        for (offset, read) in state.reads.iter().enumerate() {
+            let Some(read) = read else { continue };
+            let told = || {
+                let (record, at) = (read.record, read.at);
+                format!("partition {partition}, offset {offset}: {record} was read at {at}")
+            };
+            match self.last_at(partition, offset) {
+                Some(record) if record == read.record => {}
+                Some(record) => faults.note(FaultKind::InconsistentOffsets, || {
+                    format!("{}, and {record} stands there", told())
+                }),
+                None => faults.note(FaultKind::Lost, told),
+            }
+        }
+        let (end, shown, read) = (state.last.len(), state.end, self.read_by_all(partition));
+        if end < shown {
+            let what = || format!("partition {partition} ends at {end}, after it was {shown}");
+            faults.note(FaultKind::EndWentBack, what);
+        }
+        if read < end {
+            let what = || format!("partition {partition}: a reader has stopped at {read} of {end}");
+            faults.note(FaultKind::Unseen, what);
+        }
+    }
+
+    /// A record that is sent after another was acknowledged or read stands behind that one. Otherwise the order of the
+    /// log and that of time make a cycle. Every operation has one partition, so a history without such a cycle in any
+    /// partition has none across them (Herlihy and Wing, 1990: linearizability is local).
+    fn judge_times(&self, partition: usize, faults: &mut Faults) {
+        let state = &self.partitions[partition];
+        // Of all offsets behind the one looked at.
+        let mut first_shown: Option<(Moment, usize)> = None;
+        for (offset, record) in state.last.iter().enumerate().rev() {
+            let Some(record) = *record else { continue };
+            let send = self.send_of(record);
+            if let Some((at, later)) = first_shown.filter(|(at, _)| *at < send.at) {
+                faults.note(FaultKind::Cycle, || {
+                    format!(
+                        "partition {partition}: {record} was sent at {} and stands at {offset}, though \
+                         offset {later} was there at {at}",
+                        send.at
+                    )
+                });
+            }
+            let acknowledged = match send.outcome {
+                Outcome::Acknowledged { offset: told, at } if told as usize == offset => Some(at),
+                _ => None,
+            };
+            let read = state.reads.get(offset).copied().flatten();
+            let read = read.filter(|it| it.record == record).map(|it| it.at);
+            let shown = acknowledged.into_iter().chain(read).map(|at| (at, offset));
+            first_shown = shown.chain(first_shown).min();
+        }
+    }
+
+    fn send_of(&self, record: RecordId) -> &Send {
+        &self.sends[usize::from(record.producer)][record.number as usize]
+    }
+
+    fn last_at(&self, partition: usize, offset: usize) -> Option<RecordId> {
+        *self.partitions[partition].last.get(offset)?
+    }
+}

@@ -1,0 +1,222 @@
+//! `--verify --cluster`: proves that several brokers behave as one log, whatever befalls them.
+//!
+//! Producers append to one topic. Readers that are alone and the members of a group read along, and an observer asks for
+//! ends and committed offsets. All tell the `history` what they do and are told. Then the cluster is left in peace, the
+//! log is read once more, and the replicas' files are compared.
+
+mod producers;
+mod readers;
+mod report;
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use corelog_client::{Admin, ClientConfig, NewTopic, PartitionIndex, TopicPartition};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+
+use super::cluster::{Cluster, ClusterPlan, OwnMounts};
+use super::faults::FaultKind;
+use super::history::{History, Moment};
+use super::{LOOK, VerifyPlan};
+use crate::interrupt;
+use crate::progress::Progress;
+use crate::scratch::Scratch;
+use crate::workload::payload::Epoch;
+
+pub(crate) use report::ReplicatedReport;
+
+/// Of a group's members: some disturbances last longer, so that the group is shared out anew.
+const SESSION: Duration = Duration::from_secs(6);
+/// How long the readers may take for what is left when the load has ended.
+const CATCHING_UP: Duration = Duration::from_secs(60);
+/// A segment is closed every few seconds, so that cuts, copies and full disks meet many.
+const SEGMENT_BYTES: usize = 512 << 10;
+
+/// What all tasks of a run share.
+struct Run {
+    plan: VerifyPlan,
+    servers: String,
+    /// Also the name of the group.
+    topic: String,
+    epoch: Epoch,
+    /// No error may reach a client's caller.
+    is_gentle: bool,
+    /// Nothing more is sent.
+    over: AtomicBool,
+    /// The readers are to end, too.
+    caught_up: AtomicBool,
+    history: Mutex<History>,
+    retries: AtomicU64,
+    errors: AtomicU64,
+    commits: AtomicU64,
+    questions: AtomicU64,
+}
+
+impl Run {
+    fn config(&self) -> ClientConfig {
+        ClientConfig::new().set("bootstrap.servers", &self.servers)
+    }
+
+    fn now(&self) -> Moment {
+        self.epoch.elapsed().into()
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn fault(&self, kind: FaultKind, what: impl std::fmt::Display) {
+        let now = self.now();
+        self.history()
+            .faults()
+            .note(kind, || format!("at {now}: {what}"));
+    }
+
+    fn partitions(&self) -> Vec<TopicPartition> {
+        (0..self.plan.partitions)
+            .map(|index| TopicPartition::new(self.topic.as_str(), PartitionIndex::new(index)))
+            .collect()
+    }
+}
+
+/// Runs the whole proof. The report says what held; an error means that it could not be found out.
+pub(crate) fn run(plan: &VerifyPlan, of_cluster: &ClusterPlan) -> Result<ReplicatedReport> {
+    let progress = Progress::start(plan.duration + plan.duration / 10);
+    if plan.brokers.is_some() {
+        return super::runtime(plan)?.block_on(verify(plan, of_cluster, None, &progress));
+    }
+    let scratch = Scratch::create(&plan.data_dir)?;
+    interrupt::remove_at_exit(scratch.path());
+    let own = Some((scratch.path(), Cluster::prepare(of_cluster)?));
+    let report = super::runtime(plan)?.block_on(verify(plan, of_cluster, own, &progress));
+    drop(progress);
+    if !report.as_ref().is_ok_and(ReplicatedReport::is_good) {
+        scratch.keep_as_evidence();
+    }
+    report
+}
+
+async fn verify(
+    plan: &VerifyPlan,
+    of_cluster: &ClusterPlan,
+    own: Option<(&Path, Option<OwnMounts>)>,
+    progress: &Progress,
+) -> Result<ReplicatedReport> {
+    let epoch = Epoch::now();
+    let mut enough = signal(SignalKind::user_defined1()).context("cannot watch for SIGUSR1")?;
+    let cluster = match own {
+        Some(place) => Some(Cluster::start((plan, of_cluster), place, SESSION, epoch).await?),
+        None => None,
+    };
+    let servers = cluster
+        .as_ref()
+        .map(Cluster::servers)
+        .or(plan.brokers.as_deref());
+    let partitions = usize::try_from(plan.partitions).context("partitions")?;
+    let run = Arc::new(Run {
+        plan: plan.clone(),
+        servers: servers.context("there are no brokers")?.to_owned(),
+        topic: format!("corelog-bench-verify-{:08x}", rand::random::<u32>()),
+        epoch,
+        is_gentle: cluster.is_some() && of_cluster.is_gentle(),
+        over: AtomicBool::new(false),
+        caught_up: AtomicBool::new(false),
+        history: Mutex::new(History::new(partitions, plan.producers, plan.acks)),
+        retries: AtomicU64::new(0),
+        errors: AtomicU64::new(0),
+        commits: AtomicU64::new(0),
+        questions: AtomicU64::new(0),
+    });
+    create_topic(&run, cluster.is_some()).await?;
+    let (duration, is_enough) = (plan.duration, Arc::new(AtomicBool::new(false)));
+    tokio::spawn({
+        let is_enough = Arc::clone(&is_enough);
+        async move {
+            let _late = tokio::time::timeout(duration, enough.recv()).await;
+            is_enough.store(true, Ordering::Relaxed);
+        }
+    });
+    let is_over = || is_enough.load(Ordering::Relaxed) || interrupt::requested();
+    let loaded = load(&run, cluster.as_ref(), &is_over, progress).await;
+    if let Err(error) = loaded {
+        let found = run.history().faults().clone();
+        ensure!(found.is_empty(), "{error:#}\nUntil then:\n{found}");
+        return Err(error);
+    }
+    let mut report = ReplicatedReport::of(&run, of_cluster, cluster.as_ref());
+    if let Some(cluster) = &cluster {
+        let compared = cluster.stop_and_compare(&run.topic, &mut report.faults);
+        report.cluster = Some(compared.await?);
+    }
+    report.elapsed_s = epoch.elapsed().as_secs_f64();
+    Ok(report)
+}
+
+/// Fills the history.
+async fn load(
+    run: &Arc<Run>,
+    cluster: Option<&Cluster>,
+    is_over: &impl Fn() -> bool,
+    progress: &Progress,
+) -> Result<()> {
+    progress.step("producing, reading and disturbing", run.plan.duration);
+    let producing = producers::start(run).await?;
+    let reading = readers::start(run).await?;
+    if let Some(cluster) = cluster {
+        cluster.disturb(is_over).await?;
+    }
+    while !is_over() {
+        tokio::time::sleep(LOOK).await;
+    }
+    ensure!(!interrupt::requested(), "interrupted: nothing was judged");
+
+    progress.step("catching up and reading all", run.plan.duration / 10);
+    run.over.store(true, Ordering::Relaxed);
+    if let Some(cluster) = cluster {
+        cluster.wait_until_in_sync().await?;
+    }
+    join(producing).await?;
+    let ends = readers::read_all(run).await?;
+    let began = Instant::now();
+    while began.elapsed() < CATCHING_UP && !run.history().is_read_up_to(&ends) {
+        tokio::time::sleep(LOOK).await;
+    }
+    run.caught_up.store(true, Ordering::Relaxed);
+    join(reading).await
+}
+
+async fn join(mut clients: JoinSet<Result<()>>) -> Result<()> {
+    while let Some(ended) = clients.join_next().await {
+        ended.context("a client panicked")??;
+    }
+    Ok(())
+}
+
+/// With three replicas in a cluster of our own, and with the cluster's default in another's.
+async fn create_topic(run: &Run, is_own: bool) -> Result<()> {
+    let admin = Admin::new(&run.config()).await;
+    let admin = admin.context("cannot reach the brokers")?;
+    // A producer's largest batch must fit.
+    let segment_bytes = SEGMENT_BYTES.max(4 * run.plan.record_size);
+    let mut configs = vec![("segment.bytes".to_owned(), segment_bytes.to_string())];
+    configs.extend(
+        run.plan
+            .durability
+            .map(|it| ("durability".to_owned(), it.to_string())),
+    );
+    let topic = NewTopic {
+        name: run.topic.clone(),
+        partitions: Some(run.plan.partitions),
+        replication_factor: is_own.then_some(3),
+        configs,
+    };
+    let created = admin.create_topics(&[topic]).await;
+    for topic in created.context("cannot create the topic")? {
+        topic.context("cannot create the topic")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,253 @@
+//! Who reads along: readers that are alone, the members of a group, and an observer of ends and commits.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use corelog_client::{
+    Admin, ClientConfig, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, GroupError,
+    Listening, Offset, PartitionIndex, Rebalance, RebalanceListener, SeekTo, TopicPartition,
+};
+use tokio::task::JoinSet;
+
+use super::{CATCHING_UP, Run};
+use crate::verify::faults::FaultKind;
+use crate::verify::history::{ReaderId, ReaderKind, RecordId};
+use crate::workload::payload::Payloads;
+
+/// A poll ends at the latest then, so that a reader hears that it is to end. Also the rest after an error.
+const POLL: Duration = Duration::from_millis(100);
+/// Between two questions of the observer, and two commits of a member.
+const TURN: Duration = Duration::from_millis(50);
+/// Partitions whose ends are asked for, at most.
+const OBSERVED: usize = 16;
+/// A member that is given so many records at once is behind, and does not rest.
+const BEHIND: usize = 200;
+
+pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
+    let mut readers = JoinSet::new();
+    for config in [run.config()] {
+        let consumer = from_the_beginning(run, config).await?;
+        readers.spawn(read_alone(Arc::clone(run), consumer));
+    }
+    for _ in 0..run.plan.group {
+        let config = run
+            .config()
+            .set("group.id", &run.topic)
+            .set("enable.auto.commit", false)
+            .set("auto.offset.reset", "earliest");
+        let member = GroupConsumer::new(&config).await;
+        let member = member.context("cannot start a member")?;
+        readers.spawn(read_as_member(Arc::clone(run), member));
+    }
+    let consumer = Consumer::new(&run.config()).await;
+    let consumer = consumer.context("cannot start the observer")?;
+    readers.spawn(observe_ends(Arc::clone(run), consumer));
+    let admin = Admin::new(&run.config()).await;
+    let admin = admin.context("cannot start the observer")?;
+    readers.spawn(observe_commits(Arc::clone(run), admin));
+    Ok(readers)
+}
+
+/// A log that is shorter than what was read is an error for it, and no reason to start anew.
+async fn from_the_beginning(run: &Run, config: ClientConfig) -> Result<Consumer> {
+    let consumer = Consumer::new(&config.set("auto.offset.reset", "none")).await;
+    let mut consumer = consumer.context("cannot start a reader")?;
+    let partitions = run.partitions();
+    consumer.assign(&partitions).await?;
+    for partition in &partitions {
+        consumer
+            .seek(partition, SeekTo::Offset(Offset::new(0)))
+            .await?;
+    }
+    Ok(consumer)
+}
+
+fn reads_on(run: &Run) -> bool {
+    !run.caught_up.load(Ordering::Relaxed)
+}
+
+async fn read_alone(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
+    let reader = run.history().add_reader(ReaderKind::Alone);
+    let payloads = Payloads::new(run.plan.record_size);
+    while reads_on(&run) {
+        match consumer.poll(POLL).await {
+            Ok(records) => note_poll(&run, &payloads, reader, &records),
+            Err(error) => note_error(&run, error.is_retriable(), error).await,
+        }
+    }
+    Ok(())
+}
+
+async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> {
+    let reader = run.history().add_reader(ReaderKind::Member);
+    let payloads = Payloads::new(run.plan.record_size);
+    member.set_rebalance_listener(Listener(Arc::clone(&run), reader));
+    member
+        .subscribe([run.topic.as_str()])
+        .context("cannot subscribe")?;
+    while reads_on(&run) {
+        match member.poll(POLL).await {
+            Ok(records) => {
+                note_poll(&run, &payloads, reader, &records);
+                commit(&run, &member, &records).await;
+                if records.len() < BEHIND {
+                    tokio::time::sleep(TURN).await;
+                }
+            }
+            Err(error) => note_error(&run, error.is_retriable(), error).await,
+        }
+    }
+    member.close().await.context("a member cannot leave")
+}
+
+async fn commit(run: &Run, member: &GroupConsumer, records: &[ConsumerRecord]) {
+    let newest: BTreeMap<_, _> = records.iter().map(|it| (it.partition, it)).collect();
+    if newest.is_empty() {
+        return;
+    }
+    let of_record = |it: &&ConsumerRecord| {
+        let partition = TopicPartition::new(Arc::clone(&it.topic), it.partition);
+        (partition, CommittedOffset::after(it))
+    };
+    let offsets: Vec<_> = newest.values().map(of_record).collect();
+    let places = || newest.values().map(|it| place(it));
+    places().for_each(|(partition, offset)| run.history().commit(partition, offset + 1));
+    let answer = member.commit_offsets(&offsets).await;
+    for (partition, offset) in places() {
+        match answer {
+            Ok(()) => run.history().confirm_commit(partition, offset + 1),
+            Err(_) => run.history().doubt_commit(partition, offset + 1),
+        }
+    }
+    match answer {
+        Ok(()) => drop(run.commits.fetch_add(1, Ordering::Relaxed)),
+        // The partition is another member's by now.
+        Err(error @ (GroupError::NotOwned { .. } | GroupError::Fenced { .. })) => {
+            note_error(run, true, error).await;
+        }
+        Err(error) => note_error(run, error.is_retriable(), error).await,
+    }
+}
+
+struct Listener(Arc<Run>, ReaderId);
+
+impl RebalanceListener for Listener {
+    fn assigned<'a>(&'a mut self, _: Rebalance<'a>, given: &'a [TopicPartition]) -> Listening<'a> {
+        for partition in given {
+            self.0.history().assign(self.1, index(partition.partition));
+        }
+        Box::pin(std::future::ready(()))
+    }
+}
+
+/// Asks for one partition at a time, so that a question that waits for one leader does not hide another's answer.
+async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
+    let observe = async |partition: TopicPartition| {
+        while reads_on(&run) {
+            let known = run.history().ask_end(index(partition.partition));
+            match consumer.end_offsets(std::slice::from_ref(&partition)).await {
+                Ok(ends) => {
+                    let end = ends.get(&partition).copied().map_or(0, position);
+                    run.history().tell_end(known, end, run.now());
+                    run.questions.fetch_add(1, Ordering::Relaxed);
+                }
+                Err(error) => note_error(&run, error.is_retriable(), error).await,
+            }
+            tokio::time::sleep(2 * TURN).await;
+        }
+    };
+    futures_util::future::join_all(run.partitions().into_iter().take(OBSERVED).map(observe)).await;
+    Ok(())
+}
+
+async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
+    let partitions = run.partitions();
+    while reads_on(&run) {
+        let asked = (0..partitions.len()).map(|index| run.history().ask_committed(index));
+        let asked: Vec<_> = asked.collect();
+        match admin.group_offsets(&run.topic).await {
+            Ok(offsets) => {
+                for (partition, known) in partitions.iter().zip(asked) {
+                    let committed = offsets.get(partition).map_or(0, |it| position(it.offset));
+                    run.history().tell_committed(known, committed, run.now());
+                }
+                run.questions.fetch_add(1, Ordering::Relaxed);
+            }
+            Err(error) => note_error(&run, error.is_retriable(), error).await,
+        }
+        tokio::time::sleep(TURN).await;
+    }
+    Ok(())
+}
+
+/// Reads the log that is there in the end, and returns where its partitions end.
+pub(super) async fn read_all(run: &Run) -> Result<Vec<usize>> {
+    let mut consumer = from_the_beginning(run, run.config()).await?;
+    let partitions = run.partitions();
+    let told = consumer.end_offsets(&partitions).await;
+    let told = told.context("the leaders do not tell their ends")?;
+    let end = |partition| told.get(partition).copied().map_or(0, position);
+    let ends: Vec<usize> = partitions.iter().map(end).collect();
+    let payloads = Payloads::new(run.plan.record_size);
+    let (mut reached, mut moved) = (vec![0; ends.len()], Instant::now());
+    while reached
+        .iter()
+        .zip(&ends)
+        .any(|(reached, end)| reached < end)
+    {
+        let records = consumer.poll(POLL).await.context("cannot read the log")?;
+        ensure!(
+            moved.elapsed() < CATCHING_UP,
+            "the log gives no more at {reached:?} of {ends:?}"
+        );
+        let mut history = run.history();
+        for record in &records {
+            let (partition, offset) = place(record);
+            history.find((partition, offset), id_in(&payloads, record));
+            reached[partition] = offset + 1;
+            moved = Instant::now();
+        }
+    }
+    Ok(ends)
+}
+
+fn note_poll(run: &Run, payloads: &Payloads, reader: ReaderId, records: &[ConsumerRecord]) {
+    let (mut history, now) = (run.history(), run.now());
+    for record in records {
+        history.poll(reader, place(record), id_in(payloads, record), now);
+    }
+}
+
+/// An error that has reached a client's caller.
+async fn note_error(run: &Run, passes: bool, error: impl Display) {
+    run.errors.fetch_add(1, Ordering::Relaxed);
+    if !passes || run.is_gentle {
+        run.fault(FaultKind::ConsumerFailed, error);
+    }
+    tokio::time::sleep(POLL).await;
+}
+
+/// `None` unless every byte of the value is right.
+fn id_in(payloads: &Payloads, record: &ConsumerRecord) -> Option<RecordId> {
+    let stamp = payloads.check(record.value.as_deref()?)?;
+    Some(RecordId {
+        producer: stamp.producer.try_into().ok()?,
+        number: stamp.sequence.try_into().ok()?,
+    })
+}
+
+fn place(record: &ConsumerRecord) -> (usize, usize) {
+    (index(record.partition), position(record.offset))
+}
+
+fn index(partition: PartitionIndex) -> usize {
+    usize::try_from(partition.get()).unwrap_or(0)
+}
+
+fn position(offset: Offset) -> usize {
+    usize::try_from(offset.get()).unwrap_or(0)
+}

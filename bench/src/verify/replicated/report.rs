@@ -1,0 +1,163 @@
+//! The verdict on a cluster, for people and for scripts.
+
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::Run;
+use crate::quantity::{ByteSize, Thousands};
+use crate::verify::cluster::{Cluster, ClusterPlan, ClusterReport};
+use crate::verify::faults::{FaultKind, Faults};
+
+#[derive(Debug, Serialize)]
+pub(crate) struct ReplicatedReport {
+    version: &'static str,
+    /// What replays the kinds, victims and lengths of the disturbances.
+    seed: u64,
+    brokers: usize,
+    topic: String,
+    acks: &'static str,
+    record_bytes: usize,
+    partitions: i32,
+    producers: usize,
+    group: usize,
+    sent: u64,
+    acknowledged: u64,
+    /// In the log, at the end.
+    records: u64,
+    /// Of those, second copies by a retry at acks=1.
+    written_again: u64,
+    /// Batches sent again.
+    retries: u64,
+    /// From a send to its acknowledgement.
+    longest_wait_ms: f64,
+    /// From a kill until each partition that the broker led has acknowledged a new record, sorted.
+    failovers_ms: Vec<f64>,
+    commits: u64,
+    /// For ends and committed offsets.
+    questions: u64,
+    /// That reached a reader's caller.
+    errors: u64,
+    pub(super) cluster: Option<ClusterReport>,
+    pub(super) elapsed_s: f64,
+    pub(super) faults: Faults,
+}
+
+impl ReplicatedReport {
+    pub(super) fn of(run: &Run, of_cluster: &ClusterPlan, cluster: Option<&Cluster>) -> Self {
+        let (history, plan) = (run.history(), &run.plan);
+        let mut verdict = history.judge();
+        let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let kills = cluster.map(Cluster::kills).unwrap_or_default();
+        let failovers = kills.iter().filter_map(|kill| {
+            let waits = kill
+                .led
+                .iter()
+                .map(|it| history.wait_after(*it, kill.at.into()));
+            waits.max().flatten()
+        });
+        let mut failovers: Vec<_> = failovers.collect();
+        failovers.sort_unstable();
+        for (happened, what) in [
+            (verdict.acknowledged, "no record was acknowledged"),
+            (count(&run.commits), "no commit was confirmed"),
+        ] {
+            if happened == 0 {
+                verdict
+                    .faults
+                    .note(FaultKind::NotTested, || what.to_owned());
+            }
+        }
+        Self {
+            version: env!("CARGO_PKG_VERSION"),
+            seed: plan.seed,
+            brokers: of_cluster.brokers,
+            topic: run.topic.clone(),
+            acks: plan.acks.name(),
+            record_bytes: plan.record_size,
+            partitions: plan.partitions,
+            producers: plan.producers,
+            group: plan.group,
+            sent: verdict.sent,
+            acknowledged: verdict.acknowledged,
+            records: verdict.in_the_log,
+            written_again: verdict.written_again,
+            retries: count(&run.retries),
+            longest_wait_ms: millis(verdict.longest_wait),
+            failovers_ms: failovers.into_iter().map(millis).collect(),
+            commits: count(&run.commits),
+            questions: count(&run.questions),
+            errors: count(&run.errors),
+            cluster: None,
+            elapsed_s: 0.0,
+            faults: verdict.faults,
+        }
+    }
+
+    pub(crate) fn is_good(&self) -> bool {
+        self.faults.is_empty()
+    }
+}
+
+impl fmt::Display for ReplicatedReport {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            out,
+            "Corelog {}: {} brokers verified at acks={} with {} records, {} producers, {} partitions, \
+             seed {}; {:.0} s",
+            self.version,
+            self.brokers,
+            self.acks,
+            ByteSize(self.record_bytes),
+            self.producers,
+            self.partitions,
+            self.seed,
+            self.elapsed_s
+        )?;
+        writeln!(
+            out,
+            "produced    {} of {} records acknowledged, after {:.0} ms at most; {} batches sent again",
+            Thousands(self.acknowledged),
+            Thousands(self.sent),
+            self.longest_wait_ms,
+            Thousands(self.retries)
+        )?;
+        write!(out, "log         {} records", Thousands(self.records))?;
+        if self.written_again > 0 {
+            let again = Thousands(self.written_again);
+            write!(
+                out,
+                "; {again} of them twice, by retries without a producer's id"
+            )?;
+        }
+        writeln!(
+            out,
+            "\nread        {} commits, {} questions for ends and commits; {} errors",
+            Thousands(self.commits),
+            Thousands(self.questions),
+            self.errors
+        )?;
+        if let Some(longest) = self.failovers_ms.last() {
+            let count = self.failovers_ms.len();
+            writeln!(
+                out,
+                "failover    {count} kills of leaders; acknowledged again after {:.0} ms, at most {longest:.0} ms",
+                self.failovers_ms[count / 2]
+            )?;
+        }
+        if let Some(cluster) = &self.cluster {
+            write!(out, "{cluster:12}")?;
+        }
+        if self.is_good() {
+            return writeln!(
+                out,
+                "\nEvery acknowledged record stands where its producer was told, those of each key in order, \
+                 and all clients saw one log."
+            );
+        }
+        write!(out, "\n{}", self.faults)
+    }
+}

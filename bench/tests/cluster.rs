@@ -1,0 +1,51 @@
+//! `--verify --cluster` as its users run it. The runs are short: each disturbance happens once or twice.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::process::Command;
+
+use serde_json::Value;
+
+/// The report of a run that must find no fault, and leave nothing behind.
+fn verified(arguments: &str) -> Value {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_corelog-bench"))
+        .args(
+            "--verify --cluster 3 --duration 3 --rate 300 --partitions 3 --format json".split(' '),
+        )
+        .args(arguments.split(' '))
+        .arg("--data-dir")
+        .arg(folder.path())
+        .output()
+        .unwrap();
+    let [report, said] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+    assert!(output.status.success(), "{report}{said}");
+    assert!(folder.path().read_dir().unwrap().next().is_none());
+    let report: Value = serde_json::from_str(&report).unwrap();
+    assert_eq!(report["acknowledged"], report["sent"]);
+    assert_eq!(report["cluster"]["replicas"], 9);
+    assert!(report["cluster"]["batches_compared"].as_u64().unwrap() > 0);
+    report
+}
+
+fn times(report: &Value, disturbance: &str) -> u64 {
+    report["cluster"]["disturbances"][disturbance]
+        .as_u64()
+        .unwrap()
+}
+
+#[test]
+fn kills_pauses_and_cuts_lose_and_double_nothing() {
+    let report = verified("--kill-every 2 --pause-every 2 --cut-every 2");
+    assert_eq!(report["records"], report["acknowledged"]);
+    for disturbance in ["kill", "pause", "cut"] {
+        assert!(times(&report, disturbance) > 0);
+    }
+}
+
+#[test]
+fn a_rolling_restart_and_a_drain_lose_nothing_that_the_leader_alone_has_acknowledged() {
+    let report = verified("--acks 1 --restart-every 1 --drain-every 2");
+    assert!(times(&report, "restart") >= 3 && times(&report, "drain") > 0);
+    assert_eq!(report["errors"], 0);
+}
