@@ -171,6 +171,11 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub(crate) group: Option<u16>,
 
+    /// Send one record at a time to the partitions of a new topic in turn, and print a line for each:
+    /// topic, partition, and when it was sent and acknowledged, in seconds since 1970
+    #[arg(long, requires = "brokers", conflicts_with_all = ["verify", "transactions", "workloads", "against", "topic", "records", "producers", "consumers", "group", "batch_size", "linger_ms", "rate", "knee", "format", "output", "html", "histograms"])]
+    pub(crate) probe: bool,
+
     /// Keys of the records
     #[arg(long, requires = "verify", default_value_t = 1000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) keys: u32,

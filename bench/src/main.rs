@@ -11,6 +11,7 @@ mod interrupt;
 mod latency;
 mod machine;
 mod plan;
+mod probe;
 mod progress;
 mod quantity;
 mod report;
@@ -73,6 +74,9 @@ fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => failed(&error),
         };
+    }
+    if args.probe {
+        return probe::run(&args).map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS);
     }
     if args.transactions {
         return match run_transactions(&args) {

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use corelog_protocol::Durability;
+use corelog_client::{BrokerId, Drain, Durability, Election, ElectionKind, PartitionInfo};
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -25,6 +25,8 @@ const DEAD: std::ops::Range<f64> = 0.0..2.0;
 const DELAY_MS: std::ops::Range<u64> = 5..400;
 /// One of so many kills is of all brokers at once.
 const KILLS_FOR_ALL: u32 = 10;
+/// Of each partition.
+const REPLICAS: usize = 3;
 /// How long a kill waits to be told who leads.
 const ASKING: Duration = Duration::from_millis(500);
 
@@ -212,8 +214,42 @@ impl Cluster {
     }
 
     async fn drain(&self, random: &mut StdRng) -> Result<()> {
-        let _ = random;
-        anyhow::bail!("DRAIN")
+        let id = BrokerId::new(self.any_node(random).await.id);
+        let what = match self.nodes.len() > REPLICAS {
+            true => Drain::Replicas,
+            false => Drain::Leaders,
+        };
+        let is_left = |it: &PartitionInfo| match what {
+            Drain::Replicas => it.replicas.contains(&id),
+            Drain::Leaders => it.leader == Some(id),
+        };
+        self.note(&format!("drain of {id}: {what:?}"));
+        // While other brokers are away, the controller may refuse, or be missing.
+        let drain = async || self.admin.drain_broker(id, what).await.is_ok();
+        self.wait_until(&format!("broker {id} may drain"), drain)
+            .await?;
+        self.wait_until(&format!("broker {id} is drained"), async || {
+            let partitions = self.partitions(true).await;
+            partitions.is_ok_and(|all| !all.iter().any(|(_, it)| is_left(it)))
+        })
+        .await?;
+        self.note(&format!("undrain of {id}"));
+        let undrain = async || self.admin.undrain_broker(id).await.is_ok();
+        self.wait_until(&format!("broker {id} takes work again"), undrain)
+            .await?;
+        let partitions = self.partitions(true).await.unwrap_or_default();
+        let elections = partitions.into_iter().map(|(topic, it)| Election {
+            topic,
+            partition: it.partition,
+            leader: None,
+        });
+        let elections: Vec<_> = elections.collect();
+        // What does not move back now does with a later drain.
+        let _moved = self
+            .admin
+            .elect_leaders(ElectionKind::Preferred, &elections)
+            .await;
+        Ok(())
     }
 
     async fn any_node(&self, random: &mut StdRng) -> MutexGuard<'_, Node> {

@@ -18,8 +18,6 @@ use corelog_protocol::Acks;
 
 use super::faults::{FaultKind, Faults};
 
-pub(super) use verdict::Verdict;
-
 /// No reader is believed that begins so far behind all that was read: the table of reads would grow by it.
 const LARGEST_LEAP: usize = 1 << 20;
 

@@ -29,7 +29,8 @@ const BEHIND: usize = 200;
 
 pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
     let mut readers = JoinSet::new();
-    for config in [run.config()] {
+    // The second reads from broker 2 while that is in sync, whoever leads.
+    for config in [run.config(), run.config().set("client.rack", "rack-2")] {
         let consumer = from_the_beginning(run, config).await?;
         readers.spawn(read_alone(Arc::clone(run), consumer));
     }
@@ -93,7 +94,7 @@ async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> 
         match member.poll(POLL).await {
             Ok(records) => {
                 note_poll(&run, &payloads, reader, &records);
-                commit(&run, &member, &records).await;
+                commit(&run, &mut member, &records).await;
                 if records.len() < BEHIND {
                     tokio::time::sleep(TURN).await;
                 }
@@ -104,20 +105,21 @@ async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> 
     member.close().await.context("a member cannot leave")
 }
 
-async fn commit(run: &Run, member: &GroupConsumer, records: &[ConsumerRecord]) {
+async fn commit(run: &Run, member: &mut GroupConsumer, records: &[ConsumerRecord]) {
     let newest: BTreeMap<_, _> = records.iter().map(|it| (it.partition, it)).collect();
     if newest.is_empty() {
         return;
     }
-    let of_record = |it: &&ConsumerRecord| {
-        let partition = TopicPartition::new(Arc::clone(&it.topic), it.partition);
-        (partition, CommittedOffset::after(it))
-    };
-    let offsets: Vec<_> = newest.values().map(of_record).collect();
-    let places = || newest.values().map(|it| place(it));
-    places().for_each(|(partition, offset)| run.history().commit(partition, offset + 1));
+    let (mut offsets, mut places) = (Vec::new(), Vec::new());
+    for record in newest.into_values() {
+        let partition = TopicPartition::new(Arc::clone(&record.topic), record.partition);
+        offsets.push((partition, CommittedOffset::after(record)));
+        let (partition, offset) = place(record);
+        run.history().commit(partition, offset + 1);
+        places.push((partition, offset));
+    }
     let answer = member.commit_offsets(&offsets).await;
-    for (partition, offset) in places() {
+    for (partition, offset) in places {
         match answer {
             Ok(()) => run.history().confirm_commit(partition, offset + 1),
             Err(_) => run.history().doubt_commit(partition, offset + 1),

@@ -1,0 +1,218 @@
+"""Brokers as processes on this machine, for replicated.py and upgrade.py. Corelog and Kafka are asked the same questions,
+in Kafka's protocol."""
+
+import io
+import os
+import signal
+import socket
+import struct
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from typing import NamedTuple
+
+from peers import START, STOP, Broker, Failed, free_ports, last_line, run, started
+
+METADATA, DESCRIBE_QUORUM = 3, 55
+# Seconds that one answer may take.
+ANSWER = 5
+
+
+def end_by_signals():
+    """Any of these ends the script's processes with it, even where a shell has it ignore Ctrl-C."""
+    for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(one, lambda *_: sys.exit("ended by a signal"))
+
+
+def until(what, look, patience=START, step=0.05):
+    """Looks again and again until something is found. A broker that does not answer counts as nothing."""
+    deadline = time.monotonic() + patience
+    while time.monotonic() < deadline:
+        try:
+            if found := look():
+                return found
+        except (OSError, struct.error):
+            pass
+        time.sleep(step)
+    raise Failed(f"it did not come true within {patience} s that {what}")
+
+
+class Partition(NamedTuple):
+    topic: str
+    index: int
+    leader: int
+    replicas: list
+    in_sync: list
+
+
+class Answer(io.BytesIO):
+    def take(self, form):
+        return struct.unpack(f">{form}", self.read(struct.calcsize(f">{form}")))
+
+    def string(self):
+        return self.read(max(0, *self.take("h"))).decode()
+
+    def array(self, item):
+        return [item() for _ in range(*self.take("i"))]
+
+    def numbers(self):
+        return list(self.take(f"{self.take('i')[0]}i"))
+
+
+def ask(port, api, version, body):
+    """https://kafka.apache.org/protocol"""
+    request = struct.pack(">hhih", api, version, 0, -1) + body
+    with socket.create_connection(("127.0.0.1", port), ANSWER) as connection, connection.makefile("rb") as answers:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        length, _correlation_id = struct.unpack(">ii", answers.read(8))
+        return Answer(answers.read(length - 4))
+
+
+class Cluster(ExitStack):
+    """Brokers 1 to `size`, which end with its block. A subclass says how one is started, and what it logs when it serves."""
+
+    def __init__(self, folder, size):
+        super().__init__()
+        self.folder, self.ids = Path(folder), list(range(1, size + 1))
+        ports = iter(free_ports(3 * size))
+        self.kafka, self.own, self.http = ({id: next(ports) for id in self.ids} for _ in range(3))
+        self.processes = {}
+
+    def log(self, id):
+        return self.folder / f"broker-{id}.log"
+
+    def start(self, *ids):
+        """Starts these side by side, and waits until all serve."""
+        logged = {}
+        for id in ids:
+            with self.log(id).open("a") as log:
+                logged[id] = log.tell()
+                self.processes[id] = self.enter_context(started(self.command(id), log))
+
+        def serves(id):
+            said = self.log(id).read_bytes()[logged[id] :].decode(errors="replace")
+            if self.processes[id].poll() is not None:
+                del self.processes[id]
+                raise Failed(f"broker {id} ended at its start: {last_line(said)}")
+            return self.ready in said
+
+        until(f"brokers {ids} serve", lambda: all(map(serves, ids)))
+
+    def stop(self, *ids):
+        processes = {id: self.processes.pop(id) for id in ids}
+        for process in processes.values():
+            process.terminate()
+        for id, process in processes.items():
+            if process.wait(STOP):
+                raise Failed(f"broker {id} did not stop cleanly: {last_line(self.log(id).read_text())}")
+
+    def kill(self, id):
+        process = self.processes.pop(id)
+        process.kill()
+        process.wait(STOP)
+
+    def cpu_seconds(self):
+        return sum(Broker("", process).cpu_seconds() for process in self.processes.values())
+
+    def kafka_servers(self):
+        return "kafka://" + ",".join(f"127.0.0.1:{port}" for port in self.kafka.values())
+
+    def partitions(self, asked=None):
+        """Of all topics, as one broker knows them."""
+        answer = ask(self.kafka[asked or min(self.processes)], METADATA, 4, struct.pack(">i?", -1, False))
+        answer.take("i")
+        answer.array(lambda: (answer.take("i"), answer.string(), answer.take("i"), answer.string()))
+        answer.string(), answer.take("i")
+
+        def topic():
+            _, name, _ = answer.take("h"), answer.string(), answer.take("?")
+            return answer.array(lambda: Partition(name, *answer.take("hii")[1:], answer.numbers(), answer.numbers()))
+
+        return [partition for partitions in answer.array(topic) for partition in partitions]
+
+    def controller(self):
+        """The leader of the metadata's quorum."""
+        name = b"__cluster_metadata"
+        # No tags in the header; one topic with partition 0; no tags behind any of the three.
+        body = bytes([0, 2, len(name) + 1]) + name + struct.pack(">bi3x", 2, 0)
+
+        def leader():
+            answer = ask(self.kafka[min(self.processes)], DESCRIBE_QUORUM, 0, body)
+            error, partition_error, id = answer.take(f"xh2x{len(name)}xx4xhi")
+            return not error and not partition_error and id in self.processes and id
+
+        return until("there is a controller", leader)
+
+    def wait_until_in_sync(self):
+        def is_whole(partition):
+            return partition.leader > 0 and len(partition.in_sync) == len(partition.replicas)
+
+        until("all replicas are in sync", lambda: all(is_whole(it) for id in self.ids for it in self.partitions(id)))
+
+
+class Corelog(Cluster):
+    """Each broker has one core; they take the machine's in turn. `programs` says which build each is started from."""
+
+    ready = "http 127.0.0.1"
+
+    def __init__(self, folder, size, binaries, settings=()):
+        super().__init__(folder, size)
+        self.binaries, self.settings = binaries, settings
+        self.programs = dict.fromkeys(self.ids, binaries / "corelog-broker")
+
+    def servers(self):
+        return ",".join(f"127.0.0.1:{port}" for port in self.own.values())
+
+    def data_dir(self, id):
+        return self.folder / f"broker-{id}"
+
+    def command(self, id):
+        cores = sorted(os.sched_getaffinity(0))
+        ports = {"listen": self.own, "kafka-listen": self.kafka, "http-listen": self.http}
+        flags = [f"--{name}=127.0.0.1:{of[id]}" for name, of in ports.items()]
+        flags += [f"--broker-id={id}", f"--data-dir={self.data_dir(id)}", f"--cores={cores[(id - 1) % len(cores)]},"]
+        if len(self.ids) > 1:
+            flags += ["--cluster-nodes=" + ",".join(f"{id}@127.0.0.1:{port}" for id, port in self.own.items())]
+        return [self.programs[id], *flags, *(f"--set={setting}" for setting in self.settings)]
+
+    def corelog(self, *arguments):
+        """What the command line prints."""
+        return run([self.binaries / "corelog", *arguments, "--brokers", self.servers()], START)
+
+
+class Kafka(Cluster):
+    """With its defaults, but for three replicas of which two must be in sync. Every node is broker and controller."""
+
+    ready = "Kafka Server started"
+
+    def __init__(self, folder, size, jars):
+        super().__init__(folder, size)
+        # As Kafka's own start script has them.
+        java = "java -Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
+        self.java = [*java.split(), "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true", "-cp", f"{jars}/*"]
+        voters = ",".join(f"{id}@127.0.0.1:{port}" for id, port in self.own.items())
+        for id in self.ids:
+            self.settings(id).write_text(
+                f"""
+                process.roles=broker,controller
+                node.id={id}
+                controller.quorum.voters={voters}
+                controller.listener.names=CONTROLLER
+                listeners=PLAINTEXT://127.0.0.1:{self.kafka[id]},CONTROLLER://127.0.0.1:{self.own[id]}
+                log.dirs={self.folder}/broker-{id}
+                default.replication.factor=3
+                min.insync.replicas=2
+                # So that a deleted topic takes the disk from no later figure.
+                log.segment.delete.delay.ms=0
+                log.initial.task.delay.ms=0
+                """
+            )
+            format = ["kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", self.settings(id)]
+            run([*self.java, *format], START)
+
+    def settings(self, id):
+        return self.folder / f"broker-{id}.properties"
+
+    def command(self, id):
+        return [*self.java, "kafka.Kafka", self.settings(id)]
