@@ -136,7 +136,7 @@ async fn begin(
     let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
     controller.send_heartbeats(deletions_finished, move || pulses.feel());
     if !is_alone {
-        controller.register(registration).await?;
+        controller.register(registration, None).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
     let overruled = controller.image().overruled_defaults();

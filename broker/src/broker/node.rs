@@ -103,6 +103,8 @@ impl Parts {
             features: FeatureLevels::OWN,
             topic_defaults: topic_defaults_of(&config),
             fenced: true,
+            draining: false,
+            stopping: false,
         };
 
         let participants = metadata_seat(shards) + 1;

@@ -147,7 +147,7 @@ config_table! {
             peer_advertised: Option<ListenAddress> = None,
             Allowed::OptionalText("HOST:PORT");
 
-        /// The rack or zone that this broker stands in. New partitions are spread over the racks.
+        /// The rack or zone that this broker stands in. The replicas of a new partition are spread over the racks.
         "broker.rack" =>
             broker_rack: Option<String> = None,
             Allowed::OptionalText("a name");
@@ -163,6 +163,33 @@ config_table! {
         "broker.heartbeat.interval.ms" =>
             broker_heartbeat_interval: Duration = Duration::from_millis(250),
             Allowed::millis(10, 60_000);
+
+        /// A follower that has lacked records of its leader for so long leaves the in-sync set. Until then it holds up
+        /// produces with acks=all.
+        "replica.lag.time.max.ms" =>
+            replica_lag_time_max: Duration = Duration::from_secs(5),
+            Allowed::millis(100, 3_600_000);
+
+        /// Whether leaders hand over to the first replica of their partition by themselves, once that is in sync.
+        "auto.leader.rebalance.enable" =>
+            auto_leader_rebalance_enable: bool = true,
+            Allowed::Boolean;
+
+        /// How often the controller looks for such leaders.
+        "leader.imbalance.check.interval.seconds" =>
+            leader_imbalance_check_interval_seconds: u32 = 30,
+            Allowed::integer(1, i32::MAX as i64);
+
+        /// At a stop, how long a broker tries to hand over what it leads. With 0 it does not try.
+        "controlled.shutdown.timeout.ms" =>
+            controlled_shutdown_timeout: Duration = Duration::from_secs(30),
+            Allowed::millis(0, 3_600_000);
+
+        /// Replicas of each partition of a topic that is created without a replication factor. Unless it is set, a
+        /// cluster with fewer brokers gives as many as it has brokers.
+        "default.replication.factor" =>
+            default_replication_factor: u16 = 3,
+            Allowed::integer(1, i16::MAX as i64);
 
         /// Partitions of a topic that is created without a number of partitions.
         "num.partitions" =>
@@ -387,6 +414,11 @@ config_table! {
             offsets_topic_num_partitions: u32 = 50,
             Allowed::integer(1, 10_000);
 
+        /// Replicas of each partition of `__consumer_offsets`. With fewer brokers it has fewer, and grows when more come.
+        "offsets.topic.replication.factor" =>
+            offsets_topic_replication_factor: u16 = 3,
+            Allowed::integer(1, i16::MAX as i64);
+
         /// `segment.bytes` of `__consumer_offsets`, when the first group makes it.
         "offsets.topic.segment.bytes" =>
             offsets_topic_segment_bytes: ByteSize = ByteSize::mib(100),
@@ -487,6 +519,11 @@ config_table! {
         "transaction.state.log.num.partitions" =>
             transaction_state_log_num_partitions: u32 = 50,
             Allowed::integer(1, 10_000);
+
+        /// Replicas of each partition of `__transaction_state`. With fewer brokers it has fewer, and grows when more come.
+        "transaction.state.log.replication.factor" =>
+            transaction_state_log_replication_factor: u16 = 3,
+            Allowed::integer(1, i16::MAX as i64);
 
         /// `segment.bytes` of `__transaction_state`, when the first transactional producer makes it.
         "transaction.state.log.segment.bytes" =>

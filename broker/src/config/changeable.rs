@@ -26,16 +26,29 @@ const SIZED_BY_CORES: [&str; 6] = [
     "num.replica.fetchers",
 ];
 
-/// What Kafka's tools set around a move of replicas. There is one replica so far: kept and shown.
-const THROTTLES: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
+/// Bytes a second for a broker's replicas that catch up and that their topics list. Kafka's tools set them around a
+/// move of replicas.
+pub(crate) const LEADER_THROTTLE: &str = "leader.replication.throttled.rate";
+pub(crate) const FOLLOWER_THROTTLE: &str = "follower.replication.throttled.rate";
+
+const THROTTLES: [(&str, &[&str]); 3] = [
+    (
+        FOLLOWER_THROTTLE,
+        &["Bytes a second that this broker fetches for throttled replicas while they catch up."],
+    ),
+    (
+        LEADER_THROTTLE,
+        &["Bytes a second that this broker sends to throttled replicas while they catch up."],
+    ),
+    (
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+        &["Kept and shown; a broker has one log directory."],
+    ),
 ];
 /// Of logins by Kerberos, which do not exist here.
 const KERBEROS: [&str; 1] = ["sasl.kerberos.min.time.before.relogin"];
 
-/// A setting of Kafka's that is taken, kept and shown, and changes nothing.
+/// A setting of Kafka's that a broker is given only while it runs.
 struct Kept {
     name: &'static str,
     allowed: Allowed,
@@ -51,11 +64,11 @@ fn kept() -> impl Iterator<Item = Kept> {
         default: None,
         why: &["Kept and shown; a broker has a thread for each of its cores."],
     });
-    let throttles = THROTTLES.into_iter().map(|name| Kept {
+    let throttles = THROTTLES.into_iter().map(|(name, why)| Kept {
         name,
         allowed: Allowed::integer(0, i64::MAX),
         default: Some(i64::MAX),
-        why: &["Kept and shown; nothing is replicated yet."],
+        why,
     });
     let kerberos = KERBEROS.into_iter().map(|name| Kept {
         name,

@@ -33,7 +33,7 @@ The broker does not start with an unknown name, or with a value that is not allo
 
 /// The broker's settings, by what somebody looks for. Each belongs to the first area that names it, or the
 /// beginning of its name.
-const AREAS: [(&str, &[&str]); 12] = [
+const AREAS: [(&str, &[&str]); 13] = [
     (
         "Addresses",
         &["listen", "advertised.", "kafka.", "http.listen"],
@@ -43,6 +43,16 @@ const AREAS: [(&str, &[&str]); 12] = [
         &["data.dir", "broker.id", "cluster.id", "cores", "shutdown."],
     ),
     ("The cluster", &["cluster.", "broker.", "peer.", "process."]),
+    (
+        "Replicas and leaders",
+        &[
+            "default.replication.factor",
+            "replica.",
+            "auto.leader.",
+            "leader.",
+            "controlled.",
+        ],
+    ),
     (
         "Topics and partitions",
         &[

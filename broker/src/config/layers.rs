@@ -153,6 +153,7 @@ impl ConfigLayers {
             self.config.chosen.note(key.name);
             key.set(&mut self.config, value)
         } else if let Some((broker_name, key)) = topic_default(name) {
+            self.config.chosen.note(broker_name);
             key.set_as(broker_name, &mut self.config.topic_defaults, value)
         } else {
             return Err(ConfigError::UnknownKey {

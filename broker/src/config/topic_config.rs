@@ -1,12 +1,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corelog_protocol::{Compression, Durability, TimestampType, nearest_name};
+use corelog_protocol::{
+    BrokerId, Compression, Durability, PartitionIndex, TimestampType, nearest_name,
+};
 
 use super::layers::topic_default;
 use super::table::{DidYouMean, InvalidValue, config_table};
 use super::value::ConfigValue;
 use super::{Allowed, ByteSize, Key};
+
+/// Of topics and of brokers.
+pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// What people write for "never"; read as about 292 years.
@@ -125,7 +130,8 @@ config_table! {
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS - 1).or_unlimited(i64::MAX);
 
         /// With acks=all, a produce is refused while fewer replicas than this are in sync. A value above
-        /// the number of replicas counts as that number. There is one replica, so nothing is refused.
+        /// the number of replicas counts as that number. Where nobody sets it, a topic of three replicas
+        /// or more has 2. It is the same on all brokers.
         "min.insync.replicas" as "min.insync.replicas" =>
             min_insync_replicas: u16 = 1,
             Allowed::integer(1, i16::MAX as i64);
@@ -177,7 +183,6 @@ config_table! {
 
         /// Whether a replica that is not in sync may be elected when no other is left: that loses
         /// acknowledged records.
-        /// Kept with the topic and shown; this version does not act on it yet.
         "unclean.leader.election.enable" as "unclean.leader.election.enable" =>
             unclean_leader_election_enable: bool = false,
             Allowed::Boolean;
@@ -229,14 +234,12 @@ config_table! {
             local_retention_bytes: i64 = -2,
             Allowed::integer(-2, i64::MAX);
 
-        /// Replicas whose leaders send them no more than the rate that is set for that.
-        /// Kept with the topic and shown; nothing is replicated yet.
+        /// Replicas whose leaders send them no more than `leader.replication.throttled.rate` while they catch up.
         "leader.replication.throttled.replicas" =>
             leader_replication_throttled_replicas: ReplicaList = ReplicaList::NONE,
             Allowed::Replicas;
 
-        /// Replicas that fetch no more than the rate that is set for that.
-        /// Kept with the topic and shown; nothing is replicated yet.
+        /// Replicas that fetch no more than `follower.replication.throttled.rate` while they catch up.
         "follower.replication.throttled.replicas" =>
             follower_replication_throttled_replicas: ReplicaList = ReplicaList::NONE,
             Allowed::Replicas;
@@ -326,6 +329,12 @@ pub struct ReplicaList(String);
 
 impl ReplicaList {
     const NONE: Self = Self(String::new());
+
+    pub(crate) fn contains(&self, partition: PartitionIndex, broker: BrokerId) -> bool {
+        let is = |text: &str, number: i32| text.trim().parse() == Ok(number);
+        let mut replicas = self.0.split(',').filter_map(|it| it.split_once(':'));
+        self.0 == "*" || replicas.any(|it| is(it.0, partition.get()) && is(it.1, broker.get()))
+    }
 }
 
 impl ConfigValue for ReplicaList {

@@ -8,7 +8,7 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use super::calls::{Execute, Executed, Heartbeat, Join, Register, ViewCluster};
 use super::cluster::{ControllerError, VoterChange};
 use super::command::{Command, Outcome};
-use super::decide::brokers::check_directory;
+use super::decide::brokers::{check_directory, check_level};
 use super::decide::unregister::refuse_running;
 use super::forming::VOTERS;
 use super::member::Controller;
@@ -58,7 +58,7 @@ impl Controller {
     }
 
     pub(super) async fn decide(&self, command: Command) -> Result<Executed, ControllerError> {
-        let concerns_others = command != Command::AllocateProducerIds;
+        let concerns_others = command.concerns_other_brokers();
         let removed = match command {
             Command::UnregisterBroker { id, .. } => self.member(id),
             _ => None,
@@ -146,6 +146,7 @@ impl Controller {
         if *image.cluster_id != *join.cluster_id {
             return Err(ControllerError::NoController);
         }
+        check_level(&image, join.features)?;
         check_directory(&image, broker, join.folder)?;
         // The node judges by its own list, which may be short, or have it first.
         let mut member = join.member;

@@ -7,7 +7,7 @@ use super::cluster::{ClusterView, ControllerError, VoterChange};
 use super::command::{Command, Outcome};
 use super::store::{Member, NodeNumber};
 use crate::config::{ClusterNodes, ListenAddress};
-use crate::metadata::{BrokerRegistration, DirectoryId, Incarnation};
+use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
 use crate::peer::{Call, IDENTIFY};
 
 /// Who is there? Any node answers, also one that belongs to no cluster yet.
@@ -25,6 +25,8 @@ pub(super) struct Identity {
     pub nodes: ClusterNodes,
     /// `None`: its folder is empty.
     pub cluster: Option<Belonging>,
+    #[serde(default)]
+    pub features: FeatureLevels,
 }
 
 /// What a node knows of its cluster.
@@ -46,6 +48,8 @@ pub(super) struct Join {
     /// Of its data folder. The member has another one if that was a member's before.
     pub folder: DirectoryId,
     pub address: ListenAddress,
+    #[serde(default)]
+    pub features: FeatureLevels,
 }
 
 /// To the controller: a broker has started, and has replayed its journals.
@@ -56,6 +60,8 @@ pub(super) struct Register {
     /// The start that is registered under its id, as far as it knows. The call of a start that has died may arrive
     /// after that of the next one, and is known by this.
     pub replaces: Option<Incarnation>,
+    #[serde(default)]
+    pub last_run: Option<LastRun>,
 }
 
 /// To every voter, so that the next controller knows who lives when it takes over.
@@ -66,6 +72,8 @@ pub(super) struct Heartbeat {
     pub incarnation: Incarnation,
     pub address: ListenAddress,
     pub version: String,
+    #[serde(default)]
+    pub features: FeatureLevels,
     /// The metadata offset that all its shards have applied.
     pub applied: i64,
     /// Nothing is left on its disk of the topics deleted at or below this offset.

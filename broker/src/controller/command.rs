@@ -1,10 +1,16 @@
 //! What the controller is asked, and what it answers. Both travel between brokers: a new field needs a default.
 
+mod replicas;
+
 use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::replicas::{
+    Drain, Drained, Elected, Election, InSyncProposal, NamedPartition, Reassigned, Reassignment,
+    SeenPartition,
+};
 use crate::config::ConfigDescription;
 use crate::metadata::SettingsOwner;
 
@@ -45,10 +51,67 @@ pub(crate) enum Command {
     /// A broker that does not run is gone for good.
     UnregisterBroker {
         id: BrokerId,
-        /// Partitions whose only replica it holds begin anew, empty, on other brokers. Otherwise they are a
-        /// reason to refuse.
+        /// Partitions of which no other broker holds all go on with what another replica has, or else begin anew,
+        /// empty; those for whose replica no other broker is left go on with fewer. Otherwise both are a reason to
+        /// refuse.
         abandon_partitions: bool,
     },
+    /// What the leaders of one shard propose. Where the epochs are right the partition epoch rises, even if nothing
+    /// else changes: so an image ends every proposal.
+    ChangeInSync {
+        proposals: Vec<InSyncProposal>,
+    },
+    /// The leaders of these partitions hold produces back, and the `successor` of each has all that they have.
+    HandedOver {
+        partitions: Vec<SeenPartition>,
+    },
+    /// These replicas are not what they must be. Each leaves the lead and all sets, unless no other replica holds
+    /// all that is committed. The leader epoch rises, so that nothing counts that it had told its leader.
+    ReplicaDamaged {
+        broker: BrokerId,
+        partitions: Vec<(TopicId, PartitionIndex)>,
+    },
+    ElectLeaders {
+        /// `None`: all that need it.
+        elections: Option<Vec<Election>>,
+        /// For partitions without a leader, whatever is lost. Otherwise the preferred leaders.
+        unclean: bool,
+        validate_only: bool,
+    },
+    Reassign {
+        partitions: Vec<Reassignment>,
+        /// Otherwise another number of replicas is refused.
+        may_change_factor: bool,
+        validate_only: bool,
+    },
+    Drain {
+        broker: BrokerId,
+        drain: Drain,
+        validate_only: bool,
+    },
+    /// Raises the feature level. No node can go back to a build without it afterwards.
+    Finalize {
+        /// `None`: the highest that the controller knows.
+        level: Option<u16>,
+        validate_only: bool,
+    },
+}
+
+impl Command {
+    /// Whoever has sent it may go to any broker next, and expects to find its effect there.
+    pub(super) fn concerns_other_brokers(&self) -> bool {
+        !matches!(
+            self,
+            Self::AllocateProducerIds
+                | Self::ChangeInSync { .. }
+                | Self::HandedOver { .. }
+                | Self::ReplicaDamaged { .. }
+                | Self::Drain {
+                    drain: Drain::ForStop(_),
+                    ..
+                }
+        )
+    }
 }
 
 /// A topic to be created.
@@ -57,7 +120,7 @@ pub(crate) struct NewTopic {
     pub name: String,
     /// `None`: the broker's `num.partitions`.
     pub partitions: Option<i32>,
-    /// `None`: 1.
+    /// `None`: by `default.replication.factor`.
     pub replication_factor: Option<i16>,
     pub configs: Vec<(String, String)>,
     /// The id that it had in another cluster, which records may name. It gets a new one if there is none, or if
@@ -121,6 +184,19 @@ pub(crate) enum Outcome {
     AlterSettings(Vec<Result<(), TopicError>>),
     /// How many partitions were abandoned.
     UnregisterBroker(Result<usize, TopicError>),
+    /// FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION: the partition had changed, perhaps by an earlier copy of the
+    /// proposal. INELIGIBLE_REPLICA: all was done but that a follower did not join.
+    ChangeInSync(Vec<Result<(), ErrorCode>>),
+    /// After an error this hand-over is void for good, unless an earlier copy has made it: the image tells.
+    HandedOver(Vec<Result<(), ErrorCode>>),
+    /// ELIGIBLE_LEADERS_NOT_AVAILABLE: no other replica holds all, so this one stays where it is and keeps its files.
+    ReplicaDamaged(Vec<Result<(), ErrorCode>>),
+    /// Without a list in the command, only partitions that need an election.
+    ElectLeaders(Vec<(NamedPartition, Result<Elected, TopicError>)>),
+    Reassign(Vec<Result<Reassigned, TopicError>>),
+    Drain(Result<Drained, TopicError>),
+    /// The feature level from now on.
+    Finalize(Result<u16, TopicError>),
 }
 
 /// Producer ids to be given out one by one.

@@ -2,26 +2,37 @@
 
 mod add_partitions;
 mod alter_settings;
+mod availability;
 pub(super) mod brokers;
+mod create_topics;
+mod drain;
 mod elections;
+mod features;
+mod in_sync;
+mod leaders;
 mod placement;
+mod reassignments;
+mod revision;
+mod topic_configs;
 pub(super) mod unregister;
+mod words;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use corelog_protocol::{ErrorCode, ProducerId, TopicId};
+use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
-use self::placement::Placement;
+pub(super) use self::leaders::rebalance;
+pub(super) use self::reassignments::grow_internal_topics;
+use self::words::{PartitionsInWords, brokers_in_words};
 use super::command::{
-    AlterTopic, Command, CreatedTopic, DeletedTopic, NewTopic, Outcome, ProducerIdBlock,
-    TopicError, TopicSelector,
+    Command, DeletedTopic, Drain, Outcome, ProducerIdBlock, TopicError, TopicSelector,
 };
-use super::topic_name::{check_name, collision_key, may_collide};
-use crate::config::{BrokerConfig, GroupConfig, TopicConfig, TopicConfigError};
+use crate::config::{BrokerConfig, GroupConfig};
 use crate::metadata::{
-    MetadataImage, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage, is_internal,
+    FeatureLevels, MetadataImage, MetadataRecord, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage,
+    is_internal,
 };
 
 /// The bounds that the broker's configuration sets.
@@ -29,6 +40,12 @@ use crate::metadata::{
 pub(crate) struct Rules {
     /// Partitions of a topic that does not say how many.
     pub num_partitions: u32,
+    /// Replicas of a topic that does not say how many, and of the cluster's own two.
+    pub default_factor: u16,
+    pub offsets_factor: u16,
+    pub transactions_factor: u16,
+    /// Somebody has set `default.replication.factor`: fewer brokers than that are a reason to refuse.
+    pub insists_on_factor: bool,
     pub topic_partitions_max: u32,
     pub partitions_max: u32,
     /// What groups have that set nothing, and the bounds of what they may set.
@@ -41,6 +58,10 @@ impl From<&BrokerConfig> for Rules {
     fn from(config: &BrokerConfig) -> Self {
         Self {
             num_partitions: config.num_partitions,
+            default_factor: config.default_replication_factor,
+            offsets_factor: config.offsets_topic_replication_factor,
+            transactions_factor: config.transaction_state_log_replication_factor,
+            insists_on_factor: config.is_chosen("default.replication.factor"),
             topic_partitions_max: config.topic_partitions_max,
             partitions_max: config.partitions_max,
             groups: GroupConfig::of_broker(config),
@@ -52,6 +73,27 @@ impl From<&BrokerConfig> for Rules {
     }
 }
 
+impl Rules {
+    /// What a topic that does not say gets where there are brokers enough.
+    fn replication_factor(&self, topic: &str) -> usize {
+        usize::from(match topic {
+            OFFSETS_TOPIC => self.offsets_factor,
+            TRANSACTIONS_TOPIC => self.transactions_factor,
+            _ => self.default_factor,
+        })
+    }
+
+    /// What it gets in this cluster. Fenced brokers count: a topic that is made during a restart is as safe as others.
+    fn replication_factor_in(&self, image: &MetadataImage, topic: &str) -> usize {
+        let wanted = self.replication_factor(topic);
+        match image.replicates() {
+            _ if self.insists_on_factor && !is_internal(topic) => wanted,
+            true => wanted.min(image.brokers.len().max(1)),
+            false => 1,
+        }
+    }
+}
+
 /// What is to be made durable, and the answer once it is.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Decision {
@@ -59,10 +101,65 @@ pub(crate) struct Decision {
     pub outcome: Outcome,
 }
 
-/// Decides about `command` on top of `image`. `new_id` draws the id of a new topic.
+impl Decision {
+    /// Only the answer is wanted.
+    fn unless(mut self, validate_only: bool) -> Self {
+        if validate_only {
+            self.records.clear();
+        }
+        self
+    }
+
+    /// With what follows for partitions of several replicas, once its records are applied.
+    fn and_then(
+        mut self,
+        image: &MetadataImage,
+        follows: impl FnOnce(&MetadataImage) -> Vec<MetadataRecord>,
+    ) -> Self {
+        // Records that do not apply are refused as a whole when they are proposed.
+        if !self.records.is_empty()
+            && image.brokers.len() > 1
+            && let Ok(next) = image.apply(&self.records)
+        {
+            self.records.extend(follows(&next));
+        }
+        self
+    }
+}
+
+/// The answer to a command of a feature level that the cluster has not reached. It is given where the command was
+/// taken, since the controller may be of a build that cannot read it.
+pub(super) fn answer_below_level(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    command: &Command,
+) -> Option<Outcome> {
+    let is_of_replication = matches!(
+        command,
+        Command::ElectLeaders { .. }
+            | Command::Reassign { .. }
+            | Command::Drain { .. }
+            | Command::Finalize { .. }
+    );
+    if image.replicates() || !is_of_replication {
+        return None;
+    }
+    match decide(&Rules::from(config), image, &[], command, &mut || {
+        TopicId::ZERO
+    })
+    .outcome
+    {
+        Outcome::Finalize(Ok(level)) if level > image.feature_level => None,
+        outcome => Some(outcome),
+    }
+}
+
+/// Decides about `command` on top of `image`. `members` are those of the quorum, with the feature levels that each
+/// was last heard to know. `new_id` draws the id of a new topic.
 pub(crate) fn decide(
     rules: &Rules,
     image: &MetadataImage,
+    members: &[(BrokerId, Option<FeatureLevels>)],
     command: &Command,
     new_id: &mut dyn FnMut() -> TopicId,
 ) -> Decision {
@@ -70,22 +167,13 @@ pub(crate) fn decide(
         Command::CreateTopics {
             topics,
             validate_only,
-        } => {
-            let mut creation = Creation::new(rules, image, topics);
-            let outcomes = topics
-                .iter()
-                .map(|topic| creation.create(topic, *validate_only, new_id))
-                .collect();
-            Decision {
-                records: creation.records,
-                outcome: Outcome::CreateTopics(outcomes),
-            }
-        }
+        } => create_topics::create_topics(rules, image, topics, *validate_only, new_id),
         Command::DeleteTopics { topics } => delete_topics(image, topics),
         Command::AlterTopicConfigs {
             topics,
             validate_only,
-        } => alter_topic_configs(image, topics, *validate_only),
+        } => topic_configs::alter_topic_configs(image, topics, *validate_only)
+            .and_then(image, elections::settle_all),
         Command::CreatePartitions {
             topics,
             validate_only,
@@ -117,11 +205,44 @@ pub(crate) fn decide(
         Command::AlterSettings {
             owners,
             validate_only,
-        } => alter_settings::alter_settings(rules, image, owners, *validate_only),
+        } => alter_settings::alter_settings(rules, image, owners, *validate_only)
+            .and_then(image, elections::settle_all),
         Command::UnregisterBroker {
             id,
             abandon_partitions,
         } => unregister::unregister(image, *id, *abandon_partitions),
+        Command::ChangeInSync { proposals } => in_sync::change_in_sync(image, proposals),
+        Command::HandedOver { partitions } => leaders::handed_over(image, partitions),
+        Command::ReplicaDamaged { broker, partitions } => {
+            in_sync::replica_damaged(image, *broker, partitions)
+        }
+        Command::ElectLeaders {
+            elections,
+            unclean,
+            validate_only,
+        } => leaders::elect_leaders(image, elections.as_deref(), *unclean).unless(*validate_only),
+        Command::Reassign {
+            partitions,
+            may_change_factor,
+            validate_only,
+        } => reassignments::reassign(image, partitions, *may_change_factor).unless(*validate_only),
+        Command::Drain {
+            broker,
+            drain,
+            validate_only,
+        } => {
+            let decision = drain::drain(image, *broker, *drain).unless(*validate_only);
+            match drain {
+                Drain::Undo => decision.and_then(image, |next| grow_internal_topics(rules, next)),
+                _ => decision,
+            }
+        }
+        Command::Finalize {
+            level,
+            validate_only,
+        } => features::finalize(image, *level, members)
+            .unless(*validate_only)
+            .and_then(image, |next| grow_internal_topics(rules, next)),
     }
 }
 
@@ -136,122 +257,6 @@ fn allocate_producer_ids(image: &MetadataImage) -> Decision {
             first,
             left: ProducerIdBlock::IDS,
         })),
-    }
-}
-
-/// The topics that one command creates, checked against the image and against each other.
-struct Creation<'a> {
-    rules: &'a Rules,
-    image: &'a MetadataImage,
-    named_twice: HashSet<&'a str>,
-    /// Names that can collide, by what they look like to metric systems.
-    collisions: HashMap<String, String>,
-    partitions: usize,
-    placement: Placement<'a>,
-    records: Vec<MetadataRecord>,
-}
-
-impl<'a> Creation<'a> {
-    fn new(rules: &'a Rules, image: &'a MetadataImage, topics: &'a [NewTopic]) -> Self {
-        let collisions = image
-            .topics_by_id()
-            .filter(|topic| may_collide(&topic.name))
-            .map(|topic| (collision_key(&topic.name), topic.name.to_string()))
-            .collect();
-        Self {
-            rules,
-            image,
-            named_twice: repeated(topics.iter().map(|topic| topic.name.as_str())),
-            collisions,
-            partitions: held_partitions(image),
-            placement: Placement::new(image),
-            records: Vec::new(),
-        }
-    }
-
-    fn create(
-        &mut self,
-        topic: &NewTopic,
-        validate_only: bool,
-        new_id: &mut dyn FnMut() -> TopicId,
-    ) -> Result<CreatedTopic, TopicError> {
-        let refuse = |code, message| Err(TopicError::named(&topic.name, code, message));
-        if self.named_twice.contains(topic.name.as_str()) {
-            return Err(named_twice(&topic.name));
-        }
-        if let Err(message) = check_name(&topic.name) {
-            return refuse(ErrorCode::InvalidTopicException, message);
-        }
-        if self.image.topic(&topic.name).is_some() {
-            return refuse(
-                ErrorCode::TopicAlreadyExists,
-                format!("topic `{}` exists", topic.name),
-            );
-        }
-        if let Some(other) = self.collisions.get(&collision_key(&topic.name)) {
-            return refuse(
-                ErrorCode::InvalidTopicException,
-                format!(
-                    "topic `{}` collides with topic `{other}`: metrics do not tell `.` from `_`",
-                    topic.name
-                ),
-            );
-        }
-        let partitions = self.partition_count(topic)?;
-        let replication_factor = topic.replication_factor.unwrap_or(1);
-        let assignment = topic.assignment.as_deref();
-        self.placement
-            .check(&topic.name, replication_factor, assignment)?;
-        let configs = explicit_configs(&topic.name, &topic.configs)?;
-        let in_force = self.image.topic_defaults();
-        check_agreement(&topic.name, in_force, &configs, |_| true)?;
-
-        if may_collide(&topic.name) {
-            self.collisions
-                .insert(collision_key(&topic.name), topic.name.clone());
-        }
-        self.partitions += partitions as usize;
-        let mut created = CreatedTopic {
-            name: topic.name.clone(),
-            id: TopicId::ZERO,
-            partitions,
-            replication_factor,
-            configs: in_force.describe(&configs),
-        };
-        if !validate_only {
-            let id = topic.id.filter(|id| !self.is_taken(*id));
-            created.id = id.unwrap_or_else(new_id);
-            if topic.name == OFFSETS_TOPIC {
-                // Before the topic: a crash may leave no more than a beginning of these.
-                self.records.push(MetadataRecord::GroupsLieAsInKafka);
-            }
-            self.records.push(MetadataRecord::TopicCreated {
-                id: created.id,
-                name: topic.name.clone(),
-                internal: is_internal(&topic.name),
-                configs,
-                partitions: self.placement.place(&[], partitions as usize, assignment),
-            });
-        }
-        Ok(created)
-    }
-
-    fn is_taken(&self, id: TopicId) -> bool {
-        let is_new = |record: &MetadataRecord| matches!(record, MetadataRecord::TopicCreated { id: new, .. } if *new == id);
-        self.image.topic_by_id(id).is_some()
-            || self.image.is_deleted(id)
-            || self.records.iter().any(is_new)
-    }
-
-    fn partition_count(&self, topic: &NewTopic) -> Result<i32, TopicError> {
-        let wanted = match (&topic.assignment, topic.partitions) {
-            (Some(assignment), _) => assignment.len() as i64,
-            (None, Some(partitions)) => partitions.into(),
-            (None, None) => self.rules.num_partitions.into(),
-        };
-        check_topic_bound(self.rules, &topic.name, wanted)?;
-        check_cluster_bound(self.rules, &topic.name, self.partitions, wanted)?;
-        Ok(wanted as i32)
     }
 }
 
@@ -332,136 +337,6 @@ fn delete_topics(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision
         records,
         outcome: Outcome::DeleteTopics(outcomes),
     }
-}
-
-fn alter_topic_configs(
-    image: &MetadataImage,
-    topics: &[AlterTopic],
-    validate_only: bool,
-) -> Decision {
-    let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
-    let mut records = Vec::new();
-    let outcomes = topics
-        .iter()
-        .map(|alter| {
-            if repeated.contains(alter.name.as_str()) {
-                return Err(named_twice(&alter.name));
-            }
-            let topic = find(image, &TopicSelector::Name(alter.name.clone()))?;
-            check_internal(topic, alter)?;
-            let configs = altered_configs(image.topic_defaults(), topic, alter)?;
-            if !validate_only && configs != topic.configs {
-                records.push(MetadataRecord::TopicConfigChanged {
-                    id: topic.id,
-                    configs,
-                });
-            }
-            Ok(alter.name.clone())
-        })
-        .collect();
-    Decision {
-        records,
-        outcome: Outcome::AlterTopicConfigs(outcomes),
-    }
-}
-
-/// What the cluster itself keeps in a topic goes by keys, and must fit.
-fn check_internal(topic: &TopicImage, alter: &AlterTopic) -> Result<(), TopicError> {
-    const FIXED: [&str; 2] = ["cleanup.policy", "max.message.bytes"];
-    // A decision that a power cut takes back would tear its transaction.
-    let holds_decisions = &*topic.name == TRANSACTIONS_TOPIC;
-    let mut names = alter.changes.iter().map(|change| change.name.as_str());
-    match names.find(|name| FIXED.contains(name) || (holds_decisions && *name == "durability")) {
-        Some(name) if topic.internal => Err(TopicError::named(
-            &topic.name,
-            ErrorCode::InvalidTopicException,
-            format!(
-                "{name} of topic `{}` stays as it is: the topic is the cluster's own",
-                topic.name
-            ),
-        )),
-        _ => Ok(()),
-    }
-}
-
-fn altered_configs(
-    defaults: &TopicConfig,
-    topic: &TopicImage,
-    alter: &AlterTopic,
-) -> Result<BTreeMap<String, String>, TopicError> {
-    let mut configs = topic.configs.clone();
-    let mut changed = HashSet::new();
-    for change in &alter.changes {
-        if !changed.insert(change.name.as_str()) {
-            return Err(set_twice(&alter.name, &change.name));
-        }
-        match &change.value {
-            Some(value) => {
-                let value = canonical(&alter.name, &change.name, value)?;
-                configs.insert(change.name.clone(), value);
-            }
-            // A setting that this version does not know may still be taken away.
-            None => match configs.remove(&change.name) {
-                Some(_) => {}
-                None if TopicConfig::key(&change.name).is_some() => {}
-                None => {
-                    let error = TopicConfigError::UnknownKey {
-                        key: change.name.clone(),
-                    };
-                    return Err(invalid_config(&alter.name, &error));
-                }
-            },
-        }
-    }
-    check_agreement(&alter.name, defaults, &configs, |key| changed.contains(key))?;
-    Ok(configs)
-}
-
-/// Refuses settings that exclude each other, where the command changed one of them.
-fn check_agreement(
-    topic: &str,
-    defaults: &TopicConfig,
-    configs: &BTreeMap<String, String>,
-    changed: impl Fn(&str) -> bool,
-) -> Result<(), TopicError> {
-    // A setting that this version does not know contradicts nothing.
-    let mut known = configs.clone();
-    known.retain(|name, _| TopicConfig::key(name).is_some());
-    defaults
-        .with_explicit(&known)
-        .map_err(|error| invalid_config(topic, &error))?
-        .check_agreement(changed)
-        .map_err(|contradiction| invalid_config(topic, &contradiction))
-}
-
-fn explicit_configs(
-    topic: &str,
-    configs: &[(String, String)],
-) -> Result<BTreeMap<String, String>, TopicError> {
-    let mut explicit = BTreeMap::new();
-    for (name, value) in configs {
-        let value = canonical(topic, name, value)?;
-        if explicit.insert(name.clone(), value).is_some() {
-            return Err(set_twice(topic, name));
-        }
-    }
-    Ok(explicit)
-}
-
-fn canonical(topic: &str, name: &str, value: &str) -> Result<String, TopicError> {
-    TopicConfig::canonical(name, value).map_err(|error| invalid_config(topic, &error))
-}
-
-fn invalid_config(topic: &str, error: &dyn std::error::Error) -> TopicError {
-    TopicError::named(topic, ErrorCode::InvalidConfig, error.to_string())
-}
-
-fn set_twice(topic: &str, name: &str) -> TopicError {
-    TopicError::named(
-        topic,
-        ErrorCode::InvalidRequest,
-        format!("the request sets `{name}` twice"),
-    )
 }
 
 fn find<'a>(

@@ -161,6 +161,7 @@ mod tests {
                 may_vote: true,
                 nodes: list(LIST),
                 cluster: None,
+                features: crate::metadata::FeatureLevels::OWN,
             }),
         }
     }

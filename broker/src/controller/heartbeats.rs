@@ -19,6 +19,7 @@ use super::node::identify;
 use super::quorum::Role;
 use super::sessions::Sessions;
 use super::turn::Work;
+use crate::metadata::FeatureLevels;
 use crate::peer::{LinkError, Seat};
 use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 
@@ -44,6 +45,7 @@ impl Controller {
             incarnation: self.own.incarnation,
             address: self.own.address.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            features: FeatureLevels::OWN,
             applied: self.applied.lowest(),
             deletions_finished,
             trouble: None,

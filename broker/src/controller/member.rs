@@ -18,14 +18,14 @@ use super::applied::Applied;
 use super::calls::{Execute, Executed, Heard, Register, ViewCluster};
 use super::cluster::{ClusterView, ControllerError, VoterChange};
 use super::command::{Command, Outcome};
-use super::decide::Rules;
+use super::decide::{Rules, answer_below_level};
 use super::node::{EnterError, IDENTIFY_TIMEOUT, Own, Waiting};
 use super::quorum::{Quorum, Role};
 use super::sessions::Sessions;
 use super::store::MetadataError;
 use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
 use crate::config::ListenAddress;
-use crate::metadata::{BrokerRegistration, MetadataImage};
+use crate::metadata::{BrokerRegistration, LastRun, MetadataImage};
 use crate::peer::{Call, Peers, Seat};
 use crate::runtime::{Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
@@ -73,7 +73,8 @@ impl Deref for Controller {
 
 impl Controller {
     pub(super) fn start(own: Rc<Own>, peers: Rc<Peers>, quorum: Quorum) -> Self {
-        let sessions = Sessions::new(own.config.broker_session_timeout, now());
+        let sessions =
+            Sessions::new(own.config.broker_session_timeout, now()).rebalancing(&own.config);
         let sessions = Rc::new(RefCell::new(sessions));
         let (jobs, waiting) = queue::bounded(TURN_JOBS);
         let turns = Turns {
@@ -179,6 +180,9 @@ impl Controller {
 
     /// Carries out a command, and waits until every shard of this broker has applied its effect.
     pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
+        if let Some(outcome) = answer_below_level(&self.own.config, &self.image(), &command) {
+            return Ok(outcome);
+        }
         let (call, began) = (Execute { command }, now());
         let Executed { outcome, offset } = loop {
             match self.ask(&call, || self.decide(call.command.clone())).await {
@@ -219,7 +223,11 @@ impl Controller {
     }
 
     /// Registers this start, however long there is no controller, and returns when it serves. That takes heartbeats.
-    pub(crate) async fn register(&self, broker: BrokerRegistration) -> Result<(), EnterError> {
+    pub(crate) async fn register(
+        &self,
+        broker: BrokerRegistration,
+        last_run: Option<LastRun>,
+    ) -> Result<(), EnterError> {
         let (id, incarnation) = (broker.id, broker.incarnation);
         let mut waiting = Waiting::new(&self.own);
         self.own
@@ -233,6 +241,7 @@ impl Controller {
             let call = Register {
                 node: self.quorum.node(),
                 registration: broker.clone(),
+                last_run,
                 replaces: self.image().brokers.get(&id).map(|it| it.incarnation),
             };
             let answer = self.ask(&call, || self.enrol(call.clone())).await;

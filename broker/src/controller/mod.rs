@@ -32,8 +32,9 @@ mod turn;
 
 pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{
-    AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, MorePartitions,
-    NewTopic, Outcome, ProducerIdBlock, TopicError, TopicSelector,
+    AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, Drain, Drained,
+    Elected, Election, InSyncProposal, MorePartitions, NamedPartition, NewTopic, Outcome,
+    ProducerIdBlock, Reassigned, Reassignment, SeenPartition, TopicError, TopicSelector,
 };
 pub(crate) use member::Controller;
 pub(crate) use node::{EnterError, Node, Own};

@@ -17,7 +17,7 @@ use super::quorum::{Quorum, QuorumOptions};
 use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened};
 use super::turn::random_id;
 use crate::config::{BrokerConfig, ListenAddress};
-use crate::metadata::{BrokerDefaults, DirectoryId, Incarnation};
+use crate::metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
 use crate::peer::{self, Arrivals, Call, LinkError, Peers, Reply, Request};
 use crate::runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 
@@ -141,6 +141,7 @@ impl Node {
             incarnation: self.own.incarnation,
             may_vote: self.own.config.is_controller(),
             nodes: self.own.config.cluster_nodes.clone(),
+            features: FeatureLevels::OWN,
             cluster: self.cluster_id.borrow().clone().map(|id| Belonging {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
@@ -168,7 +169,11 @@ impl Node {
             match next_step(&me, wanted.as_deref(), &asked) {
                 Step::Found => {
                     let id = wanted.unwrap_or_else(|| random_id().to_string());
-                    return Ok(empty.found(&id).await?);
+                    let others = asked.iter().filter_map(|it| it.answer.as_ref().ok());
+                    let level = others.fold(me.features.highest, |level, it| {
+                        level.min(it.features.highest)
+                    });
+                    return Ok(empty.found(&id, level).await?);
                 }
                 Step::Join {
                     cluster_id,
@@ -182,6 +187,7 @@ impl Node {
                             ..self.member()
                         },
                         folder: self.own.directory,
+                        features: me.features,
                         address: self.own.address.clone(),
                     };
                     match asking

@@ -9,6 +9,7 @@ use std::time::Duration;
 use corelog_protocol::BrokerId;
 
 use super::calls::Heartbeat;
+use crate::config::BrokerConfig;
 use crate::metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use crate::runtime::Instant;
 
@@ -19,6 +20,9 @@ pub(super) struct Sessions {
     since: Instant,
     /// One for each member at most.
     heard: BTreeMap<BrokerId, Session>,
+    /// How often leaders are asked to hand over to the preferred ones, if at all.
+    rebalance_interval: Option<Duration>,
+    rebalanced_at: Instant,
 }
 
 pub(super) struct Session {
@@ -31,9 +35,16 @@ pub(super) struct Session {
 /// What the metadata lacks.
 #[derive(PartialEq, Debug)]
 pub(super) enum Verdict {
-    Fence { broker: BrokerId, why: String },
+    Fence {
+        broker: BrokerId,
+        why: String,
+    },
     Unfence(BrokerId),
-    ForgetDeletedTopics { through_offset: i64 },
+    ForgetDeletedTopics {
+        through_offset: i64,
+    },
+    /// It is time to look for leaders that are not the preferred ones.
+    Rebalance,
 }
 
 impl Sessions {
@@ -42,7 +53,21 @@ impl Sessions {
             timeout,
             since: now,
             heard: BTreeMap::new(),
+            rebalance_interval: None,
+            rebalanced_at: now,
         }
+    }
+
+    pub(super) fn rebalancing(self, config: &BrokerConfig) -> Self {
+        let interval = Duration::from_secs(config.leader_imbalance_check_interval_seconds.into());
+        Self {
+            rebalance_interval: config.auto_leader_rebalance_enable.then_some(interval),
+            ..self
+        }
+    }
+
+    pub(super) fn note_rebalanced(&mut self, now: Instant) {
+        self.rebalanced_at = now;
     }
 
     /// This node has become the controller, or has not listened for a while itself.
@@ -100,7 +125,22 @@ impl Sessions {
                 why: self.fault(it, now)?,
             }),
         });
-        of_brokers.chain(self.forgettable(image)).collect()
+        let rebalance = self
+            .is_rebalance_due(image, now)
+            .then_some(Verdict::Rebalance);
+        of_brokers
+            .chain(self.forgettable(image))
+            .chain(rebalance)
+            .collect()
+    }
+
+    /// Not before a new controller has had the time to find out who lives.
+    fn is_rebalance_due(&self, image: &MetadataImage, now: Instant) -> bool {
+        let is_over = |interval| now.duration_since(self.rebalanced_at) >= interval;
+        image.replicates()
+            && image.live_brokers().nth(1).is_some()
+            && now.duration_since(self.since) >= self.timeout
+            && self.rebalance_interval.is_some_and(is_over)
     }
 
     /// The session of that very start.

@@ -8,16 +8,16 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use corelog_protocol::{ErrorCode, TopicId};
+use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::calls::Register;
 use super::cluster::ControllerError;
 use super::command::{Command, Outcome};
 use super::decide::brokers::{self, RegistrationError};
-use super::decide::{Rules, decide};
+use super::decide::{Rules, decide, grow_internal_topics, rebalance};
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{Sessions, Verdict};
-use crate::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
+use crate::metadata::{BrokerRegistration, FeatureLevels, MetadataImage, MetadataRecord};
 use crate::runtime::{now, oneshot, queue, random_u64};
 
 /// Pieces of work that may wait, and that one turn takes at most. At the bound, senders wait.
@@ -132,52 +132,73 @@ impl Turns {
         let image = draft.image()?;
         let records = match work {
             Work::Command(command) => {
-                let decision = decide(&self.rules, image, command, &mut || new_topic_id(image));
+                let members = self.members_for(command);
+                let decision = decide(&self.rules, image, &members, command, &mut || {
+                    new_topic_id(image)
+                });
                 draft.records.extend(decision.records);
                 return Ok(Some(decision.outcome));
             }
             Work::Register(call) => {
                 brokers::check_order(image, &call.registration, call.replaces)?;
-                brokers::register(image, call.registration.clone())?
+                brokers::register(image, call.registration.clone(), call.last_run)?
             }
             Work::RegisterAlone(broker) => brokers::register_alone(image, broker.clone()),
             Work::Sessions => {
                 let verdicts = self.sessions.borrow().verdicts(image, now());
                 return verdicts
                     .into_iter()
-                    .try_for_each(|verdict| draft.follow(verdict))
+                    .try_for_each(|verdict| self.follow(draft, verdict))
                     .map(|()| None);
             }
         };
         draft.records.extend(records);
         Ok(None)
     }
-}
 
-impl Draft<'_> {
-    /// A turn of one job copies no image here.
-    fn image(&mut self) -> Result<&MetadataImage, ControllerError> {
-        if self.applied < self.records.len() {
-            let next = self.image.apply(&self.records[self.applied..]);
-            self.image = Cow::Owned(next.map_err(|error| ControllerError::Storage {
-                message: error.to_string(),
-            })?);
-            self.applied = self.records.len();
-        }
-        Ok(&self.image)
-    }
-
-    fn follow(&mut self, verdict: Verdict) -> Result<(), ControllerError> {
+    fn follow(&self, draft: &mut Draft<'_>, verdict: Verdict) -> Result<(), ControllerError> {
         let records = match verdict {
-            Verdict::Fence { broker, .. } => brokers::fence(self.image()?, broker),
-            Verdict::Unfence(broker) => brokers::unfence(self.image()?, broker),
+            Verdict::Fence { broker, .. } => brokers::fence(draft.image()?, broker),
+            Verdict::Unfence(broker) => {
+                let records = brokers::unfence(draft.image()?, broker);
+                draft.records.extend(records);
+                grow_internal_topics(&self.rules, draft.image()?)
+            }
             Verdict::ForgetDeletedTopics { through_offset } => {
                 vec![MetadataRecord::DeletedTopicsForgotten { through_offset }]
             }
+            Verdict::Rebalance => {
+                self.sessions.borrow_mut().note_rebalanced(now());
+                rebalance(draft.image()?)
+            }
         };
-        self.records.extend(records);
-        self.verdicts.push(verdict);
+        draft.records.extend(records);
+        draft.verdicts.push(verdict);
         Ok(())
+    }
+
+    /// The members of the quorum and the feature levels that each was last heard to know, if the command asks.
+    fn members_for(&self, command: &Command) -> Vec<(BrokerId, Option<FeatureLevels>)> {
+        if !matches!(command, Command::Finalize { .. }) {
+            return Vec::new();
+        }
+        let (members, sessions) = (self.quorum.members(), self.sessions.borrow());
+        let heard = |broker| (broker, sessions.last(broker).map(|it| it.beat.features));
+        members.nodes.values().map(|it| heard(it.broker)).collect()
+    }
+}
+
+impl Draft<'_> {
+    /// A turn of one job copies no image here, and one of many copies each topic once.
+    fn image(&mut self) -> Result<&MetadataImage, ControllerError> {
+        for record in &self.records[self.applied..] {
+            let applied = self.image.to_mut().apply_in_place(record);
+            applied.map_err(|error| ControllerError::Storage {
+                message: error.to_string(),
+            })?;
+            self.applied += 1;
+        }
+        Ok(&self.image)
     }
 }
 
@@ -196,7 +217,7 @@ fn tell(verdict: &Verdict) {
     match verdict {
         Verdict::Fence { broker, why } => tracing::warn!("broker {broker} is fenced: {why}"),
         Verdict::Unfence(broker) => tracing::info!("broker {broker} serves"),
-        Verdict::ForgetDeletedTopics { .. } => {}
+        Verdict::ForgetDeletedTopics { .. } | Verdict::Rebalance => {}
     }
 }
 

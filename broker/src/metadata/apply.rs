@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use corelog_protocol::{BrokerId, PartitionIndex, ProducerId, TopicId};
 
-use super::defaults::resolve;
 use super::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
 use crate::config::TopicConfigError;
 
@@ -83,6 +82,19 @@ impl MetadataImage {
                 let broker = self.brokers.get_mut(id);
                 broker.ok_or(ApplyError::UnknownBroker { id: *id })?.fenced = *fenced;
             }
+            MetadataRecord::BrokerDrained {
+                id,
+                draining,
+                stopping,
+            } => {
+                let broker = self.brokers.get_mut(id);
+                let broker = broker.ok_or(ApplyError::UnknownBroker { id: *id })?;
+                (broker.draining, broker.stopping) = (*draining, *stopping);
+            }
+            MetadataRecord::FeatureLevelRaised { level } => {
+                self.feature_level = self.feature_level.max(*level);
+                self.settle_defaults()?;
+            }
             MetadataRecord::BrokerRemoved { id } => {
                 let removed = self.brokers.remove(id);
                 removed.ok_or(ApplyError::UnknownBroker { id: *id })?;
@@ -109,14 +121,15 @@ impl MetadataImage {
                         id: *id,
                     });
                 }
-                let topic = TopicImage {
+                let mut topic = TopicImage {
                     id: *id,
                     name: Arc::from(name.as_str()),
                     internal: *internal,
-                    config: resolve(&self.topic_defaults, name, configs)?,
+                    config: Arc::clone(&self.topic_defaults.config),
                     configs: configs.clone(),
                     partitions: partitions.clone(),
                 };
+                self.topic_defaults.give(&mut topic)?;
                 Arc::make_mut(&mut self.topic_ids).insert(Arc::clone(&topic.name), *id);
                 self.topics.insert(*id, Arc::new(topic));
             }
@@ -127,10 +140,8 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.deleted_topics).insert(*id, offset);
             }
             MetadataRecord::TopicConfigChanged { id, configs } => {
-                let defaults = Arc::clone(&self.topic_defaults);
-                let topic = self.topic_mut(*id)?;
-                topic.config = resolve(&defaults, &topic.name, configs)?;
-                topic.configs.clone_from(configs);
+                self.topic_mut(*id)?.configs.clone_from(configs);
+                self.settle_topic(*id)?;
             }
             MetadataRecord::PartitionsAdded {
                 id,
@@ -147,9 +158,16 @@ impl MetadataImage {
                     });
                 }
                 topic.partitions.extend_from_slice(partitions);
+                self.settle_topic(*id)?;
             }
             MetadataRecord::PartitionsChanged { id, changes } => {
                 change_partitions(self.topic_mut(*id)?, changes)?;
+                if changes
+                    .iter()
+                    .any(|it| it.replicas.is_some() || it.adding.is_some())
+                {
+                    self.settle_topic(*id)?;
+                }
             }
             MetadataRecord::LeaderEpochsRaised { id, epochs } => {
                 let topic = self.topic_mut(*id)?;
@@ -198,6 +216,12 @@ impl MetadataImage {
         topic
             .map(Arc::make_mut)
             .ok_or(ApplyError::UnknownTopic { id })
+    }
+
+    /// After a change of what the topic sets, or of its replication factor.
+    fn settle_topic(&mut self, id: TopicId) -> Result<(), ApplyError> {
+        let defaults = self.topic_defaults.clone();
+        defaults.give(self.topic_mut(id)?)
     }
 
     fn raise_leader_epochs(&mut self, leader: BrokerId) -> Result<(), ApplyError> {

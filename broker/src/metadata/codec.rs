@@ -4,12 +4,12 @@ mod partitions;
 mod registration;
 
 use self::partitions::{
-    read_changes, read_leader_epoch, read_partition_index, read_partitions, write_changes,
-    write_partitions,
+    read_changes, read_leader_epoch, read_partition_index, read_partitions, version_of_changes,
+    version_of_partitions, write_changes, write_partitions,
 };
 use self::registration::{read_registration, write_registration};
 use super::fields::{Reader, Writer};
-use super::{MetadataRecord, SettingsOwner};
+use super::{FeatureLevels, MetadataRecord, SettingsOwner};
 
 /// Bytes before a record's body: length, CRC, kind, version.
 const HEADER_BYTES: usize = 10;
@@ -55,10 +55,12 @@ enum Kind {
     BrokerRemoved = 15,
     PartitionsChanged = 16,
     ClusterDefaultsChanged = 17,
+    FeatureLevelRaised = 18,
+    BrokerDrained = 19,
 }
 
 impl Kind {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 19] = [
         Self::ClusterFormed,
         Self::ControllerStarted,
         Self::BrokerRegistered,
@@ -76,12 +78,15 @@ impl Kind {
         Self::BrokerRemoved,
         Self::PartitionsChanged,
         Self::ClusterDefaultsChanged,
+        Self::FeatureLevelRaised,
+        Self::BrokerDrained,
     ];
 
     /// The newest version of it that this code reads.
     fn newest_version(self) -> u8 {
         match self {
-            Self::BrokerRegistered => 2,
+            Self::BrokerRegistered => 3,
+            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 2,
             _ => 1,
         }
     }
@@ -101,6 +106,9 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     let kind = write_body(record, &mut Writer::new(out));
     let version = match record {
         MetadataRecord::BrokerRegistered(broker) => registration::version(broker),
+        MetadataRecord::TopicCreated { partitions, .. }
+        | MetadataRecord::PartitionsAdded { partitions, .. } => version_of_partitions(partitions),
+        MetadataRecord::PartitionsChanged { changes, .. } => version_of_changes(changes),
         _ => kind.newest_version(),
     };
     let length = u32::try_from(out.len() - start - HEADER_BYTES).expect("a record is below 4 GiB");
@@ -234,6 +242,20 @@ fn write_body(record: &MetadataRecord, out: &mut Writer<'_>) -> Kind {
             out.configs(settings);
             Kind::ClusterDefaultsChanged
         }
+        MetadataRecord::FeatureLevelRaised { level } => {
+            out.u16(*level);
+            Kind::FeatureLevelRaised
+        }
+        MetadataRecord::BrokerDrained {
+            id,
+            draining,
+            stopping,
+        } => {
+            out.i32(id.get());
+            out.u8((*draining).into());
+            out.u8((*stopping).into());
+            Kind::BrokerDrained
+        }
     }
 }
 
@@ -294,7 +316,7 @@ fn read_body(
                 name,
                 internal,
                 configs: body.configs()?,
-                partitions: read_partitions(body)?,
+                partitions: read_partitions(version, body)?,
             }
         }
         Kind::TopicDeleted => MetadataRecord::TopicDeleted {
@@ -320,7 +342,7 @@ fn read_body(
             MetadataRecord::PartitionsAdded {
                 id,
                 first: read_partition_index("first partition", body)?,
-                partitions: read_partitions(body)?,
+                partitions: read_partitions(version, body)?,
             }
         }
         Kind::LeaderEpochsRaised => {
@@ -346,10 +368,26 @@ fn read_body(
         },
         Kind::PartitionsChanged => MetadataRecord::PartitionsChanged {
             id: body.topic_id()?,
-            changes: read_changes(body)?,
+            changes: read_changes(version, body)?,
         },
         Kind::ClusterDefaultsChanged => MetadataRecord::ClusterDefaultsChanged {
             settings: body.configs()?,
+        },
+        Kind::FeatureLevelRaised => match body.u16("feature level")? {
+            level if FeatureLevels::OWN.contain(level) => {
+                MetadataRecord::FeatureLevelRaised { level }
+            }
+            level => {
+                return Err(RecordError::OutOfRange {
+                    what: "feature level, for this version of the broker,",
+                    found: level.into(),
+                });
+            }
+        },
+        Kind::BrokerDrained => MetadataRecord::BrokerDrained {
+            id: body.broker("broker id")?,
+            draining: body.flag("draining flag")?,
+            stopping: body.flag("stopping flag")?,
         },
     })
 }

@@ -6,14 +6,60 @@ use std::sync::Arc;
 
 use corelog_protocol::BrokerId;
 
-use super::{ApplyError, MetadataImage, SettingsOwner, is_internal};
-use crate::config::{BrokerConfig, CompressionType, Settings, TopicConfig};
+use super::{ApplyError, MetadataImage, SettingsOwner, TopicImage, is_internal};
+use crate::config::{
+    BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
+};
+
+/// Where nobody has set `min.insync.replicas`, topics of so many replicas or more have [`SAFE_MINIMUM`]: else one
+/// broker alone could acknowledge acks=all.
+const SAFE_FACTOR: usize = 3;
+const SAFE_MINIMUM: u16 = 2;
 
 /// What this broker was started with to give its topics.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct BrokerDefaults {
     pub broker: BrokerId,
     pub topics: Arc<TopicConfig>,
+}
+
+/// What this broker gives its topics now.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct TopicDefaults {
+    pub config: Arc<TopicConfig>,
+    /// Somebody has set `min.insync.replicas` for all brokers, be it to the built-in value.
+    has_minimum: bool,
+}
+
+impl From<&BrokerDefaults> for TopicDefaults {
+    fn from(started_with: &BrokerDefaults) -> Self {
+        Self::new(Arc::clone(&started_with.topics), false)
+    }
+}
+
+impl TopicDefaults {
+    fn new(config: Arc<TopicConfig>, names_minimum: bool) -> Self {
+        Self {
+            has_minimum: names_minimum || config.min_insync_replicas > 1,
+            config,
+        }
+    }
+
+    /// Works out the topic's settings in force.
+    pub(super) fn give(&self, topic: &mut TopicImage) -> Result<(), ApplyError> {
+        topic.config = resolve(&self.config, &topic.name, &topic.configs)?;
+        if let Some(minimum) = self.safe_minimum(&topic.configs, topic.replication_factor()) {
+            Arc::make_mut(&mut topic.config).min_insync_replicas = minimum;
+        }
+        topic.drop_overtaken_eligible();
+        Ok(())
+    }
+
+    /// What stands in for the built-in `min.insync.replicas`, if anything.
+    fn safe_minimum(&self, configs: &Settings, replication_factor: usize) -> Option<u16> {
+        let is_set = self.has_minimum || configs.contains_key(MIN_IN_SYNC);
+        (!is_set && replication_factor >= SAFE_FACTOR).then_some(SAFE_MINIMUM)
+    }
 }
 
 impl From<&BrokerConfig> for BrokerDefaults {
@@ -72,18 +118,51 @@ impl MetadataImage {
             Some(cluster) => TopicConfig::default().with_changed(cluster),
             None => TopicConfig::clone(&self.started_with.topics),
         };
-        for_all.with_changed(layers[0]).with_changed(layers[1])
+        let for_all = for_all.with_changed(layers[0]);
+        let mut own = for_all.with_changed(layers[1]);
+        // The controller and every leader must mean the same minimum, or eligible replicas would lack records.
+        if self.replicates() {
+            own.min_insync_replicas = for_all.min_insync_replicas;
+        }
+        own
+    }
+
+    /// Every setting of a topic that has these of its own and so many replicas, and where each comes from.
+    pub(crate) fn describe_settings(
+        &self,
+        configs: &Settings,
+        replication_factor: usize,
+    ) -> Vec<ConfigDescription> {
+        let mut described = self.topic_defaults().describe(configs);
+        let minimum = self
+            .topic_defaults
+            .safe_minimum(configs, replication_factor);
+        let setting = described.iter_mut().find(|it| it.name == MIN_IN_SYNC);
+        if let Some((setting, minimum)) = setting.zip(minimum) {
+            setting.value = minimum.to_string();
+            setting.default_value = minimum.to_string();
+        }
+        described
+    }
+
+    /// As [`MetadataImage::describe_settings`], of a topic that exists.
+    pub(crate) fn describe_topic(&self, topic: &TopicImage) -> Vec<ConfigDescription> {
+        self.describe_settings(&topic.configs, topic.replication_factor())
     }
 
     /// Gives the topics what this broker gives them now.
     pub(super) fn settle_defaults(&mut self) -> Result<(), ApplyError> {
         let defaults = self.defaults_with(self.started_with.broker, &BTreeMap::new());
-        if defaults == *self.topic_defaults {
+        let for_all = self.settings(&SettingsOwner::AllBrokers);
+        let names = |settings: &Settings| settings.contains_key(MIN_IN_SYNC);
+        let names_minimum = names(for_all) || self.cluster_defaults().is_some_and(names);
+        let defaults = TopicDefaults::new(Arc::new(defaults), names_minimum);
+        if defaults == self.topic_defaults {
             return Ok(());
         }
-        self.topic_defaults = Arc::new(defaults);
+        self.topic_defaults = defaults;
         for topic in self.topics.values_mut().map(Arc::make_mut) {
-            topic.config = resolve(&self.topic_defaults, &topic.name, &topic.configs)?;
+            self.topic_defaults.give(topic)?;
         }
         Ok(())
     }
@@ -91,7 +170,14 @@ impl MetadataImage {
 
 /// What a broker's configuration gives topics, where that is not the built-in default, under the broker's names.
 pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
-    differences(&config.topic_defaults, &TopicConfig::default()).collect()
+    let mut settings: Settings =
+        differences(&config.topic_defaults, &TopicConfig::default()).collect();
+    // Set to the built-in value, it still means another thing than not set.
+    if config.is_chosen(MIN_IN_SYNC) {
+        let minimum = config.topic_defaults.min_insync_replicas;
+        settings.insert(MIN_IN_SYNC.to_owned(), minimum.to_string());
+    }
+    settings
 }
 
 /// The settings of `config` that `other` has otherwise, under the broker's names.
@@ -106,7 +192,7 @@ fn differences(
 }
 
 /// All settings in force of a topic that sets `configs` itself.
-pub(super) fn resolve(
+fn resolve(
     defaults: &Arc<TopicConfig>,
     name: &str,
     configs: &BTreeMap<String, String>,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use corelog_protocol::Durability;
 use serde::{Deserialize, Serialize};
 
 use crate::runtime::random_u64;
@@ -67,5 +68,33 @@ impl Incarnation {
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a broker knows at its start of the last start that was registered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LastRun {
+    pub incarnation: Incarnation,
+    pub end: RunEnd,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum RunEnd {
+    /// Everything that it held was flushed.
+    Stopped,
+    /// The process ended, and the kernel went on.
+    Killed,
+    /// Or it is not known.
+    PowerLost,
+}
+
+impl RunEnd {
+    /// All that had reached this durability is still there.
+    pub(crate) fn keeps(self, durability: Durability) -> bool {
+        match durability {
+            Durability::Sync => true,
+            Durability::Written => self != Self::PowerLost,
+            Durability::Memory => self == Self::Stopped,
+        }
     }
 }

@@ -3,8 +3,11 @@ use std::sync::Arc;
 
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
-use super::defaults::BrokerDefaults;
-use super::{ApplyError, BrokerRegistration, MetadataRecord, SettingsOwner, TopicImage};
+use super::defaults::{BrokerDefaults, TopicDefaults};
+use super::{
+    ApplyError, BrokerRegistration, FIRST_LEVEL, MetadataRecord, REPLICATION_LEVEL, SettingsOwner,
+    TopicImage,
+};
 use crate::config::{Settings, TopicConfig};
 
 /// The cluster at one metadata offset. Never changes; shared by `Arc` between the cores.
@@ -17,6 +20,8 @@ pub(crate) struct MetadataImage {
     /// The epoch of the controller that wrote it.
     pub epoch: i32,
     pub cluster_id: Arc<str>,
+    /// Which records and messages may be written. It never falls.
+    pub feature_level: u16,
     pub brokers: BTreeMap<BrokerId, BrokerRegistration>,
     /// Producer ids below this one were handed out to brokers.
     pub next_producer_id: ProducerId,
@@ -32,7 +37,7 @@ pub(crate) struct MetadataImage {
     pub(super) cluster_defaults: Option<Settings>,
     pub(super) started_with: BrokerDefaults,
     /// What this broker gives a topic for settings that it does not set itself.
-    pub(super) topic_defaults: Arc<TopicConfig>,
+    pub(super) topic_defaults: TopicDefaults,
 }
 
 impl MetadataImage {
@@ -42,6 +47,7 @@ impl MetadataImage {
             offset: -1,
             epoch: 0,
             cluster_id: Arc::from(""),
+            feature_level: FIRST_LEVEL,
             brokers: BTreeMap::new(),
             next_producer_id: ProducerId::ZERO,
             groups_lie_as_in_kafka: false,
@@ -50,7 +56,7 @@ impl MetadataImage {
             deleted_topics: Arc::default(),
             settings: Arc::default(),
             cluster_defaults: None,
-            topic_defaults: Arc::clone(&started_with.topics),
+            topic_defaults: TopicDefaults::from(&started_with),
             started_with,
         }
     }
@@ -63,6 +69,17 @@ impl MetadataImage {
     /// It is registered and not fenced.
     pub(crate) fn is_live(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|it| !it.fenced)
+    }
+
+    /// It may join an in-sync set with what it had copied under that broker epoch (KIP-903).
+    pub(crate) fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
+        let broker = self.brokers.get(&broker);
+        broker.is_some_and(|it| it.broker_epoch == broker_epoch && !it.fenced && !it.stopping)
+    }
+
+    /// Its feature level allows several replicas of a partition.
+    pub(crate) fn replicates(&self) -> bool {
+        self.feature_level >= REPLICATION_LEVEL
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
@@ -83,7 +100,6 @@ impl MetadataImage {
         self.topics.values()
     }
 
-    #[cfg(test)]
     pub(crate) fn partition(
         &self,
         topic_id: TopicId,
@@ -110,7 +126,7 @@ impl MetadataImage {
 
     /// What this broker gives a topic for settings that it does not set itself.
     pub(crate) fn topic_defaults(&self) -> &TopicConfig {
-        &self.topic_defaults
+        &self.topic_defaults.config
     }
 
     /// What somebody set for it; nothing of what it has from elsewhere.
@@ -150,6 +166,8 @@ impl MetadataImage {
         let formed = MetadataRecord::ClusterFormed {
             cluster_id: self.cluster_id.to_string(),
         };
+        let level = self.feature_level;
+        let level = (level > FIRST_LEVEL).then_some(MetadataRecord::FeatureLevelRaised { level });
         // Brokers before topics: a registration raises the epochs of the topics before it.
         let brokers = self
             .brokers
@@ -182,6 +200,7 @@ impl MetadataImage {
         let defaults = self.cluster_defaults.clone();
         let defaults = defaults.map(|settings| MetadataRecord::ClusterDefaultsChanged { settings });
         std::iter::once(formed)
+            .chain(level)
             .chain(allocated)
             .chain(groups)
             .chain(defaults)

@@ -7,9 +7,11 @@
 mod apply;
 mod codec;
 mod defaults;
+mod features;
 mod fields;
 mod identity;
 mod image;
+mod partition;
 mod placement;
 mod record;
 mod registration;
@@ -23,13 +25,15 @@ pub(crate) use crate::config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub(crate) use apply::ApplyError;
 pub(crate) use codec::{RecordError, decode_record, encode_record};
 pub(crate) use defaults::{BrokerDefaults, topic_defaults_of};
-pub(crate) use identity::{DirectoryId, Incarnation};
+pub(crate) use features::{FIRST_LEVEL, FeatureLevels, REPLICATION_LEVEL};
+pub(crate) use identity::{DirectoryId, Incarnation, LastRun, RunEnd};
 pub(crate) use image::MetadataImage;
+pub(crate) use partition::{PartitionChange, PartitionImage, Replicas};
 pub(crate) use placement::shard_of;
-pub(crate) use record::{MetadataRecord, PartitionChange};
-pub(crate) use registration::{BrokerRegistration, FeatureLevels, KafkaPorts};
+pub(crate) use record::MetadataRecord;
+pub(crate) use registration::{BrokerRegistration, KafkaPorts};
 pub(crate) use settings_owner::SettingsOwner;
-pub(crate) use topic::{PartitionImage, Replicas, TopicImage};
+pub(crate) use topic::TopicImage;
 
 /// The longest name of a topic, in bytes: a partition's folder is named after its topic, and file names end
 /// at 255 bytes.

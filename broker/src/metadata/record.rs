@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 
-use super::{BrokerRegistration, PartitionImage, Replicas, SettingsOwner};
+use super::{BrokerRegistration, PartitionChange, PartitionImage, SettingsOwner};
 
 /// One step from a metadata image to the next.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,14 +69,12 @@ pub(crate) enum MetadataRecord {
     /// What all brokers give their topics, in place of what each was started with: where it is not the built-in
     /// default, under the names of a broker's settings.
     ClusterDefaultsChanged { settings: BTreeMap<String, String> },
-}
-
-/// What changes of a partition; `None` stays as it is. Its partition epoch rises.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PartitionChange {
-    pub partition: PartitionIndex,
-    /// Who leads from now on, if anybody. The leader epoch rises.
-    pub leader: Option<Option<BrokerId>>,
-    pub replicas: Option<Replicas>,
-    pub in_sync_replicas: Option<Replicas>,
+    /// From here on the records and messages of this level may be written.
+    FeatureLevelRaised { level: u16 },
+    /// As in [`BrokerRegistration`]. What that means for partitions stands in records of their own.
+    BrokerDrained {
+        id: BrokerId,
+        draining: bool,
+        stopping: bool,
+    },
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::{DirectoryId, Incarnation};
+use super::{DirectoryId, FeatureLevels, Incarnation};
 use crate::config::{BrokerConfig, KAFKA_NODES_PER_BROKER, ListenAddress, Settings};
 
 /// A broker as the cluster knows it: what its last start said of itself, and whether it serves.
@@ -35,6 +35,13 @@ pub(crate) struct BrokerRegistration {
     pub topic_defaults: Settings,
     /// It leads nothing, gets no new partitions, and clients are not told of it. The controller sets it.
     pub fenced: bool,
+    /// By an operator's wish it leads, and gets new partitions, only where no other broker can. The controller sets
+    /// it, and keeps it over the broker's restarts.
+    #[serde(default)]
+    pub draining: bool,
+    /// This start is about to end: it is drained, and joins no in-sync set. The controller sets it.
+    #[serde(default)]
+    pub stopping: bool,
 }
 
 /// Where Kafka's clients reach a broker.
@@ -45,13 +52,6 @@ pub(crate) struct KafkaPorts {
     pub ports: Vec<u16>,
     /// `kafka.shard.listeners`. False: the broker is one node, under its own id.
     pub per_shard: bool,
-}
-
-/// The levels of the cluster's records and messages that a broker can work with, both included.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct FeatureLevels {
-    pub lowest: u16,
-    pub highest: u16,
 }
 
 impl BrokerRegistration {
@@ -70,9 +70,11 @@ impl BrokerRegistration {
             peer_host: host.to_owned(),
             peer_port: port,
             kafka: None,
-            features: FeatureLevels::FIRST,
+            features: FeatureLevels::default(),
             topic_defaults: Settings::new(),
             fenced: false,
+            draining: false,
+            stopping: false,
         }
     }
 
@@ -109,19 +111,5 @@ impl KafkaPorts {
             false => i64::from(broker.get()),
         };
         first..first + self.ports.len() as i64
-    }
-}
-
-impl FeatureLevels {
-    const FIRST: Self = Self {
-        lowest: 1,
-        highest: 1,
-    };
-    /// Those of this build.
-    pub(crate) const OWN: Self = Self::FIRST;
-
-    /// There is a level that both can work with.
-    pub(crate) fn meet(self, other: Self) -> bool {
-        self.lowest.max(other.lowest) <= self.highest.min(other.highest)
     }
 }

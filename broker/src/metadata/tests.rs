@@ -21,6 +21,7 @@ fn partition(leader_epoch: i32) -> PartitionImage {
         replicas: vec![BrokerId::new(1)].into(),
         in_sync_replicas: vec![BrokerId::new(1)].into(),
         partition_epoch: leader_epoch,
+        ..PartitionImage::on(&[])
     }
 }
 
@@ -88,6 +89,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                         replicas: vec![BrokerId::new(1), BrokerId::new(2)].into(),
                         in_sync_replicas: vec![BrokerId::new(1)].into(),
                         partition_epoch: 4,
+                        ..PartitionImage::on(&[])
                     },
                     PartitionImage {
                         leader: None,
@@ -95,6 +97,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                         replicas: vec![BrokerId::new(2)].into(),
                         in_sync_replicas: vec![].into(),
                         partition_epoch: 1,
+                        ..PartitionImage::on(&[])
                     },
                 ],
             },
@@ -134,6 +137,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                     replicas: vec![BrokerId::new(2), BrokerId::new(1)].into(),
                     in_sync_replicas: vec![BrokerId::new(2)].into(),
                     partition_epoch: 0,
+                    ..PartitionImage::on(&[])
                 }],
             ),
         ),
@@ -464,6 +468,7 @@ fn any_partition() -> impl Strategy<Value = PartitionImage> {
                 replicas,
                 in_sync_replicas,
                 partition_epoch,
+                ..PartitionImage::on(&[])
             },
         )
 }

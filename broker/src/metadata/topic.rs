@@ -1,16 +1,12 @@
-//! Topics and partitions as an image holds them.
+//! A topic as an image holds it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
-use smallvec::SmallVec;
+use corelog_protocol::{PartitionIndex, TopicId};
 
-use super::PartitionChange;
+use super::PartitionImage;
 use crate::config::TopicConfig;
-
-/// Brokers that hold a partition. Up to four lie in the list itself, so a copy of a topic allocates nothing for them.
-pub(crate) type Replicas = SmallVec<[BrokerId; 4]>;
 
 /// One topic.
 #[derive(Clone, PartialEq, Debug)]
@@ -25,19 +21,6 @@ pub(crate) struct TopicImage {
     pub config: Arc<TopicConfig>,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
-}
-
-/// One partition.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PartitionImage {
-    /// `None` while no in-sync replica lives.
-    pub leader: Option<BrokerId>,
-    pub leader_epoch: LeaderEpoch,
-    pub replicas: Replicas,
-    /// The last one stays in it when its broker is fenced: nobody else holds what was acknowledged.
-    pub in_sync_replicas: Replicas,
-    /// Raised by every change of this partition.
-    pub partition_epoch: i32,
 }
 
 impl TopicImage {
@@ -66,40 +49,28 @@ impl TopicImage {
     pub(crate) fn partition_folder(&self, partition: PartitionIndex) -> String {
         format!("{}-{partition}", self.name)
     }
-}
 
-impl PartitionImage {
-    /// A new partition: all replicas are in sync, and the first leads.
-    pub(crate) fn on(replicas: &[BrokerId]) -> Self {
-        Self {
-            leader: replicas.first().copied(),
-            leader_epoch: LeaderEpoch::ZERO,
-            replicas: replicas.into(),
-            in_sync_replicas: replicas.into(),
-            partition_epoch: 0,
-        }
+    /// That of the partition with the fewest replicas.
+    pub(crate) fn replication_factor(&self) -> usize {
+        let partitions = self.partitions.iter();
+        let factors = partitions.map(PartitionImage::replication_factor);
+        factors.min().unwrap_or(0)
     }
 
-    /// A new term of office, also for the leader that it had. `None`: its epochs are used up.
-    pub(super) fn lead(&mut self, leader: Option<BrokerId>) -> Option<()> {
-        self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().checked_add(1)?);
-        self.partition_epoch = self.partition_epoch.checked_add(1)?;
-        self.leader = leader;
-        Some(())
+    /// How many replicas of this partition of it must be in sync for anything to be committed. A leader may ask
+    /// for more, never for fewer: the eligible replicas count on it.
+    pub(crate) fn min_in_sync(&self, partition: &PartitionImage) -> usize {
+        let wanted = usize::from(self.config.min_insync_replicas);
+        wanted.min(partition.replication_factor()).max(1)
     }
 
-    /// `None`: its epochs are used up.
-    pub(super) fn change(&mut self, change: &PartitionChange) -> Option<()> {
-        match change.leader {
-            Some(leader) => self.lead(leader)?,
-            None => self.partition_epoch = self.partition_epoch.checked_add(1)?,
+    /// Where the in-sync set has the minimum, the high watermark moves without the eligible replicas.
+    pub(super) fn drop_overtaken_eligible(&mut self) {
+        for at in 0..self.partitions.len() {
+            let partition = &self.partitions[at];
+            if partition.in_sync_replicas.len() >= self.min_in_sync(partition) {
+                self.partitions[at].eligible.clear();
+            }
         }
-        if let Some(replicas) = &change.replicas {
-            self.replicas.clone_from(replicas);
-        }
-        if let Some(in_sync) = &change.in_sync_replicas {
-            self.in_sync_replicas.clone_from(in_sync);
-        }
-        Some(())
     }
 }

@@ -83,10 +83,11 @@ fn addition(
         let code = ErrorCode::InvalidReplicaAssignment;
         return Err(TopicError::named(&topic.name, code, message));
     }
-    placement.check(&topic.name, 1, assignment)?;
+    let factor = topic.partitions.last().map_or(1, |it| it.target().count());
+    placement.check(&topic.name, factor as i64, assignment)?;
     Ok(MetadataRecord::PartitionsAdded {
         id: topic.id,
         first: PartitionIndex::new(now),
-        partitions: placement.place(&topic.partitions, added, assignment),
+        partitions: placement.place(&topic.partitions, added, factor, assignment),
     })
 }

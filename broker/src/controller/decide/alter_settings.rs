@@ -7,7 +7,8 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use super::super::command::{AlterSettings, Outcome, TopicError};
 use super::{Decision, Rules};
 use crate::config::{
-    BrokerConfig, ClientMetricsConfig, Contradiction, GroupConfig, SettingError, Settings,
+    BrokerConfig, ClientMetricsConfig, Contradiction, GroupConfig, MIN_IN_SYNC, SettingError,
+    Settings,
 };
 use crate::group::{GroupId, ID_BYTES_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord, SettingsOwner};
@@ -44,6 +45,10 @@ pub(super) fn alter_settings(
                 settings.remove(name);
                 continue;
             };
+            if matches!(owner, SettingsOwner::Broker(_)) && name == MIN_IN_SYNC && image.replicates() {
+                let message = format!("`{name}` is the same on all brokers: set it for all of them, or for a topic");
+                return refuse(ErrorCode::InvalidConfig, message);
+            }
             match kept(owner, name, value) {
                 Ok(value) => settings.insert(name.clone(), value),
                 Err(error) => return refuse(code(owner, &error), error.to_string()),

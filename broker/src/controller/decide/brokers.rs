@@ -3,16 +3,19 @@
 //! Whether a broker lives is for the sessions to say. Each function gives the records of one entry, and none where
 //! the image has what is asked for already.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use corelog_protocol::BrokerId;
+use corelog_protocol::{BrokerId, Durability};
 use serde::{Deserialize, Serialize};
 
-use super::elections::elect;
+use super::availability::{Availability, Brokers};
+use super::elections::settle_those_of;
+use super::revision::{Revision, revise_all};
 use super::unregister::{remedy_for_lost_disk, sole_replicas};
 use crate::config::{ListenAddress, Settings};
 use crate::metadata::{
-    BrokerRegistration, DirectoryId, Incarnation, MetadataImage, MetadataRecord,
+    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun, MetadataImage,
+    MetadataRecord, PartitionImage, RunEnd,
 };
 
 /// Why a broker is not registered.
@@ -24,7 +27,7 @@ pub(crate) enum RegistrationError {
     )]
     IdInUse { id: BrokerId, address: String },
     #[error(
-        "broker {id} had another data folder ({directory}), which holds the only replica of {partitions}: \
+        "broker {id} had another data folder ({directory}), which holds the only complete replica of {partitions}: \
          start it with that folder. {}",
         remedy_for_lost_disk(*.id)
     )]
@@ -43,6 +46,11 @@ pub(crate) enum RegistrationError {
          upgrade by one minor version at a time"
     )]
     VersionsApart { other: BrokerId },
+    #[error(
+        "the cluster is at feature level {level}, which the version of this node does not know: start it with the \
+         version of the other nodes"
+    )]
+    LevelUnknown { level: u16 },
     #[error("the registration names no shard: a broker has at least one")]
     NoShards,
     #[error(
@@ -65,10 +73,11 @@ pub(crate) fn check_order(
 }
 
 /// A broker has started. It is fenced until it has applied this, and what an earlier start led is taken from it.
-/// Its `broker_epoch` and `fenced` are set here.
+/// What the controller sets of a registration is set here.
 pub(crate) fn register(
     image: &MetadataImage,
     broker: BrokerRegistration,
+    last_run: Option<LastRun>,
 ) -> Result<Vec<MetadataRecord>, RegistrationError> {
     let before = image.brokers.get(&broker.id);
     if before
@@ -78,7 +87,14 @@ pub(crate) fn register(
     }
     check_directory(image, broker.id, broker.directory)?;
     check_fit(image, &broker)?;
-    let records = elect(image, |it| it != broker.id && image.is_live(it));
+    check_level(image, broker.features)?;
+    let brokers = Brokers::of(image).with(broker.id, Availability::Fenced);
+    let losses = Losses::of(image, &broker, last_run);
+    let is_held = |it: &PartitionImage| it.replicas.contains(&broker.id);
+    let records = revise_all(image, is_held, |revision| {
+        losses.take_from(revision);
+        revision.settle(&brokers);
+    });
     Ok(with_registration(image, records, broker, true))
 }
 
@@ -94,29 +110,87 @@ pub(crate) fn register_alone(
         id: other.id,
         fenced: true,
     });
+    let losses = Losses::of(image, &broker, None);
+    let is_drained = image.brokers.get(&id).is_some_and(|it| it.draining);
+    let alone = Brokers::none().with(id, Availability::of_live(is_drained, false));
     let mut records = with_registration(image, fenced.collect(), broker, false);
-    records.extend(elect(image, |it| it == id));
+    let is_open = |it: &PartitionImage| it.leader != Some(id) || it.replicas.len() > 1;
+    records.extend(revise_all(image, is_open, |revision| {
+        losses.take_from(revision);
+        revision.settle(&alone);
+    }));
     records
+}
+
+/// What a start cannot be trusted to hold any more of what the registered one held.
+struct Losses {
+    broker: BrokerId,
+    /// `None`: it has another data folder.
+    end: Option<RunEnd>,
+    /// Of its topics that do not set it.
+    durability: Durability,
+}
+
+impl Losses {
+    fn of(image: &MetadataImage, broker: &BrokerRegistration, last_run: Option<LastRun>) -> Self {
+        let before = image.brokers.get(&broker.id);
+        let is_same_folder = before
+            .is_none_or(|it| [DirectoryId::UNKNOWN, broker.directory].contains(&it.directory));
+        // A report on another start says nothing of how the registered one ended.
+        let last_run =
+            last_run.filter(|run| before.is_some_and(|it| it.incarnation == run.incarnation));
+        Self {
+            broker: broker.id,
+            end: is_same_folder.then(|| last_run.map_or(RunEnd::PowerLost, |run| run.end)),
+            durability: image.defaults_with(broker.id, &BTreeMap::new()).durability,
+        }
+    }
+
+    fn take_from(&self, revision: &mut Revision<'_>) {
+        let topic = revision.topic;
+        let durability = match topic.configs.contains_key("durability") {
+            true => topic.config.durability,
+            false => self.durability,
+        };
+        match self.end {
+            None => revision.disown(self.broker),
+            Some(end) if !end.keeps(durability) => revision.doubt(self.broker),
+            Some(_) => {}
+        }
+    }
 }
 
 /// A broker has applied its registration, or is heard again: it leads what waited for it, in new epochs.
 pub(crate) fn unfence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
-    if !image.brokers.get(&id).is_some_and(|broker| broker.fenced) {
+    let Some(broker) = image.brokers.get(&id).filter(|broker| broker.fenced) else {
         return Vec::new();
-    }
+    };
+    let availability = Availability::of_live(broker.draining, broker.stopping);
     let mut records = vec![MetadataRecord::BrokerChanged { id, fenced: false }];
-    records.extend(elect(image, |it| it == id || image.is_live(it)));
+    records.extend(settle_those_of(image, id, availability));
     records
 }
 
-/// A broker is silent, or stops: it leads nothing any more.
+/// A broker is silent, or stops: it leads nothing any more, and leaves the in-sync sets.
 pub(crate) fn fence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
     if !image.is_live(id) {
         return Vec::new();
     }
-    let mut records = elect(image, |it| it != id && image.is_live(it));
+    let mut records = settle_those_of(image, id, Availability::Fenced);
     records.push(MetadataRecord::BrokerChanged { id, fenced: true });
     records
+}
+
+/// Whether a node of these levels can read what the cluster writes.
+pub(crate) fn check_level(
+    image: &MetadataImage,
+    features: FeatureLevels,
+) -> Result<(), RegistrationError> {
+    let level = image.feature_level;
+    match features.contain(level) {
+        true => Ok(()),
+        false => Err(RegistrationError::LevelUnknown { level }),
+    }
 }
 
 /// Whether this data folder may be that broker's. An empty disk must not pass for the replicas that another one
@@ -182,6 +256,8 @@ fn with_registration(
     records.push(MetadataRecord::BrokerRegistered(BrokerRegistration {
         broker_epoch,
         fenced,
+        draining: image.brokers.get(&broker.id).is_some_and(|it| it.draining),
+        stopping: false,
         ..broker
     }));
     records

@@ -1,49 +1,150 @@
-//! Who leads when brokers come and go: the first live replica of the in-sync set, in the order of assignment.
+//! Who leads. Every decision about a partition ends in [`Revision::settle`], which draws what follows from it.
+//!
+//! A live leader stays until it hands over. Without one, the first of these that there is leads:
+//!
+//! 1. a live replica of the in-sync set, and else a live eligible one (KIP-966). Nothing committed is lost;
+//! 2. the last known leader, if all of both have turned out to have lost records;
+//! 3. with `unclean.leader.election.enable`, any live replica.
+//!
+//! Among equals, a broker that is not drained comes first, and then the order of the assignment. After 2 and 3 the
+//! partition is *recovering*, which alone lets followers give up committed records.
 
-use corelog_protocol::{BrokerId, PartitionIndex};
+use corelog_protocol::{BrokerId, LeaderEpoch};
 
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, PartitionImage, Replicas};
+use super::availability::{Availability, Brokers};
+use super::revision::{Revision, revise_all};
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
-/// What changes of the partitions when these brokers are live and no others. A live leader stays.
-pub(super) fn elect(
+/// What changes of a broker's partitions when it becomes so available.
+pub(super) fn settle_those_of(
     image: &MetadataImage,
-    is_live: impl Fn(BrokerId) -> bool,
+    broker: BrokerId,
+    availability: Availability,
 ) -> Vec<MetadataRecord> {
-    let of_topics = image.topics_by_id().filter_map(|topic| {
-        let partitions = topic.indexed_partitions();
-        let changes =
-            partitions.filter_map(|(index, partition)| settle(index, partition, &is_live));
-        let changes: Vec<_> = changes.collect();
-        (!changes.is_empty()).then_some(MetadataRecord::PartitionsChanged {
-            id: topic.id,
-            changes,
-        })
-    });
-    of_topics.collect()
+    let brokers = Brokers::of(image).with(broker, availability);
+    let is_held = |it: &PartitionImage| it.replicas.contains(&broker);
+    revise_all(image, is_held, |it| it.settle(&brokers))
 }
 
-fn settle(
-    index: PartitionIndex,
-    partition: &PartitionImage,
-    is_live: &impl Fn(BrokerId) -> bool,
-) -> Option<PartitionChange> {
-    let in_sync = partition.in_sync_replicas.iter().copied();
-    let live: Replicas = in_sync.filter(|broker| is_live(*broker)).collect();
-    let leader = partition.leader.filter(|leader| is_live(*leader));
-    let leader = leader.or_else(|| {
-        partition
-            .replicas
-            .iter()
-            .copied()
-            .find(|it| live.contains(it))
-    });
-    // The last of the set stay in it: only they hold all that was acknowledged.
-    let shrinks = !live.is_empty() && live != partition.in_sync_replicas;
-    let moves = leader != partition.leader;
-    (moves || shrinks).then(|| PartitionChange {
-        partition: index,
-        leader: moves.then_some(leader),
-        replicas: None,
-        in_sync_replicas: shrinks.then_some(live),
-    })
+/// What follows from other settings: an unclean election may be allowed now, or a reassignment may end.
+pub(super) fn settle_all(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let brokers = Brokers::of(image);
+    revise_all(image, |it| it.replicas.len() > 1, |it| it.settle(&brokers))
+}
+
+impl Revision<'_> {
+    pub(super) fn settle(&mut self, brokers: &Brokers) {
+        if self.replicas.len() > 1 {
+            self.leave(|it| !brokers.is_live(it));
+            if !self
+                .leader
+                .is_some_and(|it| self.in_sync_replicas.contains(&it))
+            {
+                self.elect(brokers);
+            }
+            self.end_reassignment();
+        }
+        if let [only] = self.replicas[..] {
+            return self.settle_alone(only, brokers);
+        }
+        self.let_stopping_go(brokers);
+        self.successor = self.wanted_successor(brokers);
+        if self.in_sync_replicas.len() >= self.minimum() {
+            self.eligible.clear();
+        }
+        if self.in_sync_replicas.len() == self.replicas.len() {
+            self.recovering_since = None;
+        }
+    }
+
+    /// A partition's only replica holds all there is, whatever it has lost.
+    fn settle_alone(&mut self, only: BrokerId, brokers: &Brokers) {
+        let leader = brokers.is_live(only).then_some(only);
+        if self.leader != leader {
+            self.lead(leader);
+        }
+        **self = PartitionImage {
+            leader,
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            is_handed_over: self.is_handed_over,
+            ..PartitionImage::on(&[only])
+        };
+    }
+
+    fn elect(&mut self, brokers: &Brokers) {
+        let among = |set: &[BrokerId]| {
+            brokers.best(self.replicas.iter().copied().filter(|it| set.contains(it)))
+        };
+        if let Some(leader) = among(&self.in_sync_replicas).or_else(|| among(&self.eligible)) {
+            self.join(leader);
+            return self.lead(Some(leader));
+        }
+        if let Some(before) = self.leader {
+            self.lead(None);
+            self.last_known_leader = Some(before);
+        }
+        let last_known = self.last_known_leader.filter(|it| brokers.is_live(*it));
+        let unclean = match self.topic.config.unclean_leader_election_enable {
+            true => self.best_unclean(brokers),
+            false => last_known.filter(|_| self.eligible.is_empty()),
+        };
+        if let Some(leader) = unclean {
+            self.lead_uncleanly(leader);
+        }
+    }
+
+    /// The controller does not know how far replicas reach. One that is being added has only begun to copy.
+    pub(super) fn best_unclean(&self, brokers: &Brokers) -> Option<BrokerId> {
+        let live = self.replicas.iter().copied();
+        let live = live.filter(|it| brokers.is_live(*it));
+        live.min_by_key(|it| {
+            let is_other = self.last_known_leader != Some(*it);
+            (is_other, self.adding.contains(it), brokers.get(*it))
+        })
+    }
+
+    /// A new leader epoch, also for the leader that it has.
+    pub(super) fn lead(&mut self, leader: Option<BrokerId>) {
+        self.leader = leader;
+        self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().saturating_add(1));
+        self.is_handed_over = false;
+        if leader.is_some() {
+            self.last_known_leader = None;
+        }
+    }
+
+    /// What this replica lacks is lost, so nobody else holds "all" any more.
+    pub(super) fn lead_uncleanly(&mut self, leader: BrokerId) {
+        self.lead(Some(leader));
+        self.in_sync_replicas = [leader][..].into();
+        self.eligible.clear();
+        self.recovering_since = Some(self.leader_epoch);
+    }
+
+    /// A leader that is reassigned away or drained must go. One that is only not the preferred leader goes if it
+    /// was asked to, and that wish stands for as long as it can be met.
+    fn wanted_successor(&self, brokers: &Brokers) -> Option<BrokerId> {
+        let leader = self.leader?;
+        let others = self.replicas.iter().copied();
+        let others = others.filter(|it| *it != leader && self.in_sync_replicas.contains(it));
+        if self.removing.contains(&leader) && self.has_reached_target() {
+            let heir = brokers.best(others.filter(|it| !self.removing.contains(it)));
+            return heir.filter(|it| brokers.get(*it) < Availability::Stopping);
+        }
+        let relief = brokers.best(others);
+        let relief = relief.filter(|it| brokers.get(*it) < brokers.get(leader));
+        relief.or(self
+            .successor
+            .filter(|it| self.preferred(brokers) == Some(*it)))
+    }
+
+    /// The first replica, if it does not lead and could.
+    pub(super) fn preferred(&self, brokers: &Brokers) -> Option<BrokerId> {
+        self.replicas.first().copied().filter(|first| {
+            self.leader != Some(*first)
+                && self.in_sync_replicas.contains(first)
+                && brokers.get(*first) == Availability::Serving
+        })
+    }
 }

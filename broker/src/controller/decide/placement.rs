@@ -1,51 +1,92 @@
-//! Which broker gets a new partition.
+//! Which brokers get the replicas of a new partition, and which takes one that must move.
 //!
-//! A topic's partitions spread evenly over the live brokers. Where they cannot be quite even, the racks that hold
-//! fewest of the topic come first, and then the brokers that hold fewest of all topics.
+//! A topic's leaders spread evenly over the brokers that serve. Where they cannot be quite even, the racks that lead
+//! fewest of the topic come first, and then the brokers that lead fewest of all topics. The followers go to other
+//! racks first, and then to who holds fewest of the topic. The second replica, which leads when the first fails,
+//! varies, so that a failed broker's load spreads too.
 //!
-//! A broker's partitions follow each other. They go round its shards by their index ([`shard_of`]): dealt in turn
-//! to three brokers of three shards, all that a broker got would lie on one shard.
+//! The partitions that a broker leads follow each other. They go round its shards by their index ([`shard_of`]):
+//! dealt in turn to three brokers of three shards, all that a broker got would lie on one shard.
 //!
 //! [`shard_of`]: crate::metadata::shard_of
 
 use std::collections::BTreeMap;
 
-use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
+use super::availability::Availability;
+use super::brokers_in_words;
+use super::features::check_replication;
 use crate::controller::command::TopicError;
-use crate::metadata::{BrokerRegistration, MetadataImage, PartitionImage};
+use crate::metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
 
-/// Places the partitions of one command, and counts them as it goes.
+/// Places the replicas of one command, and counts them as it goes.
 pub(super) struct Placement<'a> {
     image: &'a MetadataImage,
-    /// Each live broker, and the replicas that it holds of all topics.
-    brokers: Vec<(&'a BrokerRegistration, usize)>,
+    /// All that are registered, in the order of their ids.
+    brokers: Vec<Candidate<'a>>,
+    /// The existing topic that `of_topic` is about.
+    topic: Option<TopicId>,
+    /// For a leader and a follower, by their places in `brokers`: in how many new partitions of the topic that is
+    /// the second replica.
+    seconds: BTreeMap<(usize, usize), usize>,
+}
+
+struct Candidate<'a> {
+    broker: &'a BrokerRegistration,
+    availability: Availability,
+    of_topic: Load,
+    of_all: Load,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Load {
+    /// As the preferred leader.
+    leaders: usize,
+    replicas: usize,
+}
+
+impl Load {
+    fn add(&mut self, leads: bool) {
+        self.leaders += usize::from(leads);
+        self.replicas += 1;
+    }
 }
 
 impl<'a> Placement<'a> {
     pub(super) fn new(image: &'a MetadataImage) -> Self {
-        let brokers = image.live_brokers().map(|broker| (broker, 0)).collect();
-        let mut placement = Self { image, brokers };
+        let brokers = image.brokers.values().map(|broker| Candidate {
+            broker,
+            availability: Availability::of(broker),
+            of_topic: Load::default(),
+            of_all: Load::default(),
+        });
+        let mut placement = Self {
+            image,
+            brokers: brokers.collect(),
+            topic: None,
+            seconds: BTreeMap::new(),
+        };
         // A broker alone gets everything, whatever it holds.
         if placement.brokers.len() > 1 {
             for topic in image.topics_by_id() {
-                placement.count(&topic.partitions);
+                placement.count(&topic.partitions, |it| &mut it.of_all);
             }
         }
         placement
     }
 
-    /// Refuses what [`Placement::place`] cannot do.
+    /// Refuses what [`Placement::place`] cannot do. An assignment must have `replication_factor` throughout.
     pub(super) fn check(
         &self,
         topic: &str,
-        replication_factor: i16,
+        replication_factor: i64,
         assignment: Option<&[Vec<BrokerId>]>,
     ) -> Result<(), TopicError> {
         let (code, checked) = match assignment {
             Some(assignment) => (
                 ErrorCode::InvalidReplicaAssignment,
-                assignment.iter().try_for_each(|it| self.check_replicas(it)),
+                (assignment.iter()).try_for_each(|it| self.check_assigned(it, replication_factor)),
             ),
             None => (
                 ErrorCode::InvalidReplicationFactor,
@@ -55,97 +96,243 @@ impl<'a> Placement<'a> {
         checked.map_err(|message| TopicError::named(topic, code, message))
     }
 
-    fn check_factor(&self, wanted: i16) -> Result<(), String> {
+    fn check_factor(&self, wanted: i64) -> Result<(), String> {
+        let brokers = self.brokers.len() as i64;
         match wanted {
             ..1 => Err(format!(
                 "the replication factor must be at least 1, not {wanted}"
             )),
-            1 if self.brokers.is_empty() => {
+            _ if self.image.live_brokers().next().is_none() => {
                 Err("no broker is live that could hold a partition: start one".to_owned())
             }
             1 => Ok(()),
-            2.. => Err(format!(
-                "replication factor {wanted} is too high: partitions have one replica so far; ask for 1"
+            _ if wanted > brokers => Err(format!(
+                "replication factor {wanted} is too high: each replica needs a broker of its own, and the cluster \
+                 has {brokers}; add brokers, or ask for {brokers}"
             )),
+            _ => check_replication(self.image, &format!("replication factor {wanted}")),
         }
     }
 
-    fn check_replicas(&self, replicas: &[BrokerId]) -> Result<(), String> {
-        let live = || {
-            let ids = self.brokers.iter().map(|(it, _)| it.id.to_string());
-            ids.collect::<Vec<_>>().join(", ")
-        };
-        match *replicas {
-            [broker] if self.image.is_live(broker) => Ok(()),
-            [broker] => Err(format!(
-                "a partition is assigned to broker {broker}, which is not live: choose among {}",
-                live()
-            )),
-            _ => Err(format!(
-                "a partition is assigned to {} brokers: partitions have one replica so far",
+    fn check_assigned(&self, replicas: &[BrokerId], factor: i64) -> Result<(), String> {
+        check_replicas(self.image, replicas)?;
+        if replicas.len() as i64 != factor {
+            return Err(format!(
+                "a partition is assigned {} replicas, and another of its topic has {factor}: give all the same number",
                 replicas.len()
-            )),
+            ));
+        }
+        if !replicas.iter().any(|it| self.image.is_live(*it)) {
+            return Err(format!(
+                "a partition is assigned only to what is not live, {}: choose among {}",
+                brokers_in_words(replicas.iter().copied()),
+                brokers_in_words(self.image.live_brokers().map(|it| it.id)),
+            ));
+        }
+        match replicas.len() {
+            1 => Ok(()),
+            _ => check_replication(self.image, "a partition on several brokers"),
         }
     }
 
-    /// `added` partitions for a topic that has `held`: where they are assigned, or else where they fit best.
+    /// `added` partitions for a topic that has `held`: where they are assigned, or else where they fit best. The
+    /// live replicas of each are in sync.
     pub(super) fn place(
         &mut self,
         held: &[PartitionImage],
         added: usize,
+        replication_factor: usize,
         assignment: Option<&[Vec<BrokerId>]>,
     ) -> Vec<PartitionImage> {
-        let placed: Vec<_> = match assignment {
-            Some(assignment) => assignment.iter().map(|it| PartitionImage::on(it)).collect(),
-            None => {
-                let brokers = self.choose(held, added).into_iter();
-                brokers.map(|it| PartitionImage::on(&[it])).collect()
-            }
+        self.begin_topic(None, held);
+        let Some(assignment) = assignment else {
+            let chosen = self.choose(added, replication_factor);
+            return chosen.iter().map(|it| self.partition_on(it)).collect();
         };
-        self.count(&placed);
+        let placed: Vec<_> = assignment.iter().map(|it| self.partition_on(it)).collect();
+        self.count(&placed, |it| &mut it.of_all);
         placed
     }
 
-    /// A broker for each of `added` partitions.
-    fn choose(&self, held: &[PartitionImage], added: usize) -> Vec<BrokerId> {
-        let mut of_topic = vec![0usize; self.brokers.len()];
-        let mut of_racks = BTreeMap::<Option<&str>, usize>::new();
-        let rack = |at: usize| self.brokers[at].0.rack.as_deref();
-        let replicas = held.iter().flat_map(|partition| &partition.replicas);
-        for at in replicas.filter_map(|broker| self.position(*broker)) {
-            of_topic[at] += 1;
-            *of_racks.entry(rack(at)).or_default() += 1;
-        }
-        // Who gets how many, in the order in which they got their first.
-        let mut runs: Vec<(usize, usize)> = Vec::new();
-        for _ in 0..added {
-            let burden = |at: &usize| {
-                let of_rack = of_racks.get(&rack(*at)).copied().unwrap_or(0);
-                (of_topic[*at], of_rack, self.brokers[*at].1)
-            };
-            let at = (0..self.brokers.len()).min_by_key(burden);
-            let at = at.expect("it was checked that a broker is live");
-            of_topic[at] += 1;
-            *of_racks.entry(rack(at)).or_default() += 1;
-            match runs.iter_mut().find(|(broker, _)| *broker == at) {
-                Some((_, length)) => *length += 1,
-                None => runs.push((at, 1)),
-            }
-        }
-        let run = |(at, length): (usize, usize)| std::iter::repeat_n(self.brokers[at].0.id, length);
-        runs.into_iter().flat_map(run).collect()
+    /// A broker that serves, for one more replica of a partition of `topic` that stays on `beside`.
+    pub(super) fn another(
+        &mut self,
+        topic: &TopicImage,
+        beside: &[BrokerId],
+        except: &[BrokerId],
+    ) -> Option<BrokerId> {
+        self.turn_to(topic);
+        let beside: Vec<_> = beside.iter().filter_map(|it| self.position(*it)).collect();
+        let at = self.next_follower(&beside, |it| {
+            it.availability == Availability::Serving && !except.contains(&it.broker.id)
+        })?;
+        Some(self.take(at, false))
     }
 
-    fn count(&mut self, partitions: &[PartitionImage]) {
-        for broker in partitions.iter().flat_map(|partition| &partition.replicas) {
-            if let Some(at) = self.position(*broker) {
-                self.brokers[at].1 += 1;
+    /// For a partition of `topic` that begins anew with one replica. A broker must be live.
+    pub(super) fn new_home(&mut self, topic: &TopicImage) -> BrokerId {
+        self.turn_to(topic);
+        let at = self.next_leader();
+        self.take(at, true)
+    }
+
+    fn partition_on(&self, replicas: &[BrokerId]) -> PartitionImage {
+        let availability =
+            |it: &BrokerId| self.position(*it).map(|at| self.brokers[at].availability);
+        let live = replicas
+            .iter()
+            .copied()
+            .filter(|it| self.image.is_live(*it));
+        PartitionImage {
+            leader: live.clone().min_by_key(availability),
+            in_sync_replicas: live.collect(),
+            ..PartitionImage::on(replicas)
+        }
+    }
+
+    /// The replicas of each of `added` partitions.
+    fn choose(&mut self, added: usize, factor: usize) -> Vec<Replicas> {
+        let mut partitions = Vec::with_capacity(added);
+        // The leaders in the order in which they got their first.
+        let mut runs = Vec::new();
+        for _ in 0..added {
+            let at = self.next_leader();
+            self.take(at, true);
+            partitions.push(vec![at]);
+            if !runs.contains(&at) {
+                runs.push(at);
+            }
+        }
+        for replicas in partitions.iter_mut().filter(|_| factor > 1) {
+            while replicas.len() < factor {
+                let at = self.next_follower(replicas, |_| true);
+                let at = at.expect("it was checked that there are enough brokers");
+                self.take(at, false);
+                replicas.push(at);
+            }
+            let leader = replicas[0];
+            replicas[1..]
+                .sort_by_key(|at| (self.brokers[*at].availability, self.as_second(leader, *at)));
+            *self.seconds.entry((leader, replicas[1])).or_default() += 1;
+        }
+        partitions.sort_by_key(|replicas| runs.iter().position(|at| *at == replicas[0]));
+        let ids = |replicas: Vec<usize>| {
+            replicas
+                .iter()
+                .map(|at| self.brokers[*at].broker.id)
+                .collect()
+        };
+        partitions.into_iter().map(ids).collect()
+    }
+
+    fn next_leader(&self) -> usize {
+        let mut of_racks = BTreeMap::<_, usize>::new();
+        for it in &self.brokers {
+            *of_racks.entry(&it.broker.rack).or_default() += it.of_topic.leaders;
+        }
+        let best = self.brokers.iter().enumerate().min_by_key(|(_, it)| {
+            let of_rack = of_racks[&it.broker.rack];
+            (
+                it.availability,
+                it.of_topic.leaders,
+                of_rack,
+                it.of_all.leaders,
+            )
+        });
+        best.expect("it was checked that a broker is live").0
+    }
+
+    /// One that is drained or fenced only where the others are too few: else no topic could be made during a
+    /// rolling restart of as many brokers as it has replicas.
+    fn next_follower(
+        &self,
+        beside: &[usize],
+        may: impl Fn(&Candidate<'_>) -> bool,
+    ) -> Option<usize> {
+        let (count, first) = (self.brokers.len(), beside.first().copied().unwrap_or(0));
+        let round = (0..count).map(|step| (first + step) % count);
+        let free = round.filter(|at| !beside.contains(at) && may(&self.brokers[*at]));
+        free.min_by_key(|at| {
+            let it = &self.brokers[*at];
+            let in_its_rack = |other: &&usize| self.brokers[**other].broker.rack == it.broker.rack;
+            (
+                it.availability,
+                beside.iter().filter(in_its_rack).count(),
+                it.of_topic.replicas,
+                self.as_second(first, *at),
+                it.of_all.replicas,
+            )
+        })
+    }
+
+    fn as_second(&self, leader: usize, follower: usize) -> usize {
+        self.seconds.get(&(leader, follower)).copied().unwrap_or(0)
+    }
+
+    fn take(&mut self, at: usize, leads: bool) -> BrokerId {
+        let candidate = &mut self.brokers[at];
+        candidate.of_topic.add(leads);
+        candidate.of_all.add(leads);
+        candidate.broker.id
+    }
+
+    fn turn_to(&mut self, topic: &TopicImage) {
+        if self.topic != Some(topic.id) {
+            self.begin_topic(Some(topic.id), &topic.partitions);
+        }
+    }
+
+    fn begin_topic(&mut self, id: Option<TopicId>, held: &[PartitionImage]) {
+        self.topic = id;
+        self.seconds.clear();
+        for candidate in &mut self.brokers {
+            candidate.of_topic = Load::default();
+        }
+        self.count(held, |it| &mut it.of_topic);
+    }
+
+    fn count(
+        &mut self,
+        partitions: &[PartitionImage],
+        load: impl for<'c> Fn(&'c mut Candidate<'a>) -> &'c mut Load,
+    ) {
+        for (place, broker) in partitions.iter().flat_map(|it| it.target().enumerate()) {
+            if let Some(at) = self.position(broker) {
+                load(&mut self.brokers[at]).add(place == 0);
             }
         }
     }
 
     fn position(&self, broker: BrokerId) -> Option<usize> {
-        let found = self.brokers.binary_search_by_key(&broker, |(it, _)| it.id);
+        let found = self
+            .brokers
+            .binary_search_by_key(&broker, |it| it.broker.id);
         found.ok()
     }
+}
+
+/// Refuses what no partition can have as its replicas.
+pub(super) fn check_replicas(image: &MetadataImage, replicas: &[BrokerId]) -> Result<(), String> {
+    let registered = || brokers_in_words(image.brokers.keys().copied());
+    if replicas.is_empty() {
+        return Err(format!(
+            "a partition is assigned to no broker: choose among {}",
+            registered()
+        ));
+    }
+    // However long the list, one of these ends it within the number of brokers.
+    for (at, broker) in replicas.iter().enumerate() {
+        if !image.brokers.contains_key(broker) {
+            return Err(format!(
+                "a partition is assigned to broker {broker}, which is not registered: choose among {}",
+                registered()
+            ));
+        }
+        if replicas[..at].contains(broker) {
+            return Err(format!(
+                "a partition is assigned to broker {broker} twice: each replica needs a broker of its own"
+            ));
+        }
+    }
+    Ok(())
 }

@@ -3,14 +3,18 @@
 mod brokers;
 mod placement;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
-use super::super::command::{AlterSettings, ConfigChange, MorePartitions};
+use super::super::command::{
+    AlterSettings, AlterTopic, ConfigChange, CreatedTopic, MorePartitions, NewTopic,
+};
+use super::topic_configs::check_internal;
 use super::*;
-use crate::config::{ByteSize, ValueSource};
+use crate::config::{ByteSize, TopicConfig, ValueSource};
 use crate::metadata::{BrokerDefaults, BrokerRegistration, PartitionImage, SettingsOwner};
 
 fn rules() -> Rules {
@@ -41,7 +45,7 @@ fn run(image: &MetadataImage, command: &Command) -> (MetadataImage, Outcome) {
         drawn += 1;
         TopicId::from_bytes([drawn; 16])
     };
-    let decision = decide(&rules(), image, command, &mut new_id);
+    let decision = decide(&rules(), image, &[], command, &mut new_id);
     let next = image.apply(&decision.records).unwrap();
     (next, decision.outcome)
 }
@@ -205,7 +209,7 @@ fn the_cluster_holds_a_bounded_number_of_partitions() {
 }
 
 #[test]
-fn a_partition_has_one_replica() {
+fn a_replication_factor_needs_the_brokers_and_the_feature_level() {
     let replicated = |factor| NewTopic {
         replication_factor: Some(factor),
         ..topic("orders")
@@ -215,8 +219,15 @@ fn a_partition_has_one_replica() {
         refusal(&outcomes[0]),
         (
             ErrorCode::InvalidReplicationFactor,
-            "replication factor 3 is too high: partitions have one replica so far; ask for 1"
+            "replication factor 3 needs feature level 2, and the cluster is at 1: when all nodes run this version, \
+             `corelog cluster upgrade --finalize` raises it"
         )
+    );
+    let (_, outcomes) = create(&image_of_brokers(&[1, 2]), &[replicated(3)]);
+    assert!(
+        refusal(&outcomes[0])
+            .1
+            .ends_with("add brokers, or ask for 2")
     );
     let (_, outcomes) = create(&image_of_brokers(&[7]), &[replicated(0)]);
     assert_eq!(refusal(&outcomes[0]).0, ErrorCode::InvalidReplicationFactor);

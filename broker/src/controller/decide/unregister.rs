@@ -2,44 +2,28 @@
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::Decision;
+use super::availability::Brokers;
+use super::drain::target_without;
 use super::placement::Placement;
+use super::revision::{Revision, revise_all};
+use super::{Decision, PartitionsInWords};
 use crate::controller::command::{Outcome, TopicError};
-use crate::metadata::{
-    MetadataImage, MetadataRecord, PartitionChange, PartitionImage, Replicas, TopicImage,
-};
-
-/// Topics that a refusal names; the others it counts.
-const TOPICS_NAMED_MAX: usize = 5;
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 
 pub(super) fn unregister(
     image: &MetadataImage,
     id: BrokerId,
     abandon_partitions: bool,
 ) -> Decision {
-    if let Err((code, message)) = check(image, id, abandon_partitions) {
-        return Decision {
+    match decide(image, id, abandon_partitions) {
+        Ok((records, abandoned)) => Decision {
+            records,
+            outcome: Outcome::UnregisterBroker(Ok(abandoned)),
+        },
+        Err((code, message)) => Decision {
             records: Vec::new(),
             outcome: refuse(id, code, message),
-        };
-    }
-    let mut placement = Placement::new(image);
-    let mut records = Vec::new();
-    let mut abandoned = 0;
-    for topic in image.topics() {
-        let lost = lost_with(topic, id);
-        abandoned += lost;
-        let homes = placement.place(&topic.partitions, lost, None);
-        let changes = without(topic, id, homes);
-        if !changes.is_empty() {
-            let id = topic.id;
-            records.push(MetadataRecord::PartitionsChanged { id, changes });
-        }
-    }
-    records.push(MetadataRecord::BrokerRemoved { id });
-    Decision {
-        records,
-        outcome: Outcome::UnregisterBroker(Ok(abandoned)),
+        },
     }
 }
 
@@ -57,6 +41,66 @@ fn refuse(id: BrokerId, code: ErrorCode, message: String) -> Outcome {
     Outcome::UnregisterBroker(Err(error))
 }
 
+fn decide(
+    image: &MetadataImage,
+    id: BrokerId,
+    abandon_partitions: bool,
+) -> Result<(Vec<MetadataRecord>, usize), (ErrorCode, String)> {
+    check(image, id, abandon_partitions)?;
+    let (brokers, mut placement) = (Brokers::of(image), Placement::new(image));
+    let (mut abandoned, mut weakened) = (0, PartitionsInWords::default());
+    let is_held = |it: &PartitionImage| it.replicas.contains(&id);
+    let mut records = revise_all(image, is_held, |revision| {
+        let is_lost = revision.is_only_held_by(id);
+        abandoned += usize::from(is_lost);
+        if revision.replicas.len() == 1 {
+            let home = placement.new_home(revision.topic);
+            revision.assign([home][..].into());
+            return revision.settle(&brokers);
+        }
+        revision.disown(id);
+        if is_lost {
+            // It leads as soon as it is live, with whatever it has.
+            let others = revision.replicas.iter().copied().filter(|it| *it != id);
+            revision.last_known_leader =
+                others.min_by_key(|it| (revision.adding.contains(it), brokers.get(*it)));
+        }
+        let target = target_without(revision, id, &mut placement).unwrap_or_else(|| {
+            weakened.add(revision.topic);
+            revision.target().filter(|it| *it != id).collect()
+        });
+        replace(revision, id, target);
+        revision.settle(&brokers);
+    });
+    if let Some(partitions) = weakened.words().filter(|_| !abandon_partitions) {
+        let message = format!(
+            "no other broker that serves could take broker {id}'s replica of {partitions}: add a broker, or start \
+             one with this id on an empty folder. To go on with fewer replicas, `corelog broker remove {id} \
+             --abandon-partitions`"
+        );
+        return Err((ErrorCode::InvalidRequest, message));
+    }
+    records.push(MetadataRecord::BrokerRemoved { id });
+    Ok((records, abandoned))
+}
+
+/// The broker goes at once. Who takes its place does not count as being added, so the minimum stays what it was.
+fn replace(revision: &mut Revision<'_>, id: BrokerId, target: Replicas) {
+    let going = revision.removing.iter().copied();
+    let going: Replicas = going
+        .filter(|it| *it != id && !target.contains(it))
+        .collect();
+    revision.assign(target.iter().chain(&going).copied().collect());
+    revision.removing = going;
+    // With nothing to go back to, or nothing to go on to, the reassignment is over.
+    if revision.replication_factor() == 0 || target.is_empty() {
+        revision.adding.clear();
+    }
+    if target.is_empty() {
+        revision.removing.clear();
+    }
+}
+
 fn check(
     image: &MetadataImage,
     id: BrokerId,
@@ -69,7 +113,7 @@ fn check(
     let refusal = match sole_replicas(image, id) {
         _ if !broker.fenced => running(id),
         Some(partitions) if !abandon_partitions => format!(
-            "broker {id} holds the only replica of {partitions}: start it again. {}",
+            "broker {id} holds the only complete replica of {partitions}: start it again. {}",
             remedy_for_lost_disk(id)
         ),
         Some(partitions) if image.live_brokers().next().is_none() => {
@@ -80,63 +124,22 @@ fn check(
     Err((ErrorCode::InvalidRequest, refusal))
 }
 
-/// The topic's partitions without this broker. Those that nobody else holds go to `homes`, one each.
-fn without(topic: &TopicImage, id: BrokerId, homes: Vec<PartitionImage>) -> Vec<PartitionChange> {
-    let others = |brokers: &Replicas| brokers.iter().copied().filter(|it| *it != id).collect();
-    let mut homes = homes.into_iter();
-    let partitions = topic.indexed_partitions();
-    let held = partitions.filter(|(_, partition)| partition.replicas.contains(&id));
-    let changes = held.map(|(index, partition)| {
-        let home = is_only_on(partition, id).then(|| homes.next()).flatten();
-        let (leader, replicas, in_sync) = match home {
-            Some(home) => (Some(home.leader), home.replicas, home.in_sync_replicas),
-            None => (
-                None,
-                others(&partition.replicas),
-                others(&partition.in_sync_replicas),
-            ),
-        };
-        PartitionChange {
-            partition: index,
-            leader,
-            replicas: Some(replicas),
-            in_sync_replicas: Some(in_sync),
-        }
-    });
-    changes.collect()
-}
-
-/// No other broker holds all that was acknowledged.
-fn is_only_on(partition: &PartitionImage, id: BrokerId) -> bool {
-    *partition.in_sync_replicas == [id]
-}
-
-fn lost_with(topic: &TopicImage, id: BrokerId) -> usize {
-    let partitions = topic.partitions.iter();
-    partitions.filter(|it| is_only_on(it, id)).count()
-}
-
-/// The partitions that only this broker holds, in words; `None` if there are none.
+/// The partitions of which no other broker holds all that was acknowledged, in words; `None` if there are none.
 pub(super) fn sole_replicas(image: &MetadataImage, id: BrokerId) -> Option<String> {
-    let topics = image.topics().map(|topic| (topic, lost_with(topic, id)));
-    let topics: Vec<_> = topics.filter(|(_, lost)| *lost > 0).collect();
-    let named = topics.iter().take(TOPICS_NAMED_MAX);
-    let mut names: Vec<_> = named
-        .map(|(topic, _)| format!("`{}`", topic.name))
-        .collect();
-    if topics.len() > TOPICS_NAMED_MAX {
-        names.push(format!("{} more topics", topics.len() - TOPICS_NAMED_MAX));
+    let mut sole = PartitionsInWords::default();
+    for topic in image.topics() {
+        for (index, partition) in topic.indexed_partitions() {
+            if Revision::new(topic, index, partition).is_only_held_by(id) {
+                sole.add(topic);
+            }
+        }
     }
-    match topics.iter().map(|(_, lost)| lost).sum::<usize>() {
-        0 => None,
-        1 => Some(format!("a partition of {}", names[0])),
-        lost => Some(format!("{lost} partitions of {}", names.join(", "))),
-    }
+    sole.words()
 }
 
 pub(super) fn remedy_for_lost_disk(id: BrokerId) -> String {
     format!(
-        "If its disk is lost for good, `corelog broker remove {id} --abandon-partitions` lets them begin anew, \
-         empty, on the other brokers"
+        "If its disk is lost for good, `corelog broker remove {id} --abandon-partitions` lets them go on with what \
+         another replica has, or else begin anew, empty, on the other brokers"
     )
 }

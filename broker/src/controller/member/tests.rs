@@ -81,6 +81,7 @@ fn the_late_registration_of_a_start_that_has_died_leaves_the_next_start_register
         let id = controller.own.config.broker_id;
         let registered = || controller.image().brokers[&id].incarnation;
         let start = || Register {
+            last_run: None,
             node: controller.quorum.node(),
             registration: BrokerRegistration {
                 incarnation: Incarnation::draw(),

@@ -34,6 +34,7 @@ fn beat(broker: BrokerId) -> Heartbeat {
         incarnation: Incarnation::new(7),
         address: ListenAddress::new("h", 1),
         version: String::new(),
+        features: crate::metadata::FeatureLevels::OWN,
         applied: REGISTERED_AT,
         deletions_finished: None,
         trouble: None,

@@ -10,7 +10,7 @@ use super::snapshot::{Identity, LogStart, Snapshot};
 use super::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber, State, Vote};
 use crate::config::ByteSize;
 use crate::data_dir::cluster_id;
-use crate::metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
+use crate::metadata::{BrokerDefaults, DirectoryId, FIRST_LEVEL, MetadataImage, MetadataRecord};
 use crate::runtime::Storage;
 
 /// What a new cluster's first snapshot stands for. No log holds it, so all who join are sent a snapshot.
@@ -62,15 +62,21 @@ impl EmptyStore {
         former.map_or(self.this.directory, |it| it.identity.copy)
     }
 
-    /// Begins a new cluster, which this node leads alone.
-    pub(crate) async fn found(self, cluster_id: &str) -> Result<MetadataStore, MetadataError> {
+    /// Begins a new cluster, which this node leads alone, at a feature level that all its nodes know.
+    pub(crate) async fn found(
+        self,
+        cluster_id: &str,
+        level: u16,
+    ) -> Result<MetadataStore, MetadataError> {
         if let Some(cluster_id) = self.former_cluster().map(str::to_owned) {
             return Err(MetadataError::MustJoin { cluster_id });
         }
         let formed = MetadataRecord::ClusterFormed {
             cluster_id: cluster_id.to_owned(),
         };
-        let image = MetadataImage::empty(self.defaults.clone()).apply(&[formed])?;
+        let raised = (level > FIRST_LEVEL).then_some(MetadataRecord::FeatureLevelRaised { level });
+        let image = MetadataImage::empty(self.defaults.clone())
+            .apply([&formed].into_iter().chain(&raised))?;
         let identity = Identity::of(self.this, cluster_id);
         let snapshot = begin_alone(identity, FOUNDING, image, LogStart::of_empty(1));
         self.begin(snapshot).await

@@ -62,7 +62,7 @@ async fn open_as(
 async fn open(disk: &SimulatedDisk, interval: ByteSize) -> MetadataStore {
     match open_as(1, disk, interval).await.unwrap() {
         Opened::Store(store) => *store,
-        Opened::Empty(empty) => empty.found(CLUSTER).await.unwrap(),
+        Opened::Empty(empty) => empty.found(CLUSTER, 1).await.unwrap(),
     }
 }
 

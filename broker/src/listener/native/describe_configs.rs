@@ -88,7 +88,7 @@ fn settings(
                     format!("there is no topic `{name}`"),
                 )
             })?;
-            Ok(image.topic_defaults().describe(&topic.configs))
+            Ok(image.describe_topic(topic))
         }
         ConfigResourceKind::Broker => {
             let id = router.broker_id();

@@ -96,8 +96,7 @@ fn describe_partition(
 /// Every setting in force for a topic, and where it comes from.
 pub(super) fn configs(image: &MetadataImage, topic: &TopicImage) -> Vec<ConfigEntry> {
     image
-        .topic_defaults()
-        .describe(&topic.configs)
+        .describe_topic(topic)
         .into_iter()
         .map(config_entry)
         .collect()

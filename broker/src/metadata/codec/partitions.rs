@@ -1,4 +1,5 @@
-//! The bytes of partitions, and of changes to them.
+//! The bytes of partitions, and of changes to them. Version 2 goes on where version 1 ends, and is written only
+//! for what version 1 cannot hold: a cluster at feature level 1 never has that.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex};
 
@@ -7,11 +8,41 @@ use crate::metadata::fields::{Reader, Writer};
 use crate::metadata::{PartitionChange, PartitionImage};
 
 /// Bits that say which fields a change holds.
-const LEADER: u8 = 1;
-const REPLICAS: u8 = 2;
-const IN_SYNC: u8 = 4;
+const LEADER: u16 = 1;
+const REPLICAS: u16 = 1 << 1;
+const IN_SYNC: u16 = 1 << 2;
+const ELIGIBLE: u16 = 1 << 3;
+const ADDING: u16 = 1 << 4;
+const REMOVING: u16 = 1 << 5;
+const LAST_KNOWN_LEADER: u16 = 1 << 6;
+const SUCCESSOR: u16 = 1 << 7;
+const RECOVERING: u16 = 1 << 8;
+/// No field follows.
+const HANDED_OVER: u16 = 1 << 9;
+
+const FIELDS_OF_VERSION_1: u16 = LEADER | REPLICAS | IN_SYNC;
+const FIELDS_OF_VERSION_2: u16 = (HANDED_OVER << 1) - 1;
+
+/// The oldest version that holds all of them.
+pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
+    let needs_2 = |it: &PartitionImage| {
+        !it.eligible.is_empty()
+            || it.is_reassigned()
+            || it.last_known_leader.or(it.successor).is_some()
+            || it.recovering_since.is_some()
+            || it.is_handed_over
+    };
+    if partitions.iter().any(needs_2) { 2 } else { 1 }
+}
+
+/// As [`version_of_partitions`].
+pub(super) fn version_of_changes(changes: &[PartitionChange]) -> u8 {
+    let needs_2 = |it| fields(it) & !FIELDS_OF_VERSION_1 != 0;
+    if changes.iter().any(needs_2) { 2 } else { 1 }
+}
 
 pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'_>) {
+    let version = version_of_partitions(partitions);
     out.count(partitions.len());
     for partition in partitions {
         out.i32(BrokerId::to_sentinel(partition.leader));
@@ -19,15 +50,28 @@ pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'
         out.i32(partition.partition_epoch);
         out.brokers(&partition.replicas);
         out.brokers(&partition.in_sync_replicas);
+        if version == 1 {
+            continue;
+        }
+        out.brokers(&partition.eligible);
+        out.brokers(&partition.adding);
+        out.brokers(&partition.removing);
+        out.i32(BrokerId::to_sentinel(partition.last_known_leader));
+        out.i32(BrokerId::to_sentinel(partition.successor));
+        out.i32(LeaderEpoch::to_sentinel(partition.recovering_since));
+        out.u8(partition.is_handed_over.into());
     }
 }
 
-pub(super) fn read_partitions(body: &mut Reader<'_>) -> Result<Vec<PartitionImage>, RecordError> {
+pub(super) fn read_partitions(
+    version: u8,
+    body: &mut Reader<'_>,
+) -> Result<Vec<PartitionImage>, RecordError> {
     // A partition takes at least its three numbers and two counts.
     let count = body.count("number of partitions", 20)?;
     let mut partitions = Vec::with_capacity(count);
     for _ in 0..count {
-        partitions.push(read_partition(body)?);
+        partitions.push(read_partition(version, body)?);
     }
     Ok(partitions)
 }
@@ -53,55 +97,110 @@ pub(super) fn read_leader_epoch(body: &mut Reader<'_>) -> Result<LeaderEpoch, Re
     LeaderEpoch::try_from(epoch).map_err(out_of_range)
 }
 
-fn read_partition(body: &mut Reader<'_>) -> Result<PartitionImage, RecordError> {
-    let leader = BrokerId::from_sentinel(body.i32("leader")?);
-    Ok(PartitionImage {
-        leader,
+fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, RecordError> {
+    let mut partition = PartitionImage {
+        leader: BrokerId::from_sentinel(body.i32("leader")?),
         leader_epoch: read_leader_epoch(body)?,
         partition_epoch: body.i32("partition epoch")?,
         replicas: body.brokers("replicas")?,
         in_sync_replicas: body.brokers("in-sync replicas")?,
-    })
+        ..PartitionImage::on(&[])
+    };
+    if version == 1 {
+        return Ok(partition);
+    }
+    partition.eligible = body.brokers("eligible replicas")?;
+    partition.adding = body.brokers("replicas to be added")?;
+    partition.removing = body.brokers("replicas to be removed")?;
+    partition.last_known_leader = BrokerId::from_sentinel(body.i32("last known leader")?);
+    partition.successor = BrokerId::from_sentinel(body.i32("successor")?);
+    partition.recovering_since = LeaderEpoch::from_sentinel(body.i32("epoch of the recovery")?);
+    partition.is_handed_over = body.flag("flag for a hand-over")?;
+    Ok(partition)
+}
+
+fn fields(change: &PartitionChange) -> u16 {
+    let bits = [
+        (LEADER, change.leader.is_some()),
+        (REPLICAS, change.replicas.is_some()),
+        (IN_SYNC, change.in_sync_replicas.is_some()),
+        (ELIGIBLE, change.eligible.is_some()),
+        (ADDING, change.adding.is_some()),
+        (REMOVING, change.removing.is_some()),
+        (LAST_KNOWN_LEADER, change.last_known_leader.is_some()),
+        (SUCCESSOR, change.successor.is_some()),
+        (RECOVERING, change.is_recovering.is_some()),
+        (HANDED_OVER, change.is_handed_over),
+    ];
+    let there = bits.into_iter().filter(|(_, is_there)| *is_there);
+    there.map(|(bit, _)| bit).sum()
 }
 
 pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Writer<'_>) {
+    let version = version_of_changes(changes);
     out.count(changes.len());
     for change in changes {
-        let bit = |is_there, bit| if is_there { bit } else { 0 };
         out.i32(change.partition.get());
-        out.u8(bit(change.leader.is_some(), LEADER)
-            | bit(change.replicas.is_some(), REPLICAS)
-            | bit(change.in_sync_replicas.is_some(), IN_SYNC));
+        out.bytes(&fields(change).to_le_bytes()[..version.into()]);
         if let Some(leader) = change.leader {
             out.i32(BrokerId::to_sentinel(leader));
         }
-        for brokers in change.replicas.iter().chain(&change.in_sync_replicas) {
+        let lists = [
+            &change.replicas,
+            &change.in_sync_replicas,
+            &change.eligible,
+            &change.adding,
+            &change.removing,
+        ];
+        for brokers in lists.into_iter().flatten() {
             out.brokers(brokers);
+        }
+        for broker in change.last_known_leader.into_iter().chain(change.successor) {
+            out.i32(BrokerId::to_sentinel(broker));
+        }
+        if let Some(is_recovering) = change.is_recovering {
+            out.u8(is_recovering.into());
         }
     }
 }
 
-pub(super) fn read_changes(body: &mut Reader<'_>) -> Result<Vec<PartitionChange>, RecordError> {
+pub(super) fn read_changes(
+    version: u8,
+    body: &mut Reader<'_>,
+) -> Result<Vec<PartitionChange>, RecordError> {
     let count = body.count("number of partitions", 5)?;
-    (0..count).map(|_| read_change(body)).collect()
+    (0..count).map(|_| read_change(version, body)).collect()
 }
 
-fn read_change(body: &mut Reader<'_>) -> Result<PartitionChange, RecordError> {
+fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, RecordError> {
     let partition = read_partition_index("partition", body)?;
-    let fields = body.u8("list of fields")?;
-    if fields & !(LEADER | REPLICAS | IN_SYNC) != 0 {
+    let (fields, known) = match version {
+        1 => (body.u8("list of fields")?.into(), FIELDS_OF_VERSION_1),
+        _ => (body.u16("list of fields")?, FIELDS_OF_VERSION_2),
+    };
+    if fields & !known != 0 {
         return Err(RecordError::OutOfRange {
             what: "list of fields",
             found: fields.into(),
         });
     }
-    let leader = (fields & LEADER != 0).then(|| body.i32("leader"));
-    let leader = leader.transpose()?.map(BrokerId::from_sentinel);
-    let mut brokers = |bit, what| (fields & bit != 0).then(|| body.brokers(what)).transpose();
+    let has = |bit| fields & bit != 0;
+    let list = |body: &mut Reader<'_>, bit, what| has(bit).then(|| body.brokers(what)).transpose();
+    let broker = |body: &mut Reader<'_>, bit, what| {
+        let read = has(bit).then(|| body.i32(what).map(BrokerId::from_sentinel));
+        read.transpose()
+    };
     Ok(PartitionChange {
         partition,
-        leader,
-        replicas: brokers(REPLICAS, "replicas")?,
-        in_sync_replicas: brokers(IN_SYNC, "in-sync replicas")?,
+        leader: broker(body, LEADER, "leader")?,
+        replicas: list(body, REPLICAS, "replicas")?,
+        in_sync_replicas: list(body, IN_SYNC, "in-sync replicas")?,
+        eligible: list(body, ELIGIBLE, "eligible replicas")?,
+        adding: list(body, ADDING, "replicas to be added")?,
+        removing: list(body, REMOVING, "replicas to be removed")?,
+        last_known_leader: broker(body, LAST_KNOWN_LEADER, "last known leader")?,
+        successor: broker(body, SUCCESSOR, "successor")?,
+        is_recovering: (has(RECOVERING).then(|| body.flag("flag for a recovery"))).transpose()?,
+        is_handed_over: has(HANDED_OVER),
     })
 }

@@ -1,4 +1,4 @@
-//! The bytes of a broker's registration. Version 2 goes on where version 1 ends.
+//! The bytes of a broker's registration. Each version goes on where the one before ends.
 
 use super::RecordError;
 use crate::metadata::fields::{Reader, Writer};
@@ -6,6 +6,9 @@ use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnatio
 
 /// The oldest version that holds all of it: what was read as version 1 is written as that.
 pub(super) fn version(broker: &BrokerRegistration) -> u8 {
+    if broker.draining || broker.stopping {
+        return 3;
+    }
     let as_version_1 = BrokerRegistration {
         broker_epoch: broker.broker_epoch,
         ..BrokerRegistration::new(broker.id, &broker.host, broker.port, broker.shards)
@@ -42,6 +45,10 @@ pub(super) fn write_registration(broker: &BrokerRegistration, out: &mut Writer<'
         out.text(&kafka.host);
     }
     out.configs(&broker.topic_defaults);
+    if version(broker) == 3 {
+        out.u8(broker.draining.into());
+        out.u8(broker.stopping.into());
+    }
 }
 
 pub(super) fn read_registration(
@@ -85,5 +92,9 @@ pub(super) fn read_registration(
         });
     }
     broker.topic_defaults = body.configs()?;
+    if version == 3 {
+        broker.draining = body.flag("draining flag")?;
+        broker.stopping = body.flag("stopping flag")?;
+    }
     Ok(broker)
 }

@@ -31,10 +31,8 @@ fn registration() -> BrokerRegistration {
 
 fn led_by(partition: i32, leader: Option<BrokerId>) -> PartitionChange {
     PartitionChange {
-        partition: PartitionIndex::new(partition),
         leader: Some(leader),
-        replicas: None,
-        in_sync_replicas: None,
+        ..PartitionChange::of(PartitionIndex::new(partition))
     }
 }
 

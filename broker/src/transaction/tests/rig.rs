@@ -74,6 +74,7 @@ pub(super) fn image_of(topics: &[(u8, &str, usize)]) -> MetadataImage {
         replicas: smallvec::SmallVec::new(),
         in_sync_replicas: smallvec::SmallVec::new(),
         partition_epoch: 0,
+        ..PartitionImage::on(&[])
     };
     let created = topics.iter();
     let created = created.map(|&(id, name, partitions)| MetadataRecord::TopicCreated {

@@ -1,7 +1,5 @@
 use super::*;
-use crate::controller::decide::brokers::{
-    RegistrationError, fence, register, register_alone, unfence,
-};
+use crate::controller::decide::brokers::{self, RegistrationError, fence, register_alone, unfence};
 use crate::metadata::{
     DirectoryId, FeatureLevels, Incarnation, KafkaPorts, encode_record, topic_defaults_of,
 };
@@ -20,6 +18,13 @@ fn on_a_new_disk(id: i32) -> BrokerRegistration {
         directory: DirectoryId::from_bytes([99; 16]),
         ..started(id, 9)
     }
+}
+
+fn register(
+    image: &MetadataImage,
+    broker: BrokerRegistration,
+) -> Result<Vec<MetadataRecord>, RegistrationError> {
+    brokers::register(image, broker, None)
 }
 
 fn registered(image: &MetadataImage, broker: BrokerRegistration) -> MetadataImage {

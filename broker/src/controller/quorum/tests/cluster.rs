@@ -284,7 +284,7 @@ impl Running {
         let is_first = model.borrow().owners.is_empty() && member.broker.get() == 1;
         let store = match opened.await.unwrap() {
             Opened::Store(store) => *store,
-            Opened::Empty(empty) if is_first => empty.found(CLUSTER_ID).await.unwrap(),
+            Opened::Empty(empty) if is_first => empty.found(CLUSTER_ID, 1).await.unwrap(),
             Opened::Empty(empty) => self.join(*empty, &peers).await,
         };
         model.borrow_mut().check_start(&store, member.directory);

@@ -81,7 +81,7 @@ pub(in crate::listener::kafka) async fn incrementally(call: &Call) -> Result<Ans
             _ if !changes_lists => Vec::new(),
             Resource::Topic(name) => {
                 let topic = settings::find(&image, name)?;
-                image.topic_defaults().describe(&topic.configs)
+                image.describe_topic(topic)
             }
             Resource::Broker(_) | Resource::AllBrokers => settings::of_broker(call, &image, asked),
             _ => Vec::new(),

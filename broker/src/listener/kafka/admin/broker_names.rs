@@ -51,18 +51,15 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
         number("log.roll.hours", "log.roll.ms", hours("log.roll.ms")),
         number("node.id", "broker.id", config.broker_id.to_string()),
         always("authorizer.class.name", ""),
-        always("default.replication.factor", "1"),
         always("delete.topic.enable", "true"),
         always("group.consumer.migration.policy", "bidirectional"),
         always("group.coordinator.rebalance.protocols", "classic,consumer"),
         always("inter.broker.listener.name", ""),
         always("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"),
-        always("offsets.topic.replication.factor", "1"),
         always("remote.log.storage.system.enable", "false"),
         always("sasl.enabled.mechanisms", ""),
         always("security.inter.broker.protocol", "PLAINTEXT"),
         always("transaction.state.log.min.isr", "1"),
-        always("transaction.state.log.replication.factor", "1"),
     ]
 }
 

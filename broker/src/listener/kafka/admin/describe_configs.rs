@@ -88,9 +88,8 @@ fn describe(
     let settings = match asked {
         Resource::Topic(name) => {
             let topic = settings::find(&image, name)?;
-            let defaults = image.topic_defaults();
-            let mut settings = defaults.describe(&topic.configs);
-            without = defaults.describe(&BTreeMap::new());
+            let mut settings = image.describe_topic(topic);
+            without = image.describe_settings(&BTreeMap::new(), topic.replication_factor());
             let id = server.router.broker_id();
             settings::tell_changed(&image, id, &mut settings);
             settings::tell_changed(&image, id, &mut without);

@@ -27,10 +27,10 @@ impl Broker {
 
 fn changed(leader: Option<BrokerId>, replicas: &[BrokerId]) -> MetadataRecord {
     let change = |index| PartitionChange {
-        partition: PartitionIndex::new(index),
         leader: Some(leader),
         replicas: Some(replicas.into()),
         in_sync_replicas: Some(replicas.into()),
+        ..PartitionChange::of(PartitionIndex::new(index))
     };
     MetadataRecord::PartitionsChanged {
         id: OFFSETS,

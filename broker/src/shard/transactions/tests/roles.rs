@@ -9,10 +9,8 @@ impl Broker {
         let image = self.router.image();
         let changed = image.topics().map(|topic| {
             let change = |(partition, _)| PartitionChange {
-                partition,
                 leader: Some(leader),
-                replicas: None,
-                in_sync_replicas: None,
+                ..PartitionChange::of(partition)
             };
             let changes = topic.indexed_partitions().map(change).collect();
             MetadataRecord::PartitionsChanged {

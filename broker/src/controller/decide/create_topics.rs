@@ -1,0 +1,154 @@
+//! New topics.
+
+use std::collections::{HashMap, HashSet};
+
+use corelog_protocol::{ErrorCode, TopicId};
+
+use super::placement::Placement;
+use super::topic_configs::{check_agreement, explicit_configs};
+use super::{
+    Decision, Rules, check_cluster_bound, check_topic_bound, held_partitions, named_twice, repeated,
+};
+use crate::controller::command::{CreatedTopic, NewTopic, Outcome, TopicError};
+use crate::controller::topic_name::{check_name, collision_key, may_collide};
+use crate::metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
+
+pub(super) fn create_topics(
+    rules: &Rules,
+    image: &MetadataImage,
+    topics: &[NewTopic],
+    validate_only: bool,
+    new_id: &mut dyn FnMut() -> TopicId,
+) -> Decision {
+    let mut creation = Creation::new(rules, image, topics);
+    let outcomes = topics
+        .iter()
+        .map(|topic| creation.create(topic, validate_only, new_id))
+        .collect();
+    Decision {
+        records: creation.records,
+        outcome: Outcome::CreateTopics(outcomes),
+    }
+}
+
+/// The topics that one command creates, checked against the image and against each other.
+struct Creation<'a> {
+    rules: &'a Rules,
+    image: &'a MetadataImage,
+    named_twice: HashSet<&'a str>,
+    /// Names that can collide, by what they look like to metric systems.
+    collisions: HashMap<String, String>,
+    partitions: usize,
+    placement: Placement<'a>,
+    records: Vec<MetadataRecord>,
+}
+
+impl<'a> Creation<'a> {
+    fn new(rules: &'a Rules, image: &'a MetadataImage, topics: &'a [NewTopic]) -> Self {
+        let collisions = image
+            .topics_by_id()
+            .filter(|topic| may_collide(&topic.name))
+            .map(|topic| (collision_key(&topic.name), topic.name.to_string()))
+            .collect();
+        Self {
+            rules,
+            image,
+            named_twice: repeated(topics.iter().map(|topic| topic.name.as_str())),
+            collisions,
+            partitions: held_partitions(image),
+            placement: Placement::new(image),
+            records: Vec::new(),
+        }
+    }
+
+    fn create(
+        &mut self,
+        topic: &NewTopic,
+        validate_only: bool,
+        new_id: &mut dyn FnMut() -> TopicId,
+    ) -> Result<CreatedTopic, TopicError> {
+        let refuse = |code, message| Err(TopicError::named(&topic.name, code, message));
+        if self.named_twice.contains(topic.name.as_str()) {
+            return Err(named_twice(&topic.name));
+        }
+        if let Err(message) = check_name(&topic.name) {
+            return refuse(ErrorCode::InvalidTopicException, message);
+        }
+        if self.image.topic(&topic.name).is_some() {
+            return refuse(
+                ErrorCode::TopicAlreadyExists,
+                format!("topic `{}` exists", topic.name),
+            );
+        }
+        if let Some(other) = self.collisions.get(&collision_key(&topic.name)) {
+            return refuse(
+                ErrorCode::InvalidTopicException,
+                format!(
+                    "topic `{}` collides with topic `{other}`: metrics do not tell `.` from `_`",
+                    topic.name
+                ),
+            );
+        }
+        let partitions = self.partition_count(topic)?;
+        let assignment = topic.assignment.as_deref();
+        let factor = match (assignment, topic.replication_factor) {
+            (Some([first, ..]), _) => first.len() as i64,
+            (_, Some(factor)) => factor.into(),
+            (_, None) => self.rules.replication_factor_in(self.image, &topic.name) as i64,
+        };
+        self.placement.check(&topic.name, factor, assignment)?;
+        let factor = factor as usize;
+        let configs = explicit_configs(&topic.name, &topic.configs)?;
+        let in_force = self.image.topic_defaults();
+        check_agreement(&topic.name, in_force, &configs, |_| true)?;
+
+        if may_collide(&topic.name) {
+            self.collisions
+                .insert(collision_key(&topic.name), topic.name.clone());
+        }
+        self.partitions += partitions as usize;
+        let mut created = CreatedTopic {
+            name: topic.name.clone(),
+            id: TopicId::ZERO,
+            partitions,
+            replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
+            configs: self.image.describe_settings(&configs, factor),
+        };
+        if !validate_only {
+            let id = topic.id.filter(|id| !self.is_taken(*id));
+            created.id = id.unwrap_or_else(new_id);
+            if topic.name == OFFSETS_TOPIC {
+                // Before the topic: a crash may leave no more than a beginning of these.
+                self.records.push(MetadataRecord::GroupsLieAsInKafka);
+            }
+            self.records.push(MetadataRecord::TopicCreated {
+                id: created.id,
+                name: topic.name.clone(),
+                internal: is_internal(&topic.name),
+                configs,
+                partitions: self
+                    .placement
+                    .place(&[], partitions as usize, factor, assignment),
+            });
+        }
+        Ok(created)
+    }
+
+    fn is_taken(&self, id: TopicId) -> bool {
+        let is_new = |record: &MetadataRecord| matches!(record, MetadataRecord::TopicCreated { id: new, .. } if *new == id);
+        self.image.topic_by_id(id).is_some()
+            || self.image.is_deleted(id)
+            || self.records.iter().any(is_new)
+    }
+
+    fn partition_count(&self, topic: &NewTopic) -> Result<i32, TopicError> {
+        let wanted = match (&topic.assignment, topic.partitions) {
+            (Some(assignment), _) => assignment.len() as i64,
+            (None, Some(partitions)) => partitions.into(),
+            (None, None) => self.rules.num_partitions.into(),
+        };
+        check_topic_bound(self.rules, &topic.name, wanted)?;
+        check_cluster_bound(self.rules, &topic.name, self.partitions, wanted)?;
+        Ok(wanted as i32)
+    }
+}

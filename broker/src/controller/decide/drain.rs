@@ -1,0 +1,117 @@
+//! A broker that is relieved of its leaders, or of its replicas too.
+//!
+//! A drain takes nothing from a partition: a leader without a successor stays, and the outcome names it.
+
+use corelog_protocol::{BrokerId, ErrorCode};
+
+use super::availability::{Availability, Brokers};
+use super::features::check_replication;
+use super::placement::Placement;
+use super::revision::{Revision, revise_all};
+use super::{Decision, PartitionsInWords};
+use crate::controller::command::{Drain, Drained, Outcome, TopicError};
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
+
+pub(super) fn drain(image: &MetadataImage, id: BrokerId, drain: Drain) -> Decision {
+    let (records, outcome) = match decide(image, id, drain) {
+        Ok((records, drained)) => (records, Ok(drained)),
+        Err((code, message)) => {
+            let error = TopicError::named(&format!("broker {id}"), code, message);
+            (Vec::new(), Err(error))
+        }
+    };
+    Decision {
+        records,
+        outcome: Outcome::Drain(outcome),
+    }
+}
+
+fn decide(
+    image: &MetadataImage,
+    id: BrokerId,
+    drain: Drain,
+) -> Result<(Vec<MetadataRecord>, Drained), (ErrorCode, String)> {
+    let Some(broker) = image.brokers.get(&id) else {
+        let message = format!("broker {id} is not registered");
+        return Err((ErrorCode::BrokerIdNotRegistered, message));
+    };
+    check_replication(image, "a drain").map_err(|it| (ErrorCode::InvalidRequest, it))?;
+    let (draining, stopping) = match drain {
+        Drain::Undo => (false, broker.stopping),
+        Drain::Leaders | Drain::Replicas => (true, broker.stopping),
+        Drain::ForStop(start) if start == broker.incarnation => (broker.draining, true),
+        Drain::ForStop(_) => {
+            let message = format!("another start of broker {id} is registered");
+            return Err((ErrorCode::StaleBrokerEpoch, message));
+        }
+    };
+    let mut brokers = Brokers::of(image);
+    if !broker.fenced {
+        brokers = brokers.with(id, Availability::of_live(draining, stopping));
+    }
+    let mut placement = (drain == Drain::Replicas).then(|| Placement::new(image));
+    let (mut drained, mut unplaced) = (Drained::default(), PartitionsInWords::default());
+    let is_held = |it: &PartitionImage| it.replicas.contains(&id);
+    let changes = revise_all(image, is_held, |revision| {
+        if let Some(placement) = &mut placement {
+            match target_without(revision, id, placement) {
+                Some(target) => {
+                    revision.aim_at(&target);
+                    drained.replicas += 1;
+                }
+                None => unplaced.add(revision.topic),
+            }
+        }
+        revision.settle(&brokers);
+        if drain != Drain::Undo {
+            note(&mut drained, revision, id);
+        }
+    });
+    if let Some(partitions) = unplaced.words() {
+        let message = format!(
+            "no other broker that serves could take the replica of {partitions}: add a broker, or give them fewer \
+             replicas with `corelog topic reassign`"
+        );
+        return Err((ErrorCode::InvalidReplicationFactor, message));
+    }
+    let is_news = (draining, stopping) != (broker.draining, broker.stopping);
+    let record = is_news.then_some(MetadataRecord::BrokerDrained {
+        id,
+        draining,
+        stopping,
+    });
+    Ok((record.into_iter().chain(changes).collect(), drained))
+}
+
+/// Where the partition is to be, with another broker in the place of this one; `None` if there is none. The
+/// cluster's own topics make do with fewer replicas, since they grow again by themselves.
+pub(super) fn target_without(
+    revision: &Revision<'_>,
+    id: BrokerId,
+    placement: &mut Placement<'_>,
+) -> Option<Replicas> {
+    let mut target: Replicas = revision.target().collect();
+    let Some(at) = target.iter().position(|it| *it == id) else {
+        return Some(target);
+    };
+    target.remove(at);
+    match placement.another(revision.topic, &target, &[id]) {
+        Some(another) => target.insert(at, another),
+        None if revision.topic.internal && !target.is_empty() => {}
+        None => return None,
+    }
+    Some(target)
+}
+
+fn note(drained: &mut Drained, revision: &Revision<'_>, id: BrokerId) {
+    let leads = revision.leader == Some(id);
+    let in_sync = &revision.in_sync_replicas;
+    if leads && revision.successor.is_some() {
+        drained.leaders += 1;
+    }
+    if leads && in_sync.len() == 1 {
+        drained.stranded.push(revision.name());
+    } else if in_sync.contains(&id) && in_sync.len() <= revision.minimum() && in_sync.len() > 1 {
+        drained.below_minimum.push(revision.name());
+    }
+}

@@ -1,0 +1,147 @@
+//! The in-sync set and the eligible replicas, and what leaders and replicas report of them.
+//!
+//! Every member of either holds all that is committed. Who leaves the set while that goes below the minimum
+//! becomes eligible, because the high watermark stands still from then on (KIP-966).
+
+use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
+
+use super::Decision;
+use super::availability::{Availability, Brokers};
+use super::revision::{Revision, Revisions};
+use crate::controller::command::{InSyncProposal, Outcome, SeenPartition};
+use crate::metadata::{MetadataImage, Replicas};
+
+pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]) -> Decision {
+    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+    let outcomes = proposals.iter().map(|proposal| {
+        let mut revision = as_seen(&mut revisions, proposal.seen)?;
+        let mut outcome = Ok(());
+        for &(broker, broker_epoch) in &proposal.joining {
+            match revision.replicas.contains(&broker) && image.may_join(broker, broker_epoch) {
+                true => revision.join(broker),
+                false => outcome = Err(ErrorCode::IneligibleReplica),
+            }
+        }
+        let leader = revision.leader;
+        revision.leave(|it| Some(it) != leader && proposal.leaving.contains(&it));
+        // A late copy of a proposal that was refused must not be taken when the leader counts its follower no more.
+        revision.touch();
+        revision.settle(&brokers);
+        revisions.keep(&revision);
+        outcome
+    });
+    Decision {
+        outcome: Outcome::ChangeInSync(outcomes.collect()),
+        records: revisions.into_records(),
+    }
+}
+
+/// The partition, if it has a leader and is still as that saw it.
+pub(super) fn as_seen<'a>(
+    revisions: &mut Revisions<'a>,
+    seen: SeenPartition,
+) -> Result<Revision<'a>, ErrorCode> {
+    let revision = revisions.begin(seen.topic_id, seen.partition)?;
+    if revision.leader.is_none() || revision.leader_epoch != seen.leader_epoch {
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    match revision.partition_epoch == seen.partition_epoch {
+        true => Ok(revision),
+        false => Err(ErrorCode::InvalidUpdateVersion),
+    }
+}
+
+pub(super) fn replica_damaged(
+    image: &MetadataImage,
+    broker: BrokerId,
+    partitions: &[(TopicId, PartitionIndex)],
+) -> Decision {
+    let brokers = Brokers::of(image).with(broker, Availability::Fenced);
+    let mut revisions = Revisions::new(image);
+    let outcomes = partitions.iter().map(|&(topic_id, index)| {
+        let mut revision = revisions.begin(topic_id, index)?;
+        if !revision.replicas.contains(&broker) {
+            return Ok(());
+        }
+        let may_lose = revision.topic.config.unclean_leader_election_enable
+            && revision.best_unclean(&brokers).is_some();
+        if revision.is_only_held_by(broker) && !may_lose {
+            return Err(ErrorCode::EligibleLeadersNotAvailable);
+        }
+        revision.disown(broker);
+        // The leader may be about to propose it, by what it had said of its old log.
+        if let Some(leader) = revision.leader {
+            revision.lead(Some(leader));
+        }
+        revision.settle(&brokers);
+        revisions.keep(&revision);
+        Ok(())
+    });
+    Decision {
+        outcome: Outcome::ReplicaDamaged(outcomes.collect()),
+        records: revisions.into_records(),
+    }
+}
+
+impl Revision<'_> {
+    pub(super) fn minimum(&self) -> usize {
+        self.topic.min_in_sync(self)
+    }
+
+    pub(super) fn join(&mut self, broker: BrokerId) {
+        if !self.in_sync_replicas.contains(&broker) {
+            self.in_sync_replicas.push(broker);
+        }
+        self.eligible.retain(|it| *it != broker);
+    }
+
+    /// They have all that is committed now, and get no more.
+    pub(super) fn leave(&mut self, leaves: impl Fn(BrokerId) -> bool) {
+        let members = self.in_sync_replicas.iter().copied();
+        let leaving: Replicas = members.filter(|it| leaves(*it)).collect();
+        self.in_sync_replicas.retain(|it| !leaving.contains(it));
+        if self.in_sync_replicas.len() < self.minimum() {
+            self.eligible.extend(leaving);
+        }
+    }
+
+    /// A follower that is about to stop goes while it still answers, so that no produce waits for it. One that is
+    /// needed for the minimum stays to the end.
+    pub(super) fn let_stopping_go(&mut self, brokers: &Brokers) {
+        while self.in_sync_replicas.len() > self.minimum() {
+            let goes = |it: &BrokerId| {
+                self.leader != Some(*it) && brokers.get(*it) == Availability::Stopping
+            };
+            let Some(at) = self.in_sync_replicas.iter().position(goes) else {
+                return;
+            };
+            self.in_sync_replicas.remove(at);
+        }
+    }
+
+    /// Its log may have lost its end, by no more than the topic's durability allows.
+    pub(super) fn doubt(&mut self, broker: BrokerId) {
+        if self.is_only_held_by(broker) {
+            self.last_known_leader.get_or_insert(broker);
+        }
+        self.in_sync_replicas.retain(|it| *it != broker);
+        self.eligible.retain(|it| *it != broker);
+    }
+
+    /// Its log is gone, or of no use.
+    pub(super) fn disown(&mut self, broker: BrokerId) {
+        self.doubt(broker);
+        self.last_known_leader.take_if(|it| *it == broker);
+        if self.leader == Some(broker) {
+            self.lead(None);
+        }
+    }
+
+    /// Without this replica, only an unclean election gives the partition a leader.
+    pub(super) fn is_only_held_by(&self, broker: BrokerId) -> bool {
+        match self.holders().next() {
+            Some(_) => self.holders().all(|it| it == broker),
+            None => self.last_known_leader == Some(broker),
+        }
+    }
+}

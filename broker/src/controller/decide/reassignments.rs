@@ -1,0 +1,195 @@
+//! Replicas that move (KIP-455): the new ones are added, catch up, take the lead if it must move, and then the old
+//! ones go. All of it stands in the partition, so it goes on after any crash.
+
+use corelog_protocol::{BrokerId, ErrorCode};
+
+use super::availability::{Availability, Brokers};
+use super::features::check_replication;
+use super::placement::{Placement, check_replicas};
+use super::revision::{Revision, Revisions};
+use super::{Decision, Rules, brokers_in_words};
+use crate::controller::command::{Outcome, Reassigned, Reassignment, TopicError};
+use crate::metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC};
+
+pub(super) fn reassign(
+    image: &MetadataImage,
+    partitions: &[Reassignment],
+    may_change_factor: bool,
+) -> Decision {
+    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+    let outcomes = partitions.iter().map(|asked| {
+        let mut revision = revisions.begin_named(&asked.partition)?;
+        let target = match &asked.replicas {
+            Some(target) => checked(image, &revision, target, may_change_factor)?,
+            None => original(&revision)?,
+        };
+        let before = revision.replicas.clone();
+        let warnings = warnings(&revision, &target, &brokers);
+        revision.aim_at(&target);
+        let reassigned = Reassigned {
+            adding: without(&target, &before).collect(),
+            removing: without(&before, &target).collect(),
+            warnings,
+        };
+        revision.settle(&brokers);
+        revisions.keep(&revision);
+        Ok(reassigned)
+    });
+    Decision {
+        outcome: Outcome::Reassign(outcomes.collect()),
+        records: revisions.into_records(),
+    }
+}
+
+/// The cluster's own topics are made with as many replicas as there are brokers. They get the rest when more serve.
+pub(crate) fn grow_internal_topics(rules: &Rules, image: &MetadataImage) -> Vec<MetadataRecord> {
+    let topics = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(|name| image.topic(name));
+    if !image.replicates() || topics.iter().all(Option::is_none) {
+        return Vec::new();
+    }
+    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+    let mut placement = Placement::new(image);
+    for topic in topics.into_iter().flatten() {
+        let wanted = rules.replication_factor(&topic.name);
+        for (index, partition) in topic.indexed_partitions() {
+            let mut target: Replicas = partition.target().collect();
+            let had = target.len();
+            while target.len() < wanted
+                && let Some(another) = placement.another(topic, &target, &partition.replicas)
+            {
+                target.push(another);
+            }
+            if target.len() > had {
+                let mut revision = Revision::new(topic, index, partition);
+                revision.aim_at(&target);
+                revision.settle(&brokers);
+                revisions.keep(&revision);
+            }
+        }
+    }
+    revisions.into_records()
+}
+
+fn checked(
+    image: &MetadataImage,
+    revision: &Revision<'_>,
+    target: &[BrokerId],
+    may_change_factor: bool,
+) -> Result<Replicas, TopicError> {
+    let invalid = |message| revision.refusal(ErrorCode::InvalidReplicaAssignment, message);
+    check_replicas(image, target).map_err(invalid)?;
+    if *target != *revision.replicas {
+        check_replication(image, "moving a replica").map_err(invalid)?;
+    }
+    let (had, wanted) = (revision.target().count(), target.len());
+    if had != wanted && !may_change_factor {
+        let message = format!(
+            "{} has {had} replicas, and the request does not allow another number: name {had}, not {wanted}",
+            revision.name()
+        );
+        return Err(revision.refusal(ErrorCode::InvalidReplicationFactor, message));
+    }
+    Ok(target.into())
+}
+
+/// The replicas from before the reassignment.
+fn original(revision: &Revision<'_>) -> Result<Replicas, TopicError> {
+    if !revision.is_reassigned() {
+        let message = format!("{} is not being reassigned", revision.name());
+        return Err(revision.refusal(ErrorCode::NoReassignmentInProgress, message));
+    }
+    Ok(without(&revision.replicas, &revision.adding).collect())
+}
+
+fn warnings(revision: &Revision<'_>, target: &[BrokerId], brokers: &Brokers) -> Vec<String> {
+    let (name, mut warnings) = (revision.name(), Vec::new());
+    let new: Replicas = without(target, &revision.replicas).collect();
+    let that_are = |availability| {
+        let found = new.iter().copied();
+        let mut found = found
+            .filter(move |it| brokers.get(*it) == availability)
+            .peekable();
+        found.peek().is_some().then(|| brokers_in_words(found))
+    };
+    if let Some(fenced) = that_are(Availability::Fenced) {
+        warnings.push(format!(
+            "the move of {name} waits for {fenced} to be started"
+        ));
+    }
+    if let Some(drained) = that_are(Availability::Draining) {
+        warnings.push(format!("{name} moves to {drained} in spite of a drain"));
+    }
+    if revision.leader.is_none() && !new.is_empty() {
+        warnings.push(format!(
+            "{name} has no leader: nothing is copied until it has one"
+        ));
+    }
+    let (had, wanted) = (revision.replication_factor(), target.len());
+    if wanted < had {
+        warnings.push(match wanted {
+            1 => format!("{name} goes from {had} replicas to one: its records are lost with that broker's disk"),
+            _ => format!("{name} goes from {had} replicas to {wanted}: fewer copies hold what is acknowledged"),
+        });
+    }
+    warnings
+}
+
+fn without<'a>(all: &'a [BrokerId], others: &'a [BrokerId]) -> impl Iterator<Item = BrokerId> + 'a {
+    all.iter().copied().filter(|it| !others.contains(it))
+}
+
+impl Revision<'_> {
+    /// Begins a reassignment, in the place of any that is under way. What that had added and is not wanted goes at
+    /// once, unless it may be needed to lead.
+    pub(super) fn aim_at(&mut self, target: &[BrokerId]) {
+        let stays = |it: &BrokerId| {
+            !self.adding.contains(it)
+                || self.holders().any(|holder| holder == *it)
+                || self.last_known_leader == Some(*it)
+        };
+        let removing: Replicas = without(&self.replicas, target).filter(stays).collect();
+        let replicas: Replicas = target.iter().chain(&removing).copied().collect();
+        let is_new = |it: &BrokerId| self.adding.contains(it) || !self.replicas.contains(it);
+        self.adding = replicas.iter().copied().filter(is_new).collect();
+        self.removing = removing;
+        self.assign(replicas);
+    }
+
+    /// The new replicas are in sync, and the set keeps its minimum without the old ones.
+    pub(super) fn has_reached_target(&self) -> bool {
+        let is_in_sync = |it: &BrokerId| self.in_sync_replicas.contains(it);
+        let mut new = self.target().filter(|it| self.adding.contains(it));
+        let minimum = usize::from(self.topic.config.min_insync_replicas);
+        let needed = minimum.min(self.target().count());
+        new.all(|it| is_in_sync(&it))
+            && (self.removing.is_empty() || self.target().filter(is_in_sync).count() >= needed)
+    }
+
+    pub(super) fn end_reassignment(&mut self) {
+        let leader_stays = self.leader.is_some_and(|it| !self.removing.contains(&it));
+        if self.is_reassigned() && leader_stays && self.has_reached_target() {
+            let target = self.target().collect();
+            self.adding.clear();
+            self.assign(target);
+        }
+    }
+
+    /// A replica that goes deletes its log. A new leader epoch makes the leader forget how far that reached: it may
+    /// not see the image between this one and one that brings the broker back.
+    pub(super) fn assign(&mut self, replicas: Replicas) {
+        let has_lost_one = without(&self.replicas, &replicas).next().is_some();
+        let state = &mut **self;
+        for list in [
+            &mut state.in_sync_replicas,
+            &mut state.eligible,
+            &mut state.adding,
+            &mut state.removing,
+        ] {
+            list.retain(|it| replicas.contains(it));
+        }
+        self.replicas = replicas;
+        if let Some(leader) = self.leader.filter(|_| has_lost_one) {
+            self.lead(Some(leader));
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Partitions are decided on as copies. What differs from the image in the end becomes the records: one for each
+//! topic, so that applying them copies it once.
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+
+use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
+
+use super::find;
+use crate::controller::command::{NamedPartition, TopicError, TopicSelector};
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage};
+
+/// A partition as it is going to be. Its rules are in `elections`, `in_sync` and `reassignments`.
+pub(super) struct Revision<'a> {
+    pub topic: &'a TopicImage,
+    pub index: PartitionIndex,
+    before: &'a PartitionImage,
+    state: PartitionImage,
+}
+
+/// The revisions of one command, at most one of a partition.
+pub(super) struct Revisions<'a> {
+    image: &'a MetadataImage,
+    /// `None`: it was named, and stays as it is.
+    changes: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<PartitionChange>>>,
+}
+
+impl<'a> Revision<'a> {
+    pub(super) fn new(
+        topic: &'a TopicImage,
+        index: PartitionIndex,
+        before: &'a PartitionImage,
+    ) -> Self {
+        Self {
+            topic,
+            index,
+            before,
+            state: before.clone(),
+        }
+    }
+
+    pub(super) fn name(&self) -> NamedPartition {
+        NamedPartition {
+            topic: self.topic.name.to_string(),
+            partition: self.index,
+        }
+    }
+
+    pub(super) fn refusal(&self, code: ErrorCode, message: String) -> TopicError {
+        TopicError::named(&self.topic.name, code, message)
+    }
+
+    /// There will be a record, and so a new partition epoch, whatever else changes.
+    pub(super) fn touch(&mut self) {
+        self.state.partition_epoch = self.before.partition_epoch.wrapping_add(1);
+    }
+
+    fn change(&self) -> Option<PartitionChange> {
+        let is_changed = self.state != *self.before;
+        is_changed.then(|| PartitionChange::between(self.index, self.before, &self.state))
+    }
+}
+
+impl Deref for Revision<'_> {
+    type Target = PartitionImage;
+
+    fn deref(&self) -> &PartitionImage {
+        &self.state
+    }
+}
+
+impl DerefMut for Revision<'_> {
+    fn deref_mut(&mut self) -> &mut PartitionImage {
+        &mut self.state
+    }
+}
+
+impl<'a> Revisions<'a> {
+    pub(super) fn new(image: &'a MetadataImage) -> Self {
+        Self {
+            image,
+            changes: BTreeMap::new(),
+        }
+    }
+
+    /// What is not [kept](Revisions::keep) changes nothing.
+    pub(super) fn begin(
+        &mut self,
+        topic_id: TopicId,
+        index: PartitionIndex,
+    ) -> Result<Revision<'a>, ErrorCode> {
+        let found = self.image.partition(topic_id, index);
+        let (topic, before) = found.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let of_topic = self.changes.entry(topic_id).or_default();
+        if of_topic.contains_key(&index) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        of_topic.insert(index, None);
+        Ok(Revision::new(topic, index, before))
+    }
+
+    /// As [`Revisions::begin`], for an operator.
+    pub(super) fn begin_named(
+        &mut self,
+        name: &NamedPartition,
+    ) -> Result<Revision<'a>, TopicError> {
+        let topic = find(self.image, &TopicSelector::Name(name.topic.clone()))?;
+        self.begin(topic.id, name.partition).map_err(|code| {
+            let message = match code {
+                ErrorCode::InvalidRequest => format!("the request names {name} twice"),
+                _ => format!(
+                    "there is no partition {name}: the topic has 0 to {}",
+                    topic.partitions.len().saturating_sub(1)
+                ),
+            };
+            TopicError::named(&name.topic, code, message)
+        })
+    }
+
+    pub(super) fn keep(&mut self, revision: &Revision<'_>) {
+        let of_topic = self.changes.entry(revision.topic.id).or_default();
+        of_topic.insert(revision.index, revision.change());
+    }
+
+    pub(super) fn into_records(self) -> Vec<MetadataRecord> {
+        let topics = self.changes.into_iter();
+        let records =
+            topics.filter_map(|(id, changes)| record(id, changes.into_values().flatten()));
+        records.collect()
+    }
+}
+
+/// Revises every partition that `concerns` names, topic after topic.
+pub(super) fn revise_all<'a>(
+    image: &'a MetadataImage,
+    concerns: impl Fn(&PartitionImage) -> bool,
+    mut revise: impl FnMut(&mut Revision<'a>),
+) -> Vec<MetadataRecord> {
+    let records = image.topics_by_id().filter_map(|topic| {
+        let partitions = topic.indexed_partitions().filter(|(_, it)| concerns(it));
+        let changes = partitions.filter_map(|(index, before)| {
+            let mut revision = Revision::new(topic, index, before);
+            revise(&mut revision);
+            revision.change()
+        });
+        record(topic.id, changes)
+    });
+    records.collect()
+}
+
+fn record(id: TopicId, changes: impl Iterator<Item = PartitionChange>) -> Option<MetadataRecord> {
+    let changes: Vec<_> = changes.collect();
+    (!changes.is_empty()).then_some(MetadataRecord::PartitionsChanged { id, changes })
+}

@@ -1,0 +1,53 @@
+//! Brokers and partitions as refusals and warnings name them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use corelog_protocol::BrokerId;
+
+use crate::metadata::TopicImage;
+
+/// Topics that are named; the others are counted.
+const TOPICS_NAMED_MAX: usize = 5;
+
+/// Any number of partitions, in a few words.
+#[derive(Default)]
+pub(super) struct PartitionsInWords {
+    topics: BTreeSet<Arc<str>>,
+    partitions: usize,
+}
+
+impl PartitionsInWords {
+    /// One more partition of this topic.
+    pub(super) fn add(&mut self, topic: &TopicImage) {
+        self.topics.insert(Arc::clone(&topic.name));
+        self.partitions += 1;
+    }
+
+    /// `None` if there are none.
+    pub(super) fn words(&self) -> Option<String> {
+        let named = self.topics.iter().take(TOPICS_NAMED_MAX);
+        let mut names: Vec<_> = named.map(|name| format!("`{name}`")).collect();
+        if self.topics.len() > TOPICS_NAMED_MAX {
+            names.push(format!(
+                "{} more topics",
+                self.topics.len() - TOPICS_NAMED_MAX
+            ));
+        }
+        match self.partitions {
+            0 => None,
+            1 => Some(format!("a partition of {}", names[0])),
+            count => Some(format!("{count} partitions of {}", names.join(", "))),
+        }
+    }
+}
+
+/// `broker 1`, `brokers 1, 2`
+pub(super) fn brokers_in_words(brokers: impl Iterator<Item = BrokerId>) -> String {
+    let ids: Vec<_> = brokers.map(|it| it.to_string()).collect();
+    match &ids[..] {
+        [] => "no broker".to_owned(),
+        [one] => format!("broker {one}"),
+        _ => format!("brokers {}", ids.join(", ")),
+    }
+}
