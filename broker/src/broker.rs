@@ -61,7 +61,7 @@ use crate::control::{AskShards, Control};
 use crate::data_dir::{DataDir, DataDirError, Ports};
 use crate::listener::kafka::Nodes;
 use crate::metadata::Incarnation;
-use crate::metrics::{ClusterSnapshot, ShardFigures, ShardSnapshot};
+use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
 use crate::runtime::{
     Finding, ListeningSocket, MeshSender, Progress, Severity, probe_machine,
     raise_open_files_limit, remote,
@@ -290,6 +290,10 @@ impl AskShards for ByMesh {
     ) -> Option<remote::ReplyReceiver<ShardFigures>> {
         let question = |reply| ShardMessage::Figures { offsets_max, reply };
         self.ask(shard.get().into(), question)
+    }
+
+    fn lags(&self, shard: ShardId) -> Option<remote::ReplyReceiver<Lags>> {
+        self.ask(shard.get().into(), |reply| ShardMessage::Lags { reply })
     }
 
     fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {

@@ -17,6 +17,7 @@ pub mod metadata_copy;
 pub mod metrics;
 pub mod partition;
 mod peer;
+mod replication;
 pub mod runtime;
 mod shard;
 mod transaction;

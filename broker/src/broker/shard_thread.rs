@@ -26,6 +26,7 @@ use crate::log::{
 use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
 use crate::peer::{Arrivals, Door};
+use crate::replication::Throttles;
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
@@ -86,6 +87,7 @@ pub(super) struct Found {
     image: Arc<MetadataImage>,
     recovered: Recovered,
     flush_pace: Arc<FlushPace>,
+    throttles: Arc<Throttles>,
 }
 
 /// Why a shard did not start.
@@ -172,9 +174,9 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
         shard
             .open_partitions(image, &found.recovered, &progress)
             .await;
-        Ok((shard, first))
+        Ok((shard, first, Arc::clone(&found.throttles)))
     };
-    let (shard, first) = match start.await {
+    let (shard, first, throttles) = match start.await {
         Ok(running) => running,
         Err(error) => {
             // Nobody listens any more when another shard failed first.
@@ -184,6 +186,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     };
     let mut stops = shard.serve();
     shard.meet_peers(&config, arrivals);
+    shard.replicate(&config, throttles);
     shard.follow(images);
     if config.log_cleaner_enable {
         shard.compact_logs(config.log_cleaner_backoff);
@@ -280,6 +283,7 @@ async fn begin_broker(
         image: Arc::clone(&image),
         recovered,
         flush_pace: Arc::new(flush_pace(storage, config, shards).await),
+        throttles: Arc::default(),
     });
     for other in first.others {
         // A shard that failed meanwhile has told the broker itself.

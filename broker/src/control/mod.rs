@@ -131,8 +131,12 @@ async fn serve(
 }
 
 async fn metrics(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
-    let (page, cluster) = join(snapshots.page(), snapshots.cluster()).await;
-    let text = encode_with_cluster(page, cluster);
+    let ((page, cluster), lags) = join(
+        join(snapshots.page(), snapshots.cluster()),
+        snapshots.lags(),
+    )
+    .await;
+    let text = encode_with_cluster(page, cluster, lags);
     ([(CONTENT_TYPE, OPENMETRICS)], text)
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use corelog_protocol::ShardId;
 use futures_util::future::{join, join_all};
 
-use crate::metrics::{ClusterSnapshot, Page, ShardFigures, ShardSnapshot, Times};
+use crate::metrics::{ClusterSnapshot, Lags, Page, ShardFigures, ShardSnapshot, Times};
 use crate::runtime::Progress;
 use crate::runtime::remote::ReplyReceiver;
 
@@ -18,6 +18,8 @@ pub(crate) trait AskShards: Send + Sync + 'static {
 
     /// `offsets_max`: with more committed offsets it need not go on.
     fn figures(&self, shard: ShardId, offsets_max: usize) -> Option<ReplyReceiver<ShardFigures>>;
+
+    fn lags(&self, shard: ShardId) -> Option<ReplyReceiver<Lags>>;
 
     /// That is asked of the metadata thread.
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
@@ -92,6 +94,16 @@ impl Snapshots {
         }
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.ask.cluster()?);
         answer.await.ok()?.ok()
+    }
+
+    /// Over the shards that answer in time.
+    pub(super) async fn lags(&self) -> Lags {
+        let mut all = Lags::default();
+        let answers = self.ask_all(|shard| self.ask.lags(shard)).await;
+        for (follower, lag) in answers.into_iter().flatten().flat_map(|lags| lags.0) {
+            all.add(follower, lag);
+        }
+        all
     }
 
     /// All there is to tell. Of a shard that does not answer in time, what is summed up is as it was.

@@ -37,6 +37,10 @@ where
         reply.send(ClusterSnapshot::default()).ok().map(|()| answer)
     }
 
+    fn lags(&self, _: ShardId) -> Option<ReplyReceiver<crate::metrics::Lags>> {
+        None
+    }
+
     fn figures(&self, shard: ShardId, _: usize) -> Option<ReplyReceiver<ShardFigures>> {
         let partition = PartitionFigures {
             partition: PartitionIndex::new(0),

@@ -10,7 +10,7 @@
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
-//! shard_log, opening → recovery → compaction → checkpoint → journal → truncation → reading → partition
+//! aside, shard_log, opening → recovery → compaction → checkpoint → journal → truncation → reading → partition
 //!     → producers → segments → transactions → resources
 //! ```
 //!
@@ -21,6 +21,7 @@
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
+mod aside;
 pub(crate) mod canary;
 mod checkpoint;
 mod compaction;
@@ -44,6 +45,8 @@ mod tests;
 mod transactions;
 mod truncation;
 
+pub(crate) use aside::Aside;
+pub(crate) use compaction::Pace;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, NewPartition, View};
 pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};

@@ -11,7 +11,7 @@ use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
 use super::compaction::Compaction;
 use super::journal::{Commit, JournalFiles};
-use super::partition::{OpenLogs, folder, write_out_large_tails};
+use super::partition::{OpenLogs, PartitionLog, folder, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{Lending, LogStats, Resources, UnderWay, failure_mark};
 use super::segments::Segments;
@@ -106,11 +106,9 @@ impl ShardLog {
     /// that is left to the next start.
     pub async fn delete_partition(&self, id: TopicPartition) -> Result<(), LogError> {
         let resources = self.resources();
-        if resources.end.is_closing() {
+        let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
-        }
-        let _under_way = self.parts.deletions.begin();
-        resources.check()?;
+        };
         let Some(log) = self.logs().remove(id) else {
             return Ok(());
         };
@@ -128,11 +126,9 @@ impl ShardLog {
     /// deleted, so nothing in the journals brings it back.
     pub async fn delete_unopened(&self, id: TopicPartition, folder: &str) -> Result<(), LogError> {
         let resources = self.resources();
-        if resources.end.is_closing() {
+        let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
-        }
-        let _under_way = self.parts.deletions.begin();
-        resources.check()?;
+        };
         let path = Path::new(DATA_FOLDER).join(folder);
         folder::remove_unopened(&resources.storage, id, &path).await
     }
@@ -145,12 +141,33 @@ impl ShardLog {
         id: TopicPartition,
         folder: &str,
     ) -> Result<(), LogError> {
-        let resources = self.resources();
-        if resources.end.is_closing() {
+        let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
+        };
+        match self.declare_empty(id).await? {
+            Some(log) => folder::remove(&log).await,
+            None => {
+                let path = Path::new(DATA_FOLDER).join(folder);
+                folder::remove_unopened(&self.resources().storage, id, &path).await
+            }
         }
-        let _under_way = self.parts.deletions.begin();
-        resources.check()?;
+    }
+
+    /// A clean stop waits until the result is dropped. `None` once one has begun.
+    pub(super) fn begin_deletion(&self) -> Result<Option<impl Sized>, LogFailure> {
+        if self.is_closing() {
+            return Ok(None);
+        }
+        self.resources().check()?;
+        Ok(Some(self.parts.deletions.begin()))
+    }
+
+    /// Has a checkpoint say that a partition is empty. Returns its log if it was open: nothing writes to that any more.
+    pub(super) async fn declare_empty(
+        &self,
+        id: TopicPartition,
+    ) -> Result<Option<Rc<PartitionLog>>, LogError> {
+        let resources = self.resources();
         let last_group = resources.commits.formed();
         let log = self.logs().give_up(id, last_group);
         if let Some(log) = &log {
@@ -166,13 +183,11 @@ impl ShardLog {
                 Err(_) => {}
             }
         }
-        let Some(log) = log else {
-            let path = Path::new(DATA_FOLDER).join(folder);
-            return folder::remove_unopened(&resources.storage, id, &path).await;
-        };
-        log.compaction.ended().await;
-        drop(resources.checkpoints.turn().await);
-        folder::remove(&log).await
+        if let Some(log) = &log {
+            log.compaction.ended().await;
+            drop(resources.checkpoints.turn().await);
+        }
+        Ok(log)
     }
 
     /// Compacts the log that needs it most, of those for which `readable` gives an offset: everything
@@ -269,6 +284,12 @@ impl ShardLog {
             uncleanable_partitions: compaction.uncleanable_partitions(),
             ..resources.stats()
         }
+    }
+
+    /// Bytes appended to the logs of the shard since its start.
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        let stats = self.resources().stats();
+        stats.journal_bytes + stats.bypass_bytes
     }
 
     /// How long flushes of the journal took.

@@ -13,7 +13,7 @@ use prometheus_client::registry::Registry;
 
 use super::by_name::ByName;
 use super::shard_metrics::LabeledSnapshot;
-use super::{ClusterSnapshot, HistogramSnapshot, RequestKind, ShardFigures, ShardSnapshot};
+use super::{ClusterSnapshot, HistogramSnapshot, Lags, RequestKind, ShardFigures, ShardSnapshot};
 
 /// What every metric's name begins with.
 const PREFIX: &str = "corelog";
@@ -43,14 +43,19 @@ pub struct Page {
 /// The text that `/metrics` serves. Most metrics have the label `shard`; of the shards that are silent it
 /// only says so.
 pub fn encode(page: Page) -> String {
-    encode_with_cluster(page, None)
+    encode_with_cluster(page, None, Lags::default())
 }
 
-pub(crate) fn encode_with_cluster(page: Page, cluster: Option<ClusterSnapshot>) -> String {
+pub(crate) fn encode_with_cluster(
+    page: Page,
+    cluster: Option<ClusterSnapshot>,
+    lags: Lags,
+) -> String {
     let mut registry = Registry::with_prefix(PREFIX);
     if let Some(cluster) = cluster {
         registry.register_collector(Box::new(cluster));
     }
+    registry.register_collector(Box::new(lags));
     registry.register_collector(Box::new(Process {
         uptime: page.uptime,
     }));

@@ -101,6 +101,20 @@ shard_metrics! {
         transactions_hanging_aborted;
         /// Times that the transactional ids of a partition were read from its log.
         transaction_loads;
+        /// Bytes of record batches sent to followers.
+        replication_sent_bytes;
+        /// Bytes of record batches received from leaders.
+        replication_received_bytes;
+        /// Frames sent to followers and to leaders.
+        replication_frames;
+        /// Streams from a leader that broke or fell silent.
+        replication_streams_broken;
+        /// Times that batches from a leader were damaged, and were not copied.
+        replication_damaged_shares;
+        /// Records that followers cut off their logs because the leader has others.
+        truncated_records;
+        /// Replicas that could not be trusted, and were set aside to be copied anew.
+        replicas_set_aside;
         /// Connections accepted.
         connections_accepted;
         /// Connections handed to the shard that their Hello asked for.

@@ -17,6 +17,8 @@ pub struct Assignment<'a> {
     /// Raised by every change of the partition, also of its in-sync set.
     pub partition_epoch: i32,
     pub replicas: &'a [BrokerId],
+    /// So many of them it had before the reassignment that is under way. No more than that need be in sync.
+    pub replication_factor: usize,
     pub in_sync_replicas: &'a [BrokerId],
     /// A leader was elected that may lack committed records: followers give up what it lacks.
     pub is_recovering: bool,
@@ -41,6 +43,7 @@ impl Assignment<'_> {
             leader_epoch,
             partition_epoch: 0,
             replicas: ONLY,
+            replication_factor: 1,
             in_sync_replicas: ONLY,
             is_recovering: false,
         }

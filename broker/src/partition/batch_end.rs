@@ -32,7 +32,8 @@ pub(crate) fn next_offset(data: &FetchedData) -> Option<Offset> {
     }
 }
 
-fn batch_end_of<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Option<BatchEnd> {
+/// As [`batch_end`], of whole batches in these pieces.
+pub(crate) fn batch_end_of<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Option<BatchEnd> {
     let mut last = None;
     let mut head = [0; HEAD_BYTES];
     let mut head_filled = 0;

@@ -8,13 +8,14 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::follower::compare;
-use super::in_sync::{Agreed, InSync, LeaderMarks};
+use super::in_sync::{Agreed, Echo, InSync, LeaderMarks};
 use super::reading::refuse_read;
 use super::replication::{Finding, InSyncChange, Position, Reached, Share, Verdict};
 use super::request::Refusal;
 use super::{Partition, Shared};
 use crate::log::ReadBatches;
-use crate::runtime::now;
+use crate::metrics::{Lag, Lags};
+use crate::runtime::{Instant, now};
 
 impl Partition {
     /// Compares the log of a follower, whose broker has that epoch, with this one. What it had said before counts
@@ -65,6 +66,20 @@ impl Partition {
         let (shared, log) = (&self.shared, &self.shared.log);
         shared.with_followers(leader_epoch, |_| Ok(()))?;
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
+        let marks = self.share_marks(follower, leader_epoch, from)?;
+        let read = read.map_err(|error| refuse_read(&error))?;
+        Ok(marks.map(|()| read))
+    }
+
+    /// The share of a follower that agreed, but for its batches. Those that are [at hand](Partition::at_hand) now
+    /// belong to it.
+    pub(crate) fn share_marks(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<Share<()>, Refusal> {
+        let (shared, log) = (&self.shared, &self.shared.log);
         let high_watermark = self.marks().high_watermark;
         let epoch_start = shared.replica.borrow().epoch_start();
         shared.with_followers(leader_epoch, |in_sync| {
@@ -81,13 +96,108 @@ impl Partition {
             Ok(Share {
                 leader_epoch,
                 from,
-                batches: read.map_err(|error| refuse_read(&error))?,
+                batches: (),
                 high_watermark,
                 epoch_start_offset: epoch_start.expect("who takes followers has begun"),
                 log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
                 dropped_tombstones_end,
             })
         })
+    }
+
+    /// The batches of a [share](Partition::share), if that needs neither the disk nor a wait. The caller bounds how
+    /// much memory it holds with them.
+    pub(crate) fn at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
+        self.shared.log.read_at_hand(from, max_bytes)
+    }
+
+    /// Reads what a follower was sent from `from` on, to see whether it is damaged here.
+    pub(crate) async fn read_to_check(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<ReadBatches, Refusal> {
+        let log = &self.shared.log;
+        let read = log.read(from, log.log_end_offset(), max_bytes).await;
+        read.map_err(|error| refuse_read(&error))
+    }
+
+    pub(crate) fn log_end_offset(&self) -> Offset {
+        self.shared.log.log_end_offset()
+    }
+
+    /// What a follower lacks whose log ends at `from`; an estimate, where that is not in memory.
+    pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
+        self.shared.log.bytes_from(from)
+    }
+
+    /// A follower that was judged in this epoch hears of the partition on the stream whose echo this is.
+    pub(crate) fn follower_listens(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        echo: &Echo,
+    ) {
+        let _ = self.shared.with_followers(leader_epoch, |in_sync| {
+            in_sync.follows_on(follower, echo);
+            Ok(())
+        });
+    }
+
+    /// That stream carries the partition no more. Until the follower is judged again it confirms nothing.
+    pub(crate) fn follower_parted(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        has_given_up: bool,
+    ) {
+        let _ = self.shared.with_followers(leader_epoch, |in_sync| {
+            in_sync.parted(follower, has_given_up);
+            Ok(())
+        });
+    }
+
+    #[cfg(test)]
+    pub(crate) fn confirmed_at(&self, follower: BrokerId) -> Option<Instant> {
+        self.shared
+            .replica
+            .borrow()
+            .in_sync()?
+            .confirmed_at(follower)
+    }
+
+    /// The high watermark waits for this follower.
+    pub(crate) fn waits_for(&self, follower: BrokerId) -> bool {
+        let replica = self.shared.replica.borrow();
+        replica.in_sync().is_some_and(|it| it.counts(follower))
+    }
+
+    /// The follower is in the set that the controller has committed.
+    pub(crate) fn is_in_sync(&self, follower: BrokerId) -> bool {
+        let replica = self.shared.replica.borrow();
+        replica.in_sync().is_some_and(|it| it.is_member(follower))
+    }
+
+    /// A [review](Partition::review_in_sync) will find nothing before there is [news](Partition::news), or a
+    /// follower parts.
+    pub(crate) fn in_sync_is_settled(&self) -> bool {
+        let replica = self.shared.replica.borrow();
+        replica.in_sync().is_none_or(InSync::is_settled)
+    }
+
+    /// How far each follower is behind. One that has not spoken in this epoch lacks at least that epoch.
+    pub(crate) fn add_lags(&self, lags: &mut Lags) {
+        let (replica, log) = (self.shared.replica.borrow(), &self.shared.log);
+        for (follower, end, since) in replica.in_sync().into_iter().flat_map(InSync::lags) {
+            let bytes = end
+                .or(replica.epoch_start())
+                .map_or(0, |end| log.bytes_from(end));
+            let time = since
+                .filter(|_| bytes > 0)
+                .map(Instant::elapsed)
+                .unwrap_or_default();
+            lags.add(follower, Lag { bytes, time });
+        }
     }
 
     /// Takes a follower's word on how far it has come, and answers whom that satisfies.

@@ -8,6 +8,8 @@
 //! - It gives up nothing below its own high watermark that the leader has not deleted, unless the partition is
 //!   recovering. Otherwise its leader has lost committed records, and this may be their last copy.
 
+use std::ops::Deref;
+
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, RouteHint};
 
@@ -150,7 +152,7 @@ impl Follower {
     /// offset comes out where the log has to start anew first: the leader's starts within a batch.
     pub(super) fn check(
         &self,
-        share: &Share,
+        share: &Share<impl Deref<Target = [u8]>>,
         log: LeaderEpochs<'_>,
     ) -> Result<Option<Offset>, Refusal> {
         if !self.agrees {
@@ -171,7 +173,7 @@ impl Follower {
     }
 
     /// The batches of a share are in the log.
-    pub(super) fn took(&mut self, share: &Share) {
+    pub(super) fn took<B>(&mut self, share: &Share<B>) {
         self.high_watermark = self.high_watermark.max(share.high_watermark);
     }
 }

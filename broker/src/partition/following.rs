@@ -4,6 +4,7 @@
 use corelog_protocol::{Durability, ErrorCode, Offset};
 
 use super::appending::refuse_append;
+use super::batches::Batches;
 use super::canary::{Canary, is_planted};
 use super::delete_records::refuse_rearrangement;
 use super::follower::{Follower, Mending};
@@ -13,30 +14,49 @@ use super::replica::Tenure;
 use super::replication::{Position, Reached, Share, Step, Verdict};
 use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
+use crate::log::Berth;
 use crate::runtime::oneshot;
+
+/// Where the log stands behind a step.
+pub(crate) type StepAnswer = oneshot::Receiver<Result<Position, Refusal>>;
 
 impl Partition {
     /// Puts a follower's step in line; its place is settled when this returns. The answer says where the log
     /// stands behind it: a share is in the log then, and not durable yet.
     #[doc(hidden)]
     pub fn follow(&self, step: Step) -> impl Future<Output = Result<Position, Refusal>> + use<> {
+        let answer = self.step(match step {
+            Step::Begin(leader_epoch) => Step::Begin(leader_epoch),
+            Step::Obey(verdict) => Step::Obey(verdict),
+            Step::Take(share) => Step::Take(share.map(Batches::Received)),
+        });
+        async { answer.await.unwrap_or_else(|_| Err(stopping())) }
+    }
+
+    /// As [`Partition::follow`], wherever the batches lie. [News](Partition::news) comes with the answer, unless the
+    /// partition is closing. The caller bounds how many steps wait.
+    pub(crate) fn step(&self, step: Step<Batches>) -> StepAnswer {
         let shared = &self.shared;
         let (reply, answer) = oneshot::channel();
-        let taken = if shared.closing.get() {
-            Err(stopping())
-        } else if shared.mailbox.push_step(QueuedStep { step, reply }) {
-            shared.waker.wake();
-            Ok(())
+        if shared.closing.get() {
+            let _ = reply.send(Err(stopping()));
         } else {
-            Err(Refusal::new(
-                ErrorCode::RequestTimedOut,
-                "as many steps wait as partition.mailbox.commands allows: begin again",
-            ))
-        };
-        async move {
-            taken?;
-            answer.await.unwrap_or_else(|_| Err(stopping()))
+            shared.mailbox.push_step(QueuedStep { step, reply });
+            shared.waker.wake();
         }
+        answer
+    }
+
+    /// Memory in which to receive `length` bytes for the share that is put in line next.
+    pub(crate) fn berth_for_share(&self, length: usize) -> Option<Berth> {
+        let shared = &self.shared;
+        let ahead = shared.appending.get() + shared.mailbox.step_bytes();
+        shared.log.berth(ahead, length)
+    }
+
+    /// It would have had to give up committed records, and neither follows nor leads any more.
+    pub(crate) fn has_refused_to_cut(&self) -> bool {
+        self.shared.has_refused_to_cut.get()
     }
 
     /// What a follower has to tell its leader; nothing before their logs agree.
@@ -57,7 +77,7 @@ pub(super) async fn take_step(shared: &Shared, QueuedStep { step, reply }: Queue
 }
 
 impl Shared {
-    async fn take(&self, step: Step, tenure: Tenure) -> Result<(), Refusal> {
+    async fn take(&self, step: Step<Batches>, tenure: Tenure) -> Result<(), Refusal> {
         let leader_epoch = match &step {
             Step::Begin(leader_epoch) => *leader_epoch,
             Step::Obey(verdict) => verdict.leader_epoch,
@@ -78,7 +98,7 @@ impl Shared {
                 Ok(())
             }
             Step::Obey(verdict) => self.obey(&verdict).await,
-            Step::Take(share) => self.take_share(&share, tenure).await,
+            Step::Take(share) => self.take_share(share, tenure).await,
         }
     }
 
@@ -103,6 +123,10 @@ impl Shared {
             }
             Mending::SetAside(kept) => return Err(self.set_aside(kept)),
         };
+        if let (Mending::CutTo(_), Ok(())) = (mending, &mended) {
+            let cut = log_end.distance_from(self.log.log_end_offset());
+            self.metrics.truncated_records.add(cut.unsigned_abs());
+        }
         self.advance();
         mended.map_err(|error| refuse_rearrangement(&error))
     }
@@ -110,32 +134,36 @@ impl Shared {
     fn set_aside(&self, kept: Offset) -> Refusal {
         let reason = format!(
             "this replica holds committed records from offset {kept} to {} that its leader lacks. It \
-             keeps them, and neither follows nor leads: copy its folder before you remove it",
+             is copied anew, and its files are kept in the folder `quarantine`: they may be the last copy",
             self.high_watermark()
         );
         tracing::error!(partition = %self.log.id(), "{reason}");
         let refusal = Refusal::new(ErrorCode::KafkaStorageError, reason);
+        self.has_refused_to_cut.set(true);
         self.refuse_everything(refusal.clone());
         refusal
     }
 
-    async fn take_share(&self, share: &Share, tenure: Tenure) -> Result<(), Refusal> {
-        if let Some(start) = self.as_follower(|follower, log| follower.check(share, log))? {
+    async fn take_share(&self, share: Share<Batches>, tenure: Tenure) -> Result<(), Refusal> {
+        if let Some(start) = self.as_follower(|follower, log| follower.check(&share, log))? {
             self.mend(Mending::StartAnewAt(start)).await?;
         }
         self.log
             .note_dropped_tombstones(share.dropped_tombstones_end);
-        if !share.batches.is_empty() {
-            self.appending.set(share.batches.len());
-            let appended = self.log.append_as_is(&share.batches).await;
-            appended.map_err(|error| refuse_append(&error))?;
-        }
+        let (share, batches) = (share.marks(), share.batches);
+        self.appending.set(batches.len());
+        let appended = match batches {
+            Batches::Berthed(berth) => self.log.append_berth_as_is(berth).await,
+            batches if batches.is_empty() => Ok(()),
+            batches => self.log.append_as_is(&batches).await.map(drop),
+        };
+        appended.map_err(|error| refuse_append(&error))?;
         let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
         if self.log.end_offset_at(Durability::Sync) < inherited_end {
             self.log.ask_for_flush();
         }
         self.replica.borrow().check_tenure(tenure)?;
-        self.replica.borrow_mut().follower()?.took(share);
+        self.replica.borrow_mut().follower()?.took(&share);
         self.advance();
         let start = share.log_start_offset.min(share.high_watermark);
         let start = start.min(self.log.log_end_offset());

@@ -12,6 +12,8 @@
 //!    deleted what the leader has.
 //! 5. One change is under way at a time.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
@@ -46,7 +48,16 @@ struct Progress {
     round: Option<(Offset, Instant)>,
     /// How long it took to meet the log end the last time.
     last_round: Option<Duration>,
+    /// Its durable end, when it last agreed.
+    known_end: Option<Offset>,
+    /// Of the stream on which it follows in this epoch.
+    echo: Option<Echo>,
+    /// It has said that it cannot go on: nobody need wait to find that out.
+    has_given_up: bool,
 }
+
+/// When the leader sent the last stamp that has come back on a stream. All partitions of the stream share it.
+pub(crate) type Echo = Rc<Cell<Option<Instant>>>;
 
 /// A follower whose log is a beginning of the leader's.
 #[derive(Clone, Copy, Debug)]
@@ -89,7 +100,7 @@ impl Ends {
 impl InSync {
     /// Takes the set that the controller has committed. A proposal from before it can be made no more.
     pub(super) fn update(&mut self, assignment: &Assignment<'_>, minimum: usize) {
-        self.minimum = minimum.min(assignment.replicas.len());
+        self.minimum = minimum.min(assignment.replication_factor);
         let epochs = Some((assignment.leader_epoch, assignment.partition_epoch));
         if std::mem::replace(&mut self.epochs, epochs) == epochs {
             return;
@@ -120,10 +131,64 @@ impl InSync {
             return false;
         };
         follower.agreed = agreed;
+        if let Some(agreed) = agreed {
+            follower.known_end = Some(agreed.reached.durable_end_offset);
+            follower.has_given_up = false;
+        }
         if !follower.counts() {
             (follower.round, follower.last_round) = (None, None);
         }
         true
+    }
+
+    /// A follower has named this epoch on the stream whose echo this is.
+    pub(super) fn follows_on(&mut self, broker: BrokerId, echo: &Echo) {
+        if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
+            follower.echo = Some(Rc::clone(echo));
+        }
+    }
+
+    /// No stream carries the partition to a follower any more. One that has given up leaves the set at once.
+    pub(super) fn parted(&mut self, broker: BrokerId, has_given_up: bool) {
+        self.compared(broker, None);
+        if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
+            follower.echo = None;
+            follower.has_given_up |= has_given_up && follower.counts();
+        }
+    }
+
+    /// At this time of the leader's clock, the follower had not gone on to a later epoch.
+    pub(super) fn confirmed_at(&self, broker: BrokerId) -> Option<Instant> {
+        self.follower(broker)?.echo.as_ref()?.get()
+    }
+
+    /// It is in the committed set.
+    pub(super) fn is_member(&self, broker: BrokerId) -> bool {
+        self.follower(broker).is_some_and(|it| it.is_member)
+    }
+
+    /// The high watermark waits for it.
+    pub(super) fn counts(&self, broker: BrokerId) -> bool {
+        self.follower(broker).is_some_and(Progress::counts)
+    }
+
+    /// A [review](InSync::review) will find nothing before the log grows or a follower speaks.
+    pub(super) fn is_settled(&self) -> bool {
+        let is_settled = |it: &Progress| match it.is_member {
+            true => it.round.is_none(),
+            false => it.agreed.is_none() && !it.is_joining,
+        };
+        self.proposed.is_none() && self.followers.iter().all(is_settled)
+    }
+
+    /// Of each follower: where its log was last known to end, and since when it has lacked what it is to meet.
+    pub(super) fn lags(&self) -> impl Iterator<Item = (BrokerId, Option<Offset>, Option<Instant>)> {
+        let lag = |it: &Progress| (it.broker, it.known_end, it.round.map(|(_, since)| since));
+        self.followers.iter().map(lag)
+    }
+
+    fn follower(&self, broker: BrokerId) -> Option<&Progress> {
+        self.followers.iter().find(|it| it.broker == broker)
     }
 
     pub(super) fn agreed(&self, broker: BrokerId) -> Option<&Agreed> {
@@ -150,6 +215,7 @@ impl InSync {
             return false;
         };
         agreed.reached = reached;
+        follower.known_end = Some(reached.durable_end_offset);
         follower.chase(log_end, now);
         true
     }
@@ -221,7 +287,7 @@ impl InSync {
             let lags =
                 (follower.round).is_some_and(|(_, since)| now.duration_since(since) > lag_max);
             if follower.is_member {
-                leaving.extend(lags.then_some(broker));
+                leaving.extend((lags || follower.has_given_up).then_some(broker));
                 continue;
             }
             let mut proposed = self.proposed.iter().flat_map(|it| &it.joining);
@@ -278,6 +344,9 @@ impl Progress {
             agreed: None,
             round: None,
             last_round: None,
+            known_end: None,
+            echo: None,
+            has_given_up: false,
         }
     }
 

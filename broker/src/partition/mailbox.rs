@@ -37,7 +37,7 @@ pub(crate) struct QueuedProduce {
 }
 
 pub(crate) struct QueuedStep {
-    pub(crate) step: Step,
+    pub(crate) step: Step<Batches>,
     pub(crate) reply: oneshot::Sender<Result<Position, Refusal>>,
 }
 
@@ -58,6 +58,7 @@ pub(crate) struct Mailbox {
     produces: RefCell<VecDeque<QueuedProduce>>,
     aside: RefCell<BTreeMap<Identity, Vec<QueuedProduce>>>,
     steps: RefCell<VecDeque<QueuedStep>>,
+    step_bytes: Cell<usize>,
     /// Produces in line and aside, and their bytes.
     count: Cell<usize>,
     bytes: Cell<usize>,
@@ -73,6 +74,7 @@ impl Mailbox {
             produces: RefCell::default(),
             aside: RefCell::default(),
             steps: RefCell::default(),
+            step_bytes: Cell::new(0),
             count: Cell::new(0),
             bytes: Cell::new(0),
             earliest_deadline: Cell::new(None),
@@ -96,19 +98,23 @@ impl Mailbox {
         Some(produce)
     }
 
-    /// False if as many wait as may. Their bytes are bounded by the credit that the leader was given.
-    pub(crate) fn push_step(&self, step: QueuedStep) -> bool {
-        let mut steps = self.steps.borrow_mut();
-        let has_room = steps.len() < self.capacity;
-        if has_room {
-            steps.push_back(step);
-        }
-        has_room
+    /// The credit that the leader was given bounds how many wait, and their bytes.
+    pub(crate) fn push_step(&self, step: QueuedStep) {
+        self.step_bytes
+            .set(self.step_bytes.get() + step.step.bytes());
+        self.steps.borrow_mut().push_back(step);
+    }
+
+    /// Bytes of the batches in the steps that wait.
+    pub(crate) fn step_bytes(&self) -> usize {
+        self.step_bytes.get()
     }
 
     pub(crate) fn pop_step(&self) -> Option<QueuedStep> {
         let mut steps = self.steps.borrow_mut();
         let step = steps.pop_front()?;
+        self.step_bytes
+            .set(self.step_bytes.get() - step.step.bytes());
         if steps.is_empty() {
             steps.shrink_to(KEPT_COMMANDS);
         }

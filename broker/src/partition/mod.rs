@@ -30,6 +30,7 @@ mod following;
 mod in_sync;
 mod leader_epochs;
 mod mailbox;
+mod news;
 mod producers;
 mod reading;
 mod replica;
@@ -51,10 +52,13 @@ mod waiting_fetch;
 pub(crate) use assignment::not_leader;
 #[doc(hidden)]
 pub use assignment::{Assignment, Leader};
-pub(crate) use batch_end::{batch_end, next_offset};
+pub(crate) use batch_end::{batch_end, batch_end_of, next_offset};
 pub(crate) use batches::Batches;
 pub(crate) use enlisting::{Claim, Question, Questions};
+pub(crate) use following::StepAnswer;
+pub(crate) use in_sync::Echo;
 pub(crate) use mailbox::Origin;
+pub(crate) use news::{Changed, Watch};
 pub(crate) use reading::has_more;
 #[doc(hidden)]
 pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
@@ -79,9 +83,10 @@ use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex,
 use crate::config::TopicConfig;
 use crate::log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
 use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
-use crate::runtime::{Event, Notify, Task, now, oneshot, spawn, unix_millis};
+use crate::runtime::{Event, Task, now, oneshot, spawn, unix_millis};
 use leader_epochs::LeaderEpochs;
 use mailbox::{Mailbox, QueuedProduce};
+use news::News;
 use replica::{Answers, LogMarks, Replica, ReplicaConfig};
 use task::TaskWaker;
 use transactions::Enlistings;
@@ -111,12 +116,13 @@ struct Shared {
     /// A leader's epoch begins when the task is done with that.
     epoch_waits: Cell<bool>,
     /// The log, a mark or the role has changed.
-    news: Notify,
+    news: News,
     waker: TaskWaker,
     /// Nothing new is taken; the task ends when all it took is answered.
     closing: Cell<bool>,
     /// The task has made its last append.
     appends_ended: Cell<bool>,
+    has_refused_to_cut: Cell<bool>,
     finished: Event,
     traffic: Traffic,
     metrics: Rc<ShardMetrics>,
@@ -176,10 +182,11 @@ impl Partition {
             appending: Cell::new(0),
             is_writing: Cell::new(false),
             epoch_waits: Cell::new(false),
-            news: Notify::new(),
+            news: News::default(),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
+            has_refused_to_cut: Cell::new(false),
             finished: Event::new(),
             traffic: Traffic::default(),
             metrics,

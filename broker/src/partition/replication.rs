@@ -7,6 +7,8 @@
 //!
 //! All of them name the leader's epoch, and count in no other.
 
+use std::ops::Deref;
+
 use bytes::Bytes;
 use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 
@@ -64,7 +66,7 @@ pub enum Finding {
 }
 
 /// A piece of the leader's log, with its marks. One follows every agreement, if need be without batches.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share<B = Bytes> {
     pub leader_epoch: LeaderEpoch,
     /// Where the follower's log has to end. The first batch begins later where the log was compacted.
@@ -80,6 +82,19 @@ pub struct Share<B = Bytes> {
 }
 
 impl<B> Share<B> {
+    /// The share without its batches.
+    pub fn marks(&self) -> Share<()> {
+        Share {
+            leader_epoch: self.leader_epoch,
+            from: self.from,
+            batches: (),
+            high_watermark: self.high_watermark,
+            epoch_start_offset: self.epoch_start_offset,
+            log_start_offset: self.log_start_offset,
+            dropped_tombstones_end: self.dropped_tombstones_end,
+        }
+    }
+
     /// The same share with its batches in another form.
     pub fn map<C>(self, change: impl FnOnce(B) -> C) -> Share<C> {
         Share {
@@ -96,11 +111,21 @@ impl<B> Share<B> {
 
 /// What a follower is asked to do.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub enum Step<B = Bytes> {
     /// To begin again with the leader of this epoch: only to say where it stands.
     Begin(LeaderEpoch),
     Obey(Verdict),
-    Take(Share),
+    Take(Share<B>),
+}
+
+impl<B: Deref<Target = [u8]>> Step<B> {
+    /// Of the batches that it brings.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Take(share) => share.batches.len(),
+            Self::Begin(_) | Self::Obey(_) => 0,
+        }
+    }
 }
 
 /// A change of the in-sync set that a leader proposes. The controller makes it only at these epochs.

@@ -6,40 +6,26 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use corelog_protocol::BrokerId;
+use bytes::Bytes;
 use corelog_protocol::native::FrameKind;
 use corelog_protocol::native::peers::{PeerAnswer, PeerCall};
 use futures_util::future::{Either, select};
 
-use super::addresses::resolve;
-use super::call::{ANSWER_LOST, LinkError, Seat};
-use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
-use super::node::Node;
+use super::call::{ANSWER_LOST, LinkError};
+use super::dial::Callee;
 use super::wire::{
     self, Broken, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES, Reader,
 };
-use crate::config::ListenAddress;
-use crate::runtime::{self, Connection, Instant, Notify, Permit, Semaphore, WriteHalf, oneshot};
-
-/// Long enough for the kernel to repeat a lost first packet once.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::runtime::{self, Instant, Notify, Permit, Semaphore, WriteHalf, oneshot};
 
 type Answer = oneshot::Sender<Result<Bytes, LinkError>>;
 
 pub(super) struct Link {
-    node: Rc<Node>,
-    /// `None`: whoever is there.
-    to: Option<BrokerId>,
-    seat: Seat,
-    /// Tried in turn.
-    addresses: Vec<ListenAddress>,
+    callee: Callee,
     places: Semaphore,
     /// For the bodies that are not written yet.
     bytes: Semaphore,
@@ -80,18 +66,10 @@ struct Sent {
 }
 
 impl Link {
-    pub(super) fn new(
-        node: Rc<Node>,
-        to: Option<BrokerId>,
-        seat: Seat,
-        addresses: Vec<ListenAddress>,
-    ) -> Rc<Self> {
-        assert!(!addresses.is_empty(), "a link leads somewhere");
+    pub(super) fn new(callee: Callee) -> Rc<Self> {
+        assert!(!callee.addresses.is_empty(), "a link leads somewhere");
         Rc::new(Self {
-            node,
-            to,
-            seat,
-            addresses,
+            callee,
             places: Semaphore::new(CALLS_PER_CONNECTION),
             bytes: Semaphore::new(MAX_BODY_BYTES),
             waiting: RefCell::default(),
@@ -153,7 +131,7 @@ impl Link {
     fn frame(&self, id: u32, kind: u16, body: Vec<u8>) -> Bytes {
         let call = PeerCall {
             kind,
-            cluster_id: self.node.cluster_id.borrow().clone(),
+            cluster_id: self.callee.node.cluster_id.borrow().clone(),
             body_crc: crc32c::crc32c(&body),
         };
         wire::frame(FrameKind::Request, id, &call, &body)
@@ -162,7 +140,7 @@ impl Link {
     async fn run(self: Rc<Self>) {
         while self.waiting.borrow().iter().any(Waiting::is_wanted) {
             self.state.set(State::Dialling);
-            match self.dial().await {
+            match self.callee.dial().await {
                 Ok((reader, writer)) => {
                     self.state.set(State::Connected);
                     let error = LinkError::Closed(self.carry(reader, writer).await);
@@ -179,69 +157,6 @@ impl Link {
         }
         self.waiting.take();
         self.state.set(State::Unconnected);
-    }
-
-    /// Of several failures it returns the first that does not say that nobody is there.
-    async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
-        let mut failures = Vec::new();
-        for address in &self.addresses {
-            let found = resolve(address).await.unwrap_or_else(|error| {
-                failures.push(LinkError::NotSent(format!(
-                    "cannot look up `{}`: {error}",
-                    address.host()
-                )));
-                Vec::new()
-            });
-            for found in found {
-                match self.dial_at(address, found).await {
-                    Ok(halves) => return Ok(halves),
-                    Err(error) => failures.push(error),
-                }
-            }
-        }
-        let telling = failures
-            .into_iter()
-            .find(|it| !matches!(it, LinkError::Refused(_)));
-        Err(telling.unwrap_or_else(|| LinkError::Refused(self.addresses[0].clone())))
-    }
-
-    async fn dial_at(
-        &self,
-        address: &ListenAddress,
-        found: SocketAddr,
-    ) -> Result<(Reader, WriteHalf), LinkError> {
-        let socket = match runtime::timeout(CONNECT_TIMEOUT, Connection::connect(found)).await {
-            Ok(Ok(socket)) => socket,
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                return Err(LinkError::Refused(address.clone()));
-            }
-            Ok(Err(error)) => return Err(LinkError::NotSent(format!("cannot connect: {error}"))),
-            Err(_) => {
-                return Err(LinkError::NotSent(format!(
-                    "no connection within {CONNECT_TIMEOUT:?}"
-                )));
-            }
-        };
-        let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
-        let greeting = Greeting {
-            node: &self.node,
-            reader: &mut reader,
-            writer: &mut writer,
-        };
-        match runtime::timeout(GREETING_TIMEOUT, greeting.offer(self.to, self.seat)).await {
-            Ok(Ok(())) => Ok((reader, writer)),
-            Ok(Err(Unwelcome::TurnedAway(why))) => {
-                self.node
-                    .warn(format!("no link to {address}: {}", why.message));
-                Err(LinkError::TurnedAway(why.message))
-            }
-            Ok(Err(Unwelcome::Broken(broken))) => Err(LinkError::NotSent(format!(
-                "not greeted, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
-            ))),
-            Err(_) => Err(LinkError::NotSent(format!(
-                "not greeted within {GREETING_TIMEOUT:?}"
-            ))),
-        }
     }
 
     /// Returns why the connection has ended. In this order: an answer that is there counts, however late this thread
@@ -271,9 +186,9 @@ impl Link {
             Ok(answer) => Ok(wire::body(frame, answer.body_crc)?),
             Err(error) if error.code == ANSWER_LOST => Err(LinkError::Closed(error.message)),
             Err(error) => {
-                self.node.warn(format!(
+                self.callee.node.warn(format!(
                     "{} refuses a call: {}",
-                    self.addresses[0], error.message
+                    self.callee.addresses[0], error.message
                 ));
                 Err(LinkError::TurnedAway(error.message))
             }

@@ -7,16 +7,20 @@
 //! at any later time and after calls that were made later: what must not happen late has to be fenced by its caller.
 //! Nothing here knows what a call means, and nothing wakes up while there is no call.
 //!
+//! A connection to a shard may carry a [`Stream`] in place of calls.
+//!
 //! Formats: `protocol/docs/peers.md`. Who may speak: `broker/docs/security.md`.
 
 mod addresses;
 mod call;
+mod dial;
 mod door;
 mod greeting;
 mod link;
 mod node;
 mod peers;
 mod serve;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod waiting_room;
@@ -25,5 +29,7 @@ mod wire;
 pub(crate) use call::{Call, IDENTIFY, LinkError, Reply, Request, Seat};
 pub(crate) use door::{Arrivals, Door, accept, door};
 pub(crate) use peers::Peers;
-pub(crate) use serve::serve;
+pub(crate) use serve::{serve, serve_with_streams};
+pub(crate) use stream::{Stream, StreamReader, StreamWriter};
 pub(crate) use waiting_room::WaitingRoom;
+pub(crate) use wire::Broken;

@@ -3,12 +3,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::BrokerId;
+use corelog_protocol::{BrokerId, ShardId};
 
 use super::call::{self, Call, LinkError, Seat};
+use super::dial::Callee;
 use super::link::Link;
 use super::node::Node;
 use super::serve::Guests;
+use super::stream::Stream;
 use crate::config::{BrokerConfig, ListenAddress};
 
 /// The other nodes, as one thread reaches them and is reached by them.
@@ -67,10 +69,24 @@ impl Peers {
         call: &C,
         timeout: Duration,
     ) -> Result<C::Answer, LinkError> {
-        let node = Rc::clone(&self.node);
-        let link = Link::new(node, broker, Seat::Metadata, vec![address.clone()]);
+        let link = Link::new(Callee {
+            node: Rc::clone(&self.node),
+            to: broker,
+            seat: Seat::Metadata,
+            addresses: vec![address.clone()],
+        });
         link.retire();
         ask(link, call, timeout).await
+    }
+
+    /// Dials a shard of a broker for a stream, whose first frame is the caller's.
+    pub(crate) async fn open_stream(
+        &self,
+        broker: BrokerId,
+        shard: ShardId,
+    ) -> Result<Stream, LinkError> {
+        let halves = self.callee(broker, Seat::Shard(shard))?.dial().await?;
+        Ok(Stream::new(broker, halves, true))
     }
 
     fn link(&self, broker: BrokerId, seat: Seat) -> Result<Rc<Link>, LinkError> {
@@ -78,15 +94,24 @@ impl Peers {
         if let Some(link) = links.get(&(broker, seat)) {
             return Ok(Rc::clone(link));
         }
+        let link = Link::new(self.callee(broker, seat)?);
+        links.insert((broker, seat), Rc::clone(&link));
+        Ok(link)
+    }
+
+    fn callee(&self, broker: BrokerId, seat: Seat) -> Result<Callee, LinkError> {
         let addresses = self.node.addresses.of(broker);
         if addresses.is_empty() {
             return Err(LinkError::NotSent(format!(
                 "node {broker} is neither in `cluster.nodes` nor registered"
             )));
         }
-        let link = Link::new(Rc::clone(&self.node), Some(broker), seat, addresses);
-        links.insert((broker, seat), Rc::clone(&link));
-        Ok(link)
+        Ok(Callee {
+            node: Rc::clone(&self.node),
+            to: Some(broker),
+            seat,
+            addresses,
+        })
     }
 
     fn set_address(&self, broker: BrokerId, address: Option<ListenAddress>) {

@@ -14,6 +14,7 @@ use super::call::{IDENTIFY, Reply, Request};
 use super::door::Incoming;
 use super::greeting::{Caller, GREETING_TIMEOUT, Greeting, Unwelcome};
 use super::peers::Peers;
+use super::stream::{STREAM_API, Stream};
 use super::waiting_room::WaitingRoom;
 use super::wire::{
     self, Broken, CALL_READ_TIMEOUT, CALLS, CALLS_PER_CONNECTION, FRAMES_PER_WRITE, MAX_BODY_BYTES,
@@ -66,10 +67,36 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
     incoming: Incoming,
     handler: impl Fn(Request) -> F,
 ) -> Option<BrokerId> {
+    let (caller, halves, _counted) = greet(&peers, incoming).await?;
+    answer_calls(&peers, caller, halves, handler).await;
+    Some(caller.id)
+}
+
+/// As [`serve`], at a seat that also takes streams: a connection whose first frame begins one is `feed`'s.
+pub(crate) async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
+    peers: Rc<Peers>,
+    incoming: Incoming,
+    handler: impl Fn(Request) -> F,
+    feed: impl AsyncFnOnce(Stream),
+) -> Option<BrokerId> {
+    let (caller, mut halves, _counted) = greet(&peers, incoming).await?;
+    // Whatever is wrong with it is found again by who reads calls.
+    let first = runtime::timeout(CALL_READ_TIMEOUT, halves.0.header(&CALLS)).await;
+    match first {
+        Ok(Ok(first)) if first.api == STREAM_API && caller.means_this_node => {
+            feed(Stream::new(caller.id, halves, false)).await;
+        }
+        _ => answer_calls(&peers, caller, halves, handler).await,
+    }
+    Some(caller.id)
+}
+
+/// Who has connected, and the connection's place among those of its seat.
+async fn greet(peers: &Peers, incoming: Incoming) -> Option<(Caller, (Reader, WriteHalf), Permit)> {
     let source = incoming.socket.peer_addr().ip().to_canonical();
     let socket = incoming.socket.into_connection().ok()?;
     let (mut reader, mut writer) = wire::split(socket, incoming.bytes_read);
-    let _counted = peers.guests.greeted.try_acquire(1)?;
+    let counted = peers.guests.greeted.try_acquire(1)?;
     let greeting = Greeting {
         node: &peers.node,
         reader: &mut reader,
@@ -87,10 +114,19 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
             return None;
         }
     };
+    Some((caller, (reader, writer), counted))
+}
+
+async fn answer_calls<F: Future<Output = Reply> + 'static>(
+    peers: &Peers,
+    caller: Caller,
+    (reader, writer): (Reader, WriteHalf),
+    handler: impl Fn(Request) -> F,
+) {
     let from = caller.id;
     let (answers, answered) = queue::bounded(CALLS_PER_CONNECTION);
     let calls = Calls {
-        peers: &peers,
+        peers,
         caller,
         places: Semaphore::new(CALLS_PER_CONNECTION),
         answers,
@@ -105,7 +141,6 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
             .node
             .warn(format!("the connection of node {from} is closed: {broken}")),
     }
-    Some(from)
 }
 
 /// The calls of one connection. At their bounds it is read no further.

@@ -45,7 +45,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Why a connection is of no more use.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Broken {
+pub(crate) enum Broken {
     #[error("the other side closed the connection")]
     Closed,
     #[error("the connection failed: {0}")]
@@ -64,6 +64,10 @@ pub(super) enum Broken {
     OutOfPlace(FrameKind, u16),
     #[error("a frame's payload fails its checksum")]
     Checksum,
+    #[error("a frame's payload is not as long as its metadata says")]
+    PayloadLength,
+    #[error("nothing has arrived for {0} seconds")]
+    Silent(u32),
 }
 
 /// The half of a connection that reads. Its memory grows with the bytes that arrive.
@@ -82,6 +86,11 @@ pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf)
 }
 
 impl Reader {
+    /// The socket, and what was read of it and not taken.
+    pub(super) fn into_parts(self) -> (ReadHalf, BytesMut) {
+        (self.socket, self.unread)
+    }
+
     /// Waits for the first byte of the next frame.
     pub(super) async fn begun(&mut self) -> Result<(), Broken> {
         if self.unread.is_empty() {

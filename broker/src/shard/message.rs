@@ -9,7 +9,7 @@ use super::transactions::Listing;
 use crate::controller::{self, ControllerError};
 use crate::group::{self, GroupId};
 use crate::log::TopicPartition;
-use crate::metrics::{ClusterSnapshot, ShardFigures, ShardSnapshot};
+use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
 use crate::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
     FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Marker, Outcome, ProduceCommand,
@@ -111,6 +111,10 @@ pub(crate) enum ShardMessage {
     Figures {
         offsets_max: usize,
         reply: remote::ReplySender<ShardFigures>,
+    },
+    /// From the control thread, for `/metrics`.
+    Lags {
+        reply: remote::ReplySender<Lags>,
     },
     Stop {
         phase: StopPhase,

@@ -27,6 +27,7 @@ mod hand_offs;
 mod housekeeping;
 #[cfg(test)]
 mod image_tests;
+mod in_sync_changes;
 mod ledger;
 mod message;
 #[cfg(test)]
@@ -43,6 +44,7 @@ mod roles;
 mod router;
 mod sent;
 mod serve;
+mod setting_aside;
 mod snapshot;
 mod state;
 mod transactions;

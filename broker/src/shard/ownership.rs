@@ -11,6 +11,7 @@ use super::canary::{Canary, is_planted};
 use crate::log::TopicPartition;
 use crate::metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, shard_of};
 use crate::partition::{Assignment, Leader};
+use crate::replication::Duty;
 
 /// Which partitions are a shard's: those of which its broker is a replica, and that are placed on it.
 #[derive(Clone, Copy, Debug)]
@@ -120,9 +121,23 @@ impl Owner {
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
             replicas: &state.replicas,
+            replication_factor: state.replication_factor(),
             in_sync_replicas: &state.in_sync_replicas,
-            // The controller elects only replicas that are in sync.
-            is_recovering: false,
+            is_recovering: state.recovering_since.is_some(),
+        }
+    }
+
+    /// What its replica here has to do with the others. It follows only by the registration of this start: its
+    /// leaders know it by that broker epoch.
+    pub(super) fn duty(self, image: &MetadataImage, owned: &OwnedPartition) -> Option<Duty> {
+        let state = owned.state();
+        if state.replicas.len() == 1 || !self.is_registered(image) {
+            return None;
+        }
+        match self.leader(image, owned.id, state) {
+            Leader::This => Some(Duty::Feed(state.leader_epoch)),
+            Leader::Other(leader) => Some(Duty::Follow(leader, state.leader_epoch)),
+            Leader::Nobody => None,
         }
     }
 

@@ -4,10 +4,13 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, RouteHint};
 
+use super::in_sync_changes::propose_changes;
+use super::setting_aside::look_after_damaged;
 use super::state::ShardState;
 use super::{Shard, transactions};
 use crate::config::BrokerConfig;
@@ -15,6 +18,7 @@ use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::Leader;
 use crate::peer::{self, Arrivals, Call, LinkError, Peers, Seat};
+use crate::replication::{ReplicationParts, Throttles};
 use crate::runtime::spawn;
 
 #[derive(Default)]
@@ -34,12 +38,31 @@ impl Shard {
             while let Some(incoming) = arrivals.next().await
                 && let Some(peers) = router.shard.peers()
             {
-                let router = router.clone();
+                let (router, shard) = (router.clone(), Rc::clone(&router.shard));
                 let answer = move |request| transactions::answer_call(router.clone(), request);
-                spawn(peer::serve(peers, incoming, answer)).detach();
+                let feed = async move |stream| shard.replication.feed(stream).await;
+                spawn(peer::serve_with_streams(peers, incoming, answer, feed)).detach();
             }
         };
         spawn(welcome).detach();
+    }
+
+    /// From now on its replicas feed and follow those of other brokers. After [`Shard::meet_peers`], and before it
+    /// follows the metadata.
+    pub(crate) fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
+        let shard = &self.0;
+        let parts = ReplicationParts {
+            broker: shard.broker_id,
+            peers: shard.peers().expect("it has met its peers"),
+            log: shard.log.clone(),
+            metrics: Rc::clone(&shard.metrics),
+            damaged: Rc::clone(&shard.damaged),
+            throttles,
+            lag_max: config.replica_lag_time_max,
+        };
+        shard.replication.start(parts, shard.image());
+        spawn(propose_changes(Rc::clone(shard))).detach();
+        spawn(look_after_damaged(Rc::clone(shard))).detach();
     }
 }
 
@@ -71,15 +94,29 @@ impl ShardState {
             .await
     }
 
+    /// Before the partitions take their roles in `image`: the leaders that it names are dialled at once.
+    pub(super) fn tell_replication(&self, image: &Arc<MetadataImage>) {
+        if image.brokers.len() > 1 {
+            self.peers_by(image);
+        }
+        self.replication.set_image(image);
+    }
+
     /// With the addresses of the present image.
     fn peers(&self) -> Option<Rc<Peers>> {
+        self.peers_by(&self.image())
+    }
+
+    /// With the addresses of this image, or of a later one.
+    fn peers_by(&self, image: &MetadataImage) -> Option<Rc<Peers>> {
         let OtherBrokers {
             peers,
             offset,
             known,
         } = &self.others;
-        let (peers, image) = (peers.get()?, self.image());
-        if offset.replace(Some(image.offset)) != Some(image.offset) {
+        let peers = peers.get()?;
+        if offset.get() < Some(image.offset) {
+            offset.set(Some(image.offset));
             peers.set_cluster_id(&image.cluster_id);
             for broker in known.replace(image.brokers.keys().copied().collect()) {
                 if !image.brokers.contains_key(&broker) {

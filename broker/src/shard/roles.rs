@@ -36,7 +36,9 @@ impl ShardState {
         #[cfg(test)]
         show(Sight::Role(owned.id, partition.leads_in()));
         self.foreign_epochs.note(owned.id, &partition);
-        Slot::Open(Rc::new(partition))
+        let partition = Rc::new(partition);
+        self.give_duty(image, owned, &partition);
+        Slot::Open(partition)
     }
 
     /// Gives open partitions the roles that they have in `image`, all before anything else runs. Returns when the
@@ -49,6 +51,7 @@ impl ShardState {
             };
             let led_in = partition.leads_in();
             partition.assign(&self.owner().assignment(image, &owned), &owned.topic.config);
+            self.give_duty(image, &owned, &partition);
             if partition.leads_in() == led_in {
                 continue;
             }
@@ -72,6 +75,11 @@ impl ShardState {
     pub(super) async fn end_coordinator(&self, id: TopicPartition) {
         self.transactions.end(id).await;
         self.groups.end(id).await;
+    }
+
+    fn give_duty(&self, image: &MetadataImage, owned: &OwnedPartition, partition: &Rc<Partition>) {
+        let duty = self.owner().duty(image, owned);
+        self.replication.assign(owned.id, partition, duty);
     }
 
     fn is_ledger(&self, id: TopicPartition) -> bool {

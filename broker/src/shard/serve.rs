@@ -144,6 +144,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 }
             }
             ShardMessage::Snapshot { reply } => drop(reply.send(shard.snapshot())),
+            ShardMessage::Lags { reply } => drop(reply.send(shard.replication.lags())),
             ShardMessage::Figures { offsets_max, reply } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.figures(offsets_max).await)) }).detach();

@@ -32,6 +32,7 @@ use crate::log::{
 use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
 use crate::partition::{Questions, Refusal};
+use crate::replication::{Damaged, Replication};
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{
     BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
@@ -76,12 +77,14 @@ pub(crate) struct ShardState {
     image_changed: Notify,
     pub(super) log: ShardLog,
     pub(super) pool: BufferPool,
-    data_dir: PathBuf,
+    pub(super) data_dir: PathBuf,
     pub(super) metrics: Rc<ShardMetrics>,
     pub(super) sent_elsewhere: SentElsewhere,
     pub(super) mailbox_commands: usize,
     pub(super) hand_offs: HandOffs,
     pub(super) others: OtherBrokers,
+    pub(super) replication: Replication,
+    pub(super) damaged: Rc<Damaged>,
     pub(super) producer_ids: ProducerIds,
     /// What its partitions want to know of the coordinators of transactions.
     pub(super) questions: Rc<Questions>,
@@ -150,6 +153,8 @@ impl ShardState {
             mailbox_commands: parts.mailbox_commands,
             hand_offs: HandOffs::default(),
             others: OtherBrokers::default(),
+            replication: Replication::default(),
+            damaged: Rc::default(),
             producer_ids: ProducerIds::default(),
             questions: Rc::default(),
             housekeeping: RefCell::default(),
@@ -208,6 +213,7 @@ impl ShardState {
         #[cfg(test)]
         crate::witness::show(crate::witness::Sight::Applied(Arc::clone(&new)));
         let changes = self.owner().changes(&self.image(), &new);
+        self.tell_replication(&new);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
             .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(&new, id))
@@ -231,7 +237,7 @@ impl ShardState {
             let slot = match (suspects.get(&owned.id), created.get(&owned.id)) {
                 (Some(reason), _) => {
                     let reason = format!("it does not hold what was acknowledged: {reason}");
-                    self.unusable(&owned, &format!("{reason}; {}", self.mend(&owned)))
+                    self.unusable(&owned, &format!("{reason}; {}", self.remedy(&owned)))
                 }
                 (None, Some(Ok(log))) => self.take_first_role(&new, &owned, Rc::clone(log)),
                 (None, Some(Err(error))) => self.not_opened(&new, &owned, None, error),
@@ -283,10 +289,17 @@ impl ShardState {
         }
     }
 
-    /// What an operator does about a partition that is not what it must be.
-    fn mend(&self, owned: &OwnedPartition) -> String {
+    /// Has a partition that is not what it must be copied anew, if there are other replicas, and says what an
+    /// operator does otherwise.
+    fn remedy(&self, owned: &OwnedPartition) -> String {
+        let by_itself = match self.note_suspect(owned) {
+            true => {
+                "it is copied anew as soon as another replica holds all that is committed; if none does, "
+            }
+            false => "",
+        };
         format!(
-            "restore it from a backup, or delete its topic, or stop the broker and have it serve \
+            "{by_itself}restore it from a backup, or delete its topic, or stop the broker and have it serve \
              what the segments hold: corelog log repair {} --partition {} --accept --apply",
             self.data_dir.display(),
             owned.folder()
@@ -327,7 +340,7 @@ impl ShardState {
     ) -> Slot {
         match error {
             LogError::Suspect { .. } => {
-                self.unusable(owned, &format!("{error}; {}", self.mend(owned)))
+                self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
             }
             // Another shard has not removed the folder of the topic's predecessor yet.
             LogError::ForeignFolder { found: owner, .. }
@@ -375,6 +388,8 @@ impl ShardState {
 
     /// From the first line on nobody finds the partition any more, and those who wait are told.
     async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
+        self.replication.remove(id);
+        self.damaged.take(id);
         let Some(slot) = self.partitions.remove(id) else {
             return;
         };
@@ -413,6 +428,7 @@ impl ShardState {
     /// Closes every partition, then the log. Everything taken before is answered.
     pub(super) async fn close_logs(&self) -> Result<(), LogError> {
         self.log.begin_close();
+        self.replication.close();
         self.producer_ids.close();
         self.housekeeping_ends.trigger();
         let housekeeping = self.housekeeping.borrow_mut().take();

@@ -47,7 +47,7 @@ use super::{LogError, TopicPartition};
 use crate::runtime::{BLOCK, Semaphore, now, random_u64, unix_millis};
 use clean::Job;
 use key_hash::HashKey;
-use pace::Pace;
+pub(crate) use pace::Pace;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
 use stop::Stop;
 pub(crate) use swap::finish_interrupted;

@@ -29,7 +29,7 @@ const TIMES_APPENDED: f64 = 6.0;
 const APPEND_GAP: Duration = Duration::from_millis(50);
 
 /// Spends time for bytes.
-pub(super) struct Pace {
+pub(crate) struct Pace {
     bytes_per_second: Option<u64>,
     /// When everything spent so far has been paid for.
     paid_at: Cell<Option<Instant>>,
@@ -47,7 +47,7 @@ struct Appends {
 }
 
 impl Pace {
-    pub(super) fn new(bytes_per_second: Option<u64>) -> Pace {
+    pub(crate) fn new(bytes_per_second: Option<u64>) -> Pace {
         Pace {
             bytes_per_second,
             paid_at: Cell::new(None),
@@ -58,7 +58,7 @@ impl Pace {
     }
 
     /// Bytes of the next read or write, at most `largest`; `appended` is all that was so far.
-    pub(super) fn step(&self, largest: usize, appended: u64) -> usize {
+    pub(crate) fn step(&self, largest: usize, appended: u64) -> usize {
         match self.gives_way(appended) {
             true => largest.min(SMALL_STEP),
             false => largest,
@@ -79,7 +79,7 @@ impl Pace {
 
     /// Waits until `bytes` more are within the bound, or `is_over`. Time in which nothing was spent is
     /// not saved.
-    pub(super) async fn spend(&self, bytes: u64, appended: u64, is_over: impl Fn() -> bool) {
+    pub(crate) async fn spend(&self, bytes: u64, appended: u64, is_over: impl Fn() -> bool) {
         if self.gives_way(appended) {
             sleep(self.pause_behind(bytes, appended)).await;
         }

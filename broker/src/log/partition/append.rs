@@ -81,18 +81,21 @@ impl PartitionLog {
         self.check_room(berth.len())?;
         self.check_sizes(&berth)?;
         self.state_mut().set_appending(true);
-        let appended = self.adopt_or_copy(berth, leader_epoch).await;
+        let appended = match self.adopt(berth, Placing::Next(leader_epoch)).await {
+            Ok(Some(berth)) => self.append_runs(&berth, leader_epoch).await.map(drop),
+            adopted => adopted.map(drop),
+        };
         self.state_mut().set_appending(false);
         appended
     }
 
-    async fn adopt_or_copy(
+    /// Makes a berth a part of the tail. One that does not fit there comes back, to be copied.
+    pub(super) async fn adopt(
         &self,
         berth: Berth,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<(), AppendError> {
+        placing: Placing,
+    ) -> Result<Option<Berth>, AppendError> {
         let bytes = berth.len();
-        let placing = Placing::Next(leader_epoch);
         let (run, roll) = self
             .state()
             .run_for_one_segment(&berth, placing, unix_millis())?;
@@ -105,16 +108,14 @@ impl PartitionLog {
                 return Err(AppendError::Deleted);
             }
             if self.state().tail().fits(&berth) {
-                let appended = self
-                    .state_mut()
-                    .adopt(berth, small, leader_epoch, unix_millis);
+                let appended = self.state_mut().adopt(berth, small, placing, unix_millis);
                 self.resources.count(|stats| stats.berths_adopted += 1);
                 self.hand_to_journal(&appended, bytes);
-                return Ok(());
+                return Ok(None);
             }
         }
         self.resources.count(|stats| stats.berths_copied += 1);
-        self.append_runs(&berth, leader_epoch).await.map(drop)
+        Ok(Some(berth))
     }
 
     /// Refuses an append after a failure, and while a checkpoint waits for room on the disk.

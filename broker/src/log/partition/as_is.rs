@@ -7,7 +7,7 @@ use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
 use super::state::Placing;
-use super::{AppendInfo, PartitionLog};
+use super::{AppendInfo, Berth, PartitionLog};
 use crate::log::AppendError;
 use crate::log::segments::LARGEST_SEGMENT;
 
@@ -34,6 +34,27 @@ impl PartitionLog {
             last_offset: Offset::new(self.log_end_offset().get() - 1),
             bytes: batches.len(),
         })
+    }
+
+    /// As [`PartitionLog::append_as_is`], without a copy if the berth fits at the log end.
+    pub(crate) async fn append_berth_as_is(&self, berth: Berth) -> Result<(), AppendError> {
+        let is_plain = BatchView::parse(&berth).is_ok_and(|(first, _)| {
+            let state = self.state();
+            !state.would_hide_dropped_tombstones() && !state.is_out_of_reach(&first)
+        });
+        if !is_plain {
+            return self.append_as_is(&berth).await.map(drop);
+        }
+        self.check_room(berth.len())?;
+        self.check_as_is(&berth)?;
+        self.set_high_watermark(Offset::ZERO);
+        self.state_mut().set_appending(true);
+        let appended = match self.adopt(berth, Placing::AsIs).await {
+            Ok(Some(berth)) => self.append_stretches(&berth).await.map(drop),
+            adopted => adopted.map(drop),
+        };
+        self.state_mut().set_appending(false);
+        appended
     }
 
     async fn append_stretches(&self, batches: &[u8]) -> Result<Timestamp, AppendError> {

@@ -140,15 +140,21 @@ pub(crate) async fn remove_deleted_topics(
 
 /// Removes a deleted partition's folder. The deletion was recorded before.
 pub(crate) async fn remove(log: &PartitionLog) -> Result<(), LogError> {
+    let _released = release(log).await;
+    remove_folder(&log.resources.storage, log.folder(), Some(log)).await
+}
+
+/// Closes the files of a deleted log. Nothing else touches its folder until the result is dropped.
+pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
     // Whatever is being written ends first.
-    let _permit = log.writing.acquire(1).await;
+    let permit = log.writing.acquire(1).await;
     log.compaction.ended().await;
     // No list of a deleted log is written once this was had.
     drop(log.hold_lists().await);
-    let _nothing_else = log.shard_segments.removal.leave(log.folder()).await;
+    let nothing_else = log.shard_segments.removal.leave(log.folder()).await;
     log.retire();
     log.close_files().await;
-    remove_folder(&log.resources.storage, log.folder(), Some(log)).await
+    (nothing_else, permit)
 }
 
 /// Removes the folder of a deleted partition that was never opened, if there is one and it is this
@@ -183,7 +189,7 @@ pub(crate) fn accompanied_base(path: &Path) -> Option<Offset> {
 /// Removes a folder and the files in it; in the order of their names, so that `partition.metadata`,
 /// which says whose they are, is the last. Of a log that was open, the space of long files is given back
 /// afterwards, little by little.
-async fn remove_folder(
+pub(crate) async fn remove_folder(
     storage: &Storage,
     folder: &Path,
     was_open: Option<&PartitionLog>,
@@ -213,7 +219,7 @@ async fn remove_folder(
         .remove_dir(folder)
         .await
         .map_err(LogError::io("remove", folder))?;
-    let parent = Path::new(DATA_FOLDER);
+    let parent = folder.parent().unwrap_or(Path::new(DATA_FOLDER));
     storage
         .sync_dir(parent)
         .await

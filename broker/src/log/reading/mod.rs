@@ -7,6 +7,7 @@
 //! Offsets have gaps where compaction removed records, here or in the log that this one copies: a read
 //! begins with the first batch at or behind the offset asked for, in a later segment if need be.
 
+mod at_hand;
 mod committed;
 mod each_batch;
 mod from_segments;
@@ -105,7 +106,8 @@ impl ReadBatches {
         self.slices.push(slice);
     }
 
-    fn held_bytes(&self) -> usize {
+    /// Bytes that holding them keeps in memory.
+    pub(crate) fn held_bytes(&self) -> usize {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }
 

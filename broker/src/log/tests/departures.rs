@@ -7,9 +7,13 @@
 use std::path::Path;
 use std::rc::Rc;
 
+use corelog_protocol::record::split_batches;
+
 use super::model::Model;
 use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start, storage, synced};
-use crate::log::{Absence, LogConfig, PartitionLog, Recovered, recover, recover_with_absences};
+use crate::log::{
+    Absence, Aside, LogConfig, PartitionLog, Recovered, recover, recover_with_absences,
+};
 use crate::runtime::{Progress, Simulator, Storage};
 
 const FOLDER: &str = "topic-1";
@@ -178,4 +182,34 @@ fn a_suspect_partition_that_leaves_and_comes_back_is_suspect_no_more() {
     });
     simulator.crash();
     assert_eq!(ends(&simulator.run(start_both(&disk))), [2, 1]);
+}
+
+#[test]
+fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
+    for why in [Aside::Damaged, Aside::Diverged] {
+        let (mut simulator, disk, rig) = running(1);
+        let files = simulator.disk();
+        simulator.run(async {
+            let size = rig.logs[&1].size_bytes() as usize;
+            let aside = rig
+                .shard
+                .set_aside(partition(1), FOLDER, why)
+                .await
+                .unwrap();
+            let segment = aside.join("00000000000000000000.log");
+            let kept = files.durable_contents(&segment).unwrap();
+            assert_eq!(split_batches(&kept[..size]).flatten().count(), 2);
+            let opened =
+                (rig.shard).open_partition(partition(1), FOLDER, LogConfig::default(), None);
+            acknowledge(&opened.await.unwrap(), vec![3; 10]).await;
+            rig.shard.remove_damaged(|_| false).await.unwrap();
+            assert!(files.contents(&segment).is_some());
+            rig.shard.remove_damaged(|it| it == FOLDER).await.unwrap();
+            assert_eq!(files.contents(&segment).is_some(), why == Aside::Diverged);
+        });
+        drop(rig);
+        simulator.crash();
+        let end = simulator.run(async { start_both(&disk).await.logs[&1].log_end_offset() });
+        assert_eq!(end.get(), 1);
+    }
 }

@@ -49,6 +49,7 @@ impl Bench {
             leader_epoch: EPOCH,
             partition_epoch: self.partition_epoch,
             replicas: &ALL,
+            replication_factor: ALL.len(),
             in_sync_replicas: &ALL[..members],
             is_recovering: false,
         };

@@ -139,12 +139,12 @@ impl LogState {
         &mut self,
         mut berth: Berth,
         small: AppendBuffer,
-        leader_epoch: LeaderEpoch,
+        placing: Placing,
         clock: impl Fn() -> i64,
     ) -> Appended {
         let segment = Rc::clone(self.active());
         let position = segment.size();
-        let mut run = self.begin_run(Placing::Next(leader_epoch), &clock);
+        let mut run = self.begin_run(placing, &clock);
         let (_, mut rest) = berth.parts_mut();
         while !rest.is_empty() {
             let noted = self.note_batch(rest, &mut run, &clock);

@@ -20,6 +20,7 @@ fn of_two(leader: Leader, epoch: i32) -> Assignment<'static> {
         broker: BOTH[0],
         leader,
         replicas: &BOTH,
+        replication_factor: 2,
         in_sync_replicas: &BOTH,
         ..Assignment::alone(LeaderEpoch::new(epoch))
     }

@@ -1,0 +1,99 @@
+//! The files of replicas that were copied anew. They lie in `quarantine`, beside what a repair took out, and nothing
+//! reads them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::partition::folder;
+use super::paths::DATA_FOLDER;
+use super::{LogError, LogFailure, ShardLog, TopicPartition};
+use crate::runtime::unix_millis;
+
+const ASIDE_FOLDER: &str = "quarantine";
+
+/// Why a replica was set aside. Its folder's name ends in that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Aside {
+    Damaged,
+    Diverged,
+}
+
+impl Aside {
+    fn ending(self) -> &'static str {
+        match self {
+            Self::Damaged => ".damaged",
+            Self::Diverged => ".diverged",
+        }
+    }
+}
+
+impl ShardLog {
+    /// Moves the folder of a partition, opened or not, out of the way, and returns where it is now. The partition is
+    /// empty from then on, and can be opened as a new one.
+    pub(crate) async fn set_aside(
+        &self,
+        id: TopicPartition,
+        folder: &str,
+        why: Aside,
+    ) -> Result<PathBuf, LogError> {
+        let _under_way = self.begin_deletion()?.ok_or_else(LogFailure::closed)?;
+        let name = format!("{folder}.{}{}", unix_millis(), why.ending());
+        let (from, to) = (
+            Path::new(DATA_FOLDER).join(folder),
+            Path::new(ASIDE_FOLDER).join(name),
+        );
+        let storage = &self.resources().storage;
+        let created = storage.create_dir_all(Path::new(ASIDE_FOLDER)).await;
+        created.map_err(LogError::io("create", Path::new(ASIDE_FOLDER)))?;
+        if self.logs().get(id).is_none() {
+            // A start that finds no folder where records should be sets that aside again.
+            self.move_folder(&from, &to).await?;
+            self.declare_empty(id).await?;
+            return Ok(to);
+        }
+        // What the tail holds belongs to the copy.
+        self.checkpoint_now().await?;
+        if let Some(log) = self.declare_empty(id).await? {
+            let _released = folder::release(&log).await;
+            self.move_folder(&from, &to).await?;
+        }
+        Ok(to)
+    }
+
+    /// Removes the damaged copies for whose partition's folder `is_needless` holds.
+    pub(crate) async fn remove_damaged(
+        &self,
+        mut is_needless: impl FnMut(&str) -> bool,
+    ) -> Result<(), LogError> {
+        let Some(_under_way) = self.begin_deletion()? else {
+            return Ok(());
+        };
+        let (storage, aside) = (&self.resources().storage, Path::new(ASIDE_FOLDER));
+        let entries = match storage.list(aside).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            entries => entries.map_err(LogError::io("list", aside))?,
+        };
+        for entry in entries {
+            let stamped = entry.name.strip_suffix(Aside::Damaged.ending());
+            let folder = stamped.and_then(|it| it.rsplit_once('.'));
+            if entry.is_dir && folder.is_some_and(|(folder, _)| is_needless(folder)) {
+                folder::remove_folder(storage, &aside.join(&entry.name), None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Durably. One that is missing is no error.
+    async fn move_folder(&self, from: &Path, to: &Path) -> Result<(), LogError> {
+        let storage = &self.resources().storage;
+        match storage.rename(from, to).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            moved => moved.map_err(LogError::io("move", from))?,
+        }
+        for parent in [ASIDE_FOLDER, "", DATA_FOLDER].map(Path::new) {
+            let synced = storage.sync_dir(parent).await;
+            synced.map_err(LogError::io("sync", parent))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! From the addresses of a node to a greeted connection with one of its seats.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use corelog_protocol::BrokerId;
+
+use super::addresses::resolve;
+use super::call::{LinkError, Seat};
+use super::greeting::{GREETING_TIMEOUT, Greeting, Unwelcome};
+use super::node::Node;
+use super::wire::{self, Reader};
+use crate::config::ListenAddress;
+use crate::runtime::{self, Connection, WriteHalf};
+
+/// Long enough for the kernel to repeat a lost first packet once.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whom a node dials.
+pub(super) struct Callee {
+    pub(super) node: Rc<Node>,
+    /// `None`: whoever is there.
+    pub(super) to: Option<BrokerId>,
+    pub(super) seat: Seat,
+    /// Tried in turn; never none.
+    pub(super) addresses: Vec<ListenAddress>,
+}
+
+impl Callee {
+    /// Of several failures it returns the first that does not say that nobody is there.
+    pub(super) async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
+        let mut failures = Vec::new();
+        for address in &self.addresses {
+            let found = resolve(address).await.unwrap_or_else(|error| {
+                failures.push(LinkError::NotSent(format!(
+                    "cannot look up `{}`: {error}",
+                    address.host()
+                )));
+                Vec::new()
+            });
+            for found in found {
+                match self.dial_at(address, found).await {
+                    Ok(halves) => return Ok(halves),
+                    Err(error) => failures.push(error),
+                }
+            }
+        }
+        let telling = failures
+            .into_iter()
+            .find(|it| !matches!(it, LinkError::Refused(_)));
+        Err(telling.unwrap_or_else(|| LinkError::Refused(self.addresses[0].clone())))
+    }
+
+    async fn dial_at(
+        &self,
+        address: &ListenAddress,
+        found: SocketAddr,
+    ) -> Result<(Reader, WriteHalf), LinkError> {
+        let socket = match runtime::timeout(CONNECT_TIMEOUT, Connection::connect(found)).await {
+            Ok(Ok(socket)) => socket,
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                return Err(LinkError::Refused(address.clone()));
+            }
+            Ok(Err(error)) => return Err(LinkError::NotSent(format!("cannot connect: {error}"))),
+            Err(_) => {
+                return Err(LinkError::NotSent(format!(
+                    "no connection within {CONNECT_TIMEOUT:?}"
+                )));
+            }
+        };
+        let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
+        let greeting = Greeting {
+            node: &self.node,
+            reader: &mut reader,
+            writer: &mut writer,
+        };
+        match runtime::timeout(GREETING_TIMEOUT, greeting.offer(self.to, self.seat)).await {
+            Ok(Ok(())) => Ok((reader, writer)),
+            Ok(Err(Unwelcome::TurnedAway(why))) => {
+                self.node
+                    .warn(format!("no link to {address}: {}", why.message));
+                Err(LinkError::TurnedAway(why.message))
+            }
+            Ok(Err(Unwelcome::Broken(broken))) => Err(LinkError::NotSent(format!(
+                "not greeted, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
+            ))),
+            Err(_) => Err(LinkError::NotSent(format!(
+                "not greeted within {GREETING_TIMEOUT:?}"
+            ))),
+        }
+    }
+}

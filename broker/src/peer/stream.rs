@@ -1,0 +1,199 @@
+//! A connection that carries no calls, but frames in both directions for as long as it stands.
+//!
+//! Its first frame after the greeting makes it one. A frame's metadata is under the frame's checksum; its payload
+//! is read piece by piece, each into the memory that the caller wants it in, and has to carry checksums of its own.
+
+use std::cell::Cell;
+use std::io::IoSlice;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use corelog_protocol::BrokerId;
+use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
+
+use super::wire::{Broken, Reader};
+use crate::runtime::{ReadHalf, WriteHalf, sleep};
+
+/// Of all frames of a stream.
+pub(super) const STREAM_API: u16 = 1027;
+
+/// A payload may hold the largest batch that a segment takes.
+const LIMITS: FrameLimits = FrameLimits {
+    max_metadata: 256 << 10,
+    max_payload: 3 << 30,
+};
+/// Room that is made for a read when less than the least is left. What is read too far into a large piece is copied.
+const READ_BYTES: usize = 32 << 10;
+const LEAST_READ_BYTES: usize = 4 << 10;
+/// Beyond this, the room for a piece grows with the bytes that have arrived.
+const TRUSTED_BYTES: usize = 2 << 20;
+
+/// So many seconds without a byte end a stream.
+const SILENT_SECONDS: u32 = 5;
+
+/// A greeted connection between two shards.
+pub(crate) struct Stream {
+    /// Who is at the other end.
+    pub(crate) node: BrokerId,
+    pub(crate) reader: StreamReader,
+    pub(crate) writer: StreamWriter,
+}
+
+pub(crate) struct StreamReader {
+    socket: ReadHalf,
+    unread: BytesMut,
+    /// What the other end sends.
+    kind: FrameKind,
+    /// Of the last frame's payload.
+    bytes_left: usize,
+    has_heard: Rc<Cell<bool>>,
+}
+
+pub(crate) struct StreamWriter {
+    socket: WriteHalf,
+    kind: FrameKind,
+}
+
+impl Stream {
+    /// The end that has dialled sends requests, the other one pushes.
+    pub(super) fn new(
+        node: BrokerId,
+        (reader, writer): (Reader, WriteHalf),
+        dialled: bool,
+    ) -> Self {
+        let (sent, received) = match dialled {
+            true => (FrameKind::Request, FrameKind::Push),
+            false => (FrameKind::Push, FrameKind::Request),
+        };
+        let (socket, unread) = reader.into_parts();
+        Self {
+            node,
+            reader: StreamReader {
+                socket,
+                unread,
+                kind: received,
+                bytes_left: 0,
+                has_heard: Rc::default(),
+            },
+            writer: StreamWriter {
+                socket: writer,
+                kind: sent,
+            },
+        }
+    }
+}
+
+impl StreamReader {
+    /// The metadata of the next frame. The payload of the one before has to be taken by now.
+    pub(crate) async fn next(&mut self) -> Result<Bytes, Broken> {
+        if self.bytes_left > 0 {
+            return Err(Broken::PayloadLength);
+        }
+        self.gather(FRAME_HEADER_BYTES).await?;
+        let head = self.unread.first_chunk().expect("it was gathered");
+        let header = FrameHeader::decode(head, &LIMITS)?;
+        if (header.kind, header.api) != (self.kind, STREAM_API) {
+            return Err(Broken::OutOfPlace(header.kind, header.api));
+        }
+        self.unread.advance(FRAME_HEADER_BYTES);
+        let length = header.metadata_length as usize;
+        self.gather(length).await?;
+        let metadata = self.unread.split_to(length).freeze();
+        header.verify(&metadata)?;
+        self.bytes_left = header.payload_length as usize;
+        Ok(metadata)
+    }
+
+    /// The next piece of the payload.
+    pub(crate) async fn take(&mut self, length: usize) -> Result<Bytes, Broken> {
+        if length == 0 {
+            return Ok(Bytes::new());
+        }
+        self.count_off(length)?;
+        self.gather(length).await?;
+        let piece = self.unread.split_to(length).freeze();
+        if length > TRUSTED_BYTES {
+            self.unread = BytesMut::from(&self.unread[..]);
+        }
+        Ok(piece)
+    }
+
+    /// Fills `room` with the next piece of the payload, from the socket as far as it was not read before.
+    pub(crate) async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
+        self.count_off(room.remaining_mut())?;
+        let early = self.unread.len().min(room.remaining_mut());
+        room.put_slice(&self.unread[..early]);
+        self.unread.advance(early);
+        while room.has_remaining_mut() {
+            let read = self.socket.read_buf(&mut room).await?;
+            self.note_read(read)?;
+        }
+        Ok(())
+    }
+
+    /// Resolves when nothing has arrived for some seconds, and calls `each_second` until then. Seconds in which this
+    /// process stood still do not count.
+    pub(crate) fn silence<F: FnMut()>(
+        &self,
+        mut each_second: F,
+    ) -> impl Future<Output = Broken> + use<F> {
+        let has_heard = Rc::clone(&self.has_heard);
+        async move {
+            let mut silent = 0;
+            while silent < SILENT_SECONDS {
+                sleep(Duration::from_secs(1)).await;
+                silent = if has_heard.take() { 0 } else { silent + 1 };
+                each_second();
+            }
+            Broken::Silent(SILENT_SECONDS)
+        }
+    }
+
+    fn count_off(&mut self, length: usize) -> Result<(), Broken> {
+        let left = self.bytes_left.checked_sub(length);
+        self.bytes_left = left.ok_or(Broken::PayloadLength)?;
+        Ok(())
+    }
+
+    async fn gather(&mut self, length: usize) -> Result<(), Broken> {
+        while self.unread.len() < length {
+            let have = self.unread.len();
+            let wanted = (length - have).min(TRUSTED_BYTES.max(have));
+            if self.unread.capacity() - have < wanted.max(LEAST_READ_BYTES) {
+                self.unread.reserve(wanted.max(READ_BYTES));
+            }
+            let mut room = (&mut self.unread).limit(wanted.max(READ_BYTES));
+            let read = self.socket.read_buf(&mut room).await?;
+            self.note_read(read)?;
+        }
+        Ok(())
+    }
+
+    fn note_read(&self, bytes: usize) -> Result<(), Broken> {
+        self.has_heard.set(true);
+        match bytes {
+            0 => Err(Broken::Closed),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl StreamWriter {
+    /// Sends one frame from where its parts lie. It waits for as long as the other end takes nothing.
+    pub(crate) async fn send<'a>(
+        &mut self,
+        metadata: &[u8],
+        payload: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> Result<(), Broken> {
+        let length = payload.clone().map(<[u8]>::len).sum();
+        let header = FrameHeader::for_frame(self.kind, STREAM_API, 0, metadata, length, &LIMITS)?;
+        let header = header.encode();
+        let mut parts: smallvec::SmallVec<[IoSlice<'_>; 8]> =
+            smallvec::smallvec![IoSlice::new(&header), IoSlice::new(metadata)];
+        for piece in payload {
+            parts.push(IoSlice::new(piece));
+        }
+        Ok(self.socket.write_all_vectored(&mut parts).await?)
+    }
+}

@@ -1,0 +1,123 @@
+//! The leader's end of one connection: one task that reads the follower's reports and writes frames.
+//!
+//! It is woken by an append, and sends slices of the tails while the leader's own flush is still under way. What
+//! comes while a frame is being written makes up the next one.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::feeds::{Feeds, Frame};
+use super::first_of;
+use super::leading::Leading;
+use super::messages::{Ended, ITEMS_PER_FRAME, Opening, Report, ReportHead};
+use crate::field_reader::FieldReader;
+use crate::partition::{Changed, Echo};
+use crate::peer::{Broken, Stream, StreamReader, StreamWriter};
+use crate::runtime::{Alarm, Instant, Notify, now, yield_now};
+
+/// An idle connection carries a stamp so often.
+const STAMP_EVERY: Duration = Duration::from_millis(250);
+
+struct Feeder {
+    leading: Rc<Leading>,
+    feeds: RefCell<Feeds>,
+    changed: Rc<Changed>,
+    /// Stamps count the nanoseconds since then.
+    began: Instant,
+    echo: Echo,
+    has_written: Notify,
+}
+
+/// Returns when the connection has ended.
+pub(super) async fn feed(leading: Rc<Leading>, stream: Stream) {
+    let Stream {
+        node,
+        mut reader,
+        writer,
+    } = stream;
+    let silence = reader.silence(|| ());
+    let fed = async {
+        let opening = Opening::decode(&reader.next().await?).ok_or(Ended::Unreadable)?;
+        let (changed, echo) = (Rc::<Changed>::default(), Echo::default());
+        let feeder = Feeder {
+            leading: Rc::clone(&leading),
+            feeds: RefCell::new(Feeds::new(&leading, node, opening, &changed, &echo)),
+            changed,
+            began: now(),
+            echo,
+            has_written: Notify::new(),
+        };
+        first_of(feeder.read(reader), feeder.write(writer)).await
+    };
+    let Err(ended) = first_of(fed, async { Err(silence.await.into()) }).await;
+    match ended {
+        Ended::Broken(Broken::Closed | Broken::Socket(_)) => {
+            tracing::debug!(follower = %node, "a stream ends: {ended}");
+        }
+        _ => (leading.home).warn(format_args!(
+            "the stream to broker {node} is closed: {ended}"
+        )),
+    }
+}
+
+impl Feeder {
+    async fn read(&self, mut reader: StreamReader) -> Result<std::convert::Infallible, Ended> {
+        loop {
+            // Who asks and does not listen is not read any further.
+            while self.feeds.borrow().unsent_answers() > ITEMS_PER_FRAME {
+                self.has_written.notified().await;
+            }
+            let reports = self.hear(&reader.next().await?).ok_or(Ended::Unreadable)?;
+            if reports == ITEMS_PER_FRAME {
+                yield_now().await;
+            }
+        }
+    }
+
+    /// Returns how many reports the frame had.
+    fn hear(&self, frame: &[u8]) -> Option<usize> {
+        let fields = &mut FieldReader::new(frame);
+        let head = ReportHead::read(fields)?;
+        let mut feeds = self.feeds.borrow_mut();
+        let mut reports = 0;
+        while !fields.rest().is_empty() {
+            let (attempt, report) = Report::read(fields)?;
+            feeds.hear(attempt, report);
+            reports += 1;
+        }
+        feeds.grant(head.credit);
+        // Last: it confirms nothing that this frame has forgotten.
+        let sent_at = head.echo.map(|it| self.began + Duration::from_nanos(it));
+        if sent_at <= Some(now()) {
+            self.echo.set(self.echo.get().max(sent_at));
+        }
+        Some(reports)
+    }
+
+    async fn write(&self, mut writer: StreamWriter) -> Result<std::convert::Infallible, Ended> {
+        let (mut alarm, mut frame) = (Alarm::default(), Frame::default());
+        let mut stamp_at = now();
+        loop {
+            let marks_at = self.feeds.borrow().marks_due_at();
+            let deadline = marks_at.map_or(stamp_at, |at| at.min(stamp_at));
+            self.changed.wait(&mut alarm, Some(deadline)).await;
+            let now = now();
+            frame.begin((now - self.began).as_nanos() as u64);
+            self.feeds.borrow_mut().fill(&mut frame, now);
+            if frame.is_empty() && now < stamp_at {
+                continue;
+            }
+            stamp_at = now + STAMP_EVERY;
+            self.leading.home.metrics().replication_frames.increment();
+            writer.send(frame.metadata(), frame.payload()).await?;
+            let was_full = frame.is_full();
+            frame.release();
+            self.has_written.notify_waiters();
+            if was_full {
+                self.changed.ring();
+                yield_now().await;
+            }
+        }
+    }
+}

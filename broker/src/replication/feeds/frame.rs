@@ -1,0 +1,66 @@
+//! A leader's frame while it is put together and written.
+
+use crate::log::ReadBatches;
+use crate::partition::Share;
+use crate::replication::far::SHARE_BYTES;
+use crate::replication::messages::{ITEMS_PER_FRAME, Push};
+
+/// A slice keeps all of its chunk of the tail alive. A frame takes no further share once it holds so much, which is
+/// all that a follower who stalls can keep from the leader's appends.
+const HELD_BYTES: usize = 4 << 20;
+
+#[derive(Default)]
+pub(in crate::replication) struct Frame {
+    metadata: Vec<u8>,
+    items: usize,
+    batches: Vec<ReadBatches>,
+    bytes: usize,
+    held_bytes: usize,
+}
+
+impl Frame {
+    /// Of a frame that is new or [released](Self::release).
+    pub(in crate::replication) fn begin(&mut self, stamp: u64) {
+        self.metadata.clear();
+        self.metadata.extend(stamp.to_le_bytes());
+    }
+
+    /// Gives back the memory of the logs.
+    pub(in crate::replication) fn release(&mut self) {
+        self.batches.clear();
+        (self.items, self.bytes, self.held_bytes) = (0, 0, 0);
+    }
+
+    /// It holds the stamp alone.
+    pub(in crate::replication) fn is_empty(&self) -> bool {
+        self.items == 0
+    }
+
+    pub(in crate::replication) fn is_full(&self) -> bool {
+        self.items >= ITEMS_PER_FRAME || self.bytes >= SHARE_BYTES || self.held_bytes >= HELD_BYTES
+    }
+
+    pub(in crate::replication) fn metadata(&self) -> &[u8] {
+        &self.metadata
+    }
+
+    pub(in crate::replication) fn payload(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        let slices = self.batches.iter().flat_map(|it| &it.slices);
+        slices.map(|slice| &**slice)
+    }
+
+    pub(super) fn push(&mut self, attempt: u64, push: &Push) {
+        push.put(attempt, &mut self.metadata);
+        self.items += 1;
+    }
+
+    pub(super) fn push_share(&mut self, attempt: u64, marks: Share<()>, batches: ReadBatches) {
+        let length = u32::try_from(batches.bytes).expect("a batch is smaller than a segment");
+        self.push(attempt, &Push::Share(marks.map(|()| length)));
+        if !batches.is_empty() {
+            self.bytes += batches.bytes;
+            self.held_bytes += batches.held_bytes();
+            self.batches.push(batches);
+        }
+    }
+}

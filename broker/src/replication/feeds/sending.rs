@@ -1,0 +1,254 @@
+//! What goes to followers whose logs agree: batches as soon as they are appended, marks in their company.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::Offset;
+
+use super::{Feeds, Frame, Stage};
+use crate::log::ReadBatches;
+use crate::partition::{Refusal, Share, batch_end_of};
+use crate::replication::far::SHARE_BYTES;
+use crate::replication::leading::Led;
+use crate::replication::messages::{Lane, Push, cost};
+use crate::runtime::{Instant, Task, spawn};
+
+/// So long a high watermark waits for batches to travel with.
+const MARKS_WAIT: Duration = Duration::from_millis(5);
+/// Reads of one connection that are under way, or done and not sent.
+const READS: usize = 2;
+
+/// A partition whose follower agreed.
+pub(super) struct Sending {
+    /// Where the follower's log ends when it has all that was sent.
+    next: Offset,
+    /// The high watermark and the log start of the last share.
+    told: Option<(Offset, Offset)>,
+    /// No batch lies between `next` and this: the log ends in a gap.
+    gap_end: Offset,
+    /// It is in line for a frame or a read, or being read.
+    is_queued: bool,
+    has_marks_waiting: bool,
+    read: Option<Task<()>>,
+}
+
+pub(super) type Read = (u64, Offset, Result<Share<ReadBatches>, Refusal>);
+
+impl Sending {
+    pub(super) fn new(next: Offset) -> Self {
+        Self {
+            next,
+            told: None,
+            gap_end: next,
+            is_queued: false,
+            has_marks_waiting: false,
+            read: None,
+        }
+    }
+
+    fn lacks_batches(&self, led: &Led) -> bool {
+        self.next.max(self.gap_end) < led.partition.log_end_offset()
+    }
+
+    pub(super) fn is_being_read(&self) -> bool {
+        self.read.is_some()
+    }
+}
+
+impl Feeds {
+    /// When high watermarks go out even if nothing else does.
+    pub(in crate::replication) fn marks_due_at(&self) -> Option<Instant> {
+        self.marks_since.map(|since| since + MARKS_WAIT)
+    }
+
+    /// Puts into a frame what is to be said, as far as the frame and the credit take it.
+    pub(in crate::replication) fn fill(&mut self, frame: &mut Frame, now: Instant) {
+        self.look_at_news(now);
+        // A share never overtakes its verdict.
+        while !frame.is_full()
+            && let Some((number, push)) = self.answers.pop_front()
+        {
+            frame.push(number, &push);
+        }
+        self.send_shares(frame);
+        // A frame that goes anyway takes those along that have waited for half of their time.
+        let wait = if frame.is_empty() {
+            MARKS_WAIT
+        } else {
+            MARKS_WAIT / 2
+        };
+        if self
+            .marks_since
+            .take_if(|since| now >= *since + wait)
+            .is_some()
+        {
+            while let Some(number) = self.marks.pop() {
+                if let Some((_, sending)) = self.sending(number) {
+                    sending.has_marks_waiting = false;
+                    self.queue(number);
+                }
+            }
+            self.send_shares(frame);
+        }
+        self.begin_reads();
+    }
+
+    /// Finds out what the news of a partition means for its follower.
+    pub(super) fn look_at(&mut self, number: u64, now: Instant) {
+        let follower = self.follower;
+        let Some((led, sending)) = self.sending(number).filter(|(_, it)| !it.is_queued) else {
+            return;
+        };
+        if sending.lacks_batches(led) {
+            return self.queue(number);
+        }
+        let Ok(marks) = led.partition.share_marks(follower, led.epoch, sending.next) else {
+            return self.end_with(number, Push::Again);
+        };
+        match sending.told {
+            Some((high_watermark, log_start)) if log_start == marks.log_start_offset => {
+                if high_watermark != marks.high_watermark && !sending.has_marks_waiting {
+                    sending.has_marks_waiting = true;
+                    self.marks.push(number);
+                    self.marks_since.get_or_insert(now);
+                }
+            }
+            _ => self.queue(number),
+        }
+    }
+
+    pub(super) fn queue(&mut self, number: u64) {
+        if let Some((_, sending)) = self.sending(number)
+            && !std::mem::replace(&mut sending.is_queued, true)
+        {
+            self.ready.push_back(number);
+        }
+    }
+
+    fn send_shares(&mut self, frame: &mut Frame) {
+        while self.credit > 0 && !frame.is_full() {
+            // In turns, so that neither holds the other up.
+            let read = self.done_reads.borrow_mut().pop_front();
+            let has_read = read.map(|read| self.send_read(read, frame)).is_some();
+            if self.credit > 0
+                && !frame.is_full()
+                && let Some(number) = self.ready.pop_front()
+            {
+                self.send_at_hand(number, frame);
+            } else if !has_read {
+                break;
+            }
+        }
+    }
+
+    fn send_at_hand(&mut self, number: u64, frame: &mut Frame) {
+        let Some(feed) = self.feeds.get_mut(&number) else {
+            return;
+        };
+        let (Some((led, _)), Stage::Sending(sending)) = (&feed.led, &mut feed.stage) else {
+            return;
+        };
+        let (follower, lane, from) = (self.follower, self.opening.lane, sending.next);
+        let marks = led.partition.share_marks(follower, led.epoch, from);
+        let is_latest = led.latest(follower) == Some(feed.attempt);
+        let Some(marks) = marks.ok().filter(|_| is_latest) else {
+            return self.end_with(number, Push::Again);
+        };
+        let right_lane = self
+            .leading
+            .lane_for(led, follower, lane, from, feed.has_caught_up);
+        if right_lane != lane {
+            return self.end_with(number, Push::Move(right_lane));
+        }
+        let batches = match lane {
+            _ if !sending.lacks_batches(led) => Some(ReadBatches::default()),
+            Lane::Near => led.partition.at_hand(from, SHARE_BYTES),
+            Lane::Far | Lane::Throttled => None,
+        };
+        match batches {
+            Some(batches) => {
+                let end = (!batches.is_empty()).then_some(batches.next_offset);
+                self.send(number, marks, batches, end, frame);
+            }
+            None if led.partition.waits_for(follower) => self.unread.push_front(number),
+            None => self.unread.push_back(number),
+        }
+    }
+
+    fn send_read(&mut self, (number, log_end, share): Read, frame: &mut Frame) {
+        let Some((_, sending)) = self.sending(number) else {
+            return;
+        };
+        sending.read = None;
+        let Ok(share) = share else {
+            self.reads -= 1;
+            return self.end_with(number, Push::Again);
+        };
+        if share.batches.is_empty() {
+            sending.gap_end = log_end;
+        }
+        self.reads -= 1;
+        // A read goes on behind a gap; a follower's log ends with its last batch.
+        let end = batch_end_of(share.batches.slices.iter().map(|slice| &**slice));
+        let end = end.map(|end| end.next_offset);
+        self.send(number, share.marks(), share.batches, end, frame);
+        // Marks may have moved during the read.
+        self.queue(number);
+    }
+
+    /// `end` is that of the batches.
+    fn send(
+        &mut self,
+        number: u64,
+        marks: Share<()>,
+        batches: ReadBatches,
+        end: Option<Offset>,
+        frame: &mut Frame,
+    ) {
+        let Some((led, sending)) = self.sending(number) else {
+            return;
+        };
+        let told = Some((marks.high_watermark, marks.log_start_offset));
+        let is_news = std::mem::replace(&mut sending.told, told) != told || !batches.is_empty();
+        sending.next = end.unwrap_or(sending.next);
+        sending.is_queued = false;
+        if sending.lacks_batches(led) {
+            self.queue(number);
+        }
+        if is_news {
+            self.credit -= cost(batches.bytes) as i64;
+            let metrics = self.leading.home.metrics();
+            metrics.replication_sent_bytes.add(batches.bytes as u64);
+            frame.push_share(number, marks, batches);
+        }
+    }
+
+    fn begin_reads(&mut self) {
+        while self.reads < READS
+            && let Some(number) = self.unread.pop_front()
+        {
+            let (leading, done) = (Rc::clone(&self.leading), Rc::clone(&self.done_reads));
+            let (changed, follower, lane) =
+                (Rc::clone(&self.changed), self.follower, self.opening.lane);
+            let Some((led, sending)) = self.sending(number) else {
+                continue;
+            };
+            let (led, from) = (Rc::clone(led), sending.next);
+            sending.read = Some(spawn(async move {
+                let log_end = led.partition.log_end_offset();
+                let share = leading.read(&led, follower, lane, from).await;
+                done.borrow_mut().push_back((number, log_end, share));
+                changed.ring();
+            }));
+            self.reads += 1;
+        }
+    }
+
+    fn sending(&mut self, number: u64) -> Option<(&Rc<Led>, &mut Sending)> {
+        let feed = self.feeds.get_mut(&number)?;
+        match (&feed.led, &mut feed.stage) {
+            (Some((led, _)), Stage::Sending(sending)) => Some((led, sending)),
+            _ => None,
+        }
+    }
+}

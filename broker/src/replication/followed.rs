@@ -1,0 +1,349 @@
+//! The partitions of one connection at the follower: what the leader's word does to them, and what they report.
+//!
+//! Whatever goes wrong with a partition ends its attempt and nobody else's. The next one begins after a pause, with a
+//! new comparison of the logs. Credit comes back when a tail has taken the bytes, so a follower that is slow slows
+//! its stream and nothing else.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
+
+use super::Harm;
+use super::following::Following;
+use super::messages::{Cause, ITEMS_PER_FRAME, Lane, Report, cost};
+use super::throttle::Side;
+use crate::log::{Berth, TopicPartition};
+use crate::partition::{
+    Batches, Changed, Finding, Partition, Position, Reached, Refusal, Share, Step, StepAnswer,
+    Verdict, Watch,
+};
+use crate::runtime::{Instant, now};
+
+/// Before the attempt after one that failed; twice as long each time that no batch was taken in between.
+const PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// At least, after damage or a refusal of the disk: each attempt has the leader send batches in vain.
+const PAUSE_IN_TROUBLE: Duration = Duration::from_millis(500);
+
+pub(super) struct Followed {
+    following: Rc<Following>,
+    changed: Rc<Changed>,
+    /// Its lane is that of throttled replicas.
+    is_throttled: bool,
+    members: BTreeMap<TopicPartition, Member>,
+    /// The members without an attempt, by when they begin the next.
+    resting: BTreeSet<(Instant, TopicPartition)>,
+    attempts: BTreeMap<u64, Attempt>,
+    /// A few for each attempt, and attempts begin only when a frame is filled.
+    reports: VecDeque<(u64, Report)>,
+    /// Credit that the leader can have back, and the bytes among it that count for this broker's throttle.
+    freed: usize,
+    throttled: usize,
+}
+
+struct Member {
+    partition: Rc<Partition>,
+    epoch: LeaderEpoch,
+    state: State,
+    pause: Duration,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    RestsUntil(Instant),
+    Attempts(u64),
+    /// It has refused the leader's verdict.
+    SetAside,
+}
+
+struct Attempt {
+    id: TopicPartition,
+    partition: Rc<Partition>,
+    /// In the partition's mailbox, in their order.
+    steps: VecDeque<(Pending, StepAnswer)>,
+    /// Where the leader takes the log to stand, and whether it has agreed.
+    told: Option<Reached>,
+    is_agreed: bool,
+    _watch: Watch,
+}
+
+#[derive(Clone, Copy)]
+enum Pending {
+    /// Its answer is the next question to the leader.
+    Question,
+    Agreement,
+    Share {
+        from: Offset,
+        length: usize,
+    },
+}
+
+impl Followed {
+    pub(super) fn new(following: Rc<Following>, changed: Rc<Changed>, lane: Lane) -> Self {
+        Self {
+            following,
+            changed,
+            is_throttled: lane == Lane::Throttled,
+            members: BTreeMap::new(),
+            resting: BTreeSet::new(),
+            attempts: BTreeMap::new(),
+            reports: VecDeque::new(),
+            freed: 0,
+            throttled: 0,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    pub(super) fn add(&mut self, id: TopicPartition, partition: Rc<Partition>, epoch: LeaderEpoch) {
+        let now = now();
+        let member = Member {
+            partition,
+            epoch,
+            state: State::RestsUntil(now),
+            pause: PAUSE,
+        };
+        self.members.insert(id, member);
+        self.resting.insert((now, id));
+        self.changed.ring();
+    }
+
+    pub(super) fn remove(&mut self, id: TopicPartition) {
+        match self.members.remove(&id).map(|member| member.state) {
+            Some(State::RestsUntil(until)) => drop(self.resting.remove(&(until, id))),
+            Some(State::Attempts(number)) => drop(self.end(number, Cause::MovesOn)),
+            Some(State::SetAside) | None => {}
+        }
+    }
+
+    /// All begin again on the next one.
+    pub(super) fn connection_ended(&mut self) {
+        for attempt in std::mem::take(&mut self.attempts).into_values() {
+            self.rest(attempt.id, Duration::ZERO);
+        }
+        self.reports.clear();
+        (self.freed, self.throttled) = (0, 0);
+    }
+
+    pub(super) fn partition_of(&self, number: u64) -> Option<TopicPartition> {
+        Some(self.attempts.get(&number)?.id)
+    }
+
+    pub(super) fn berth(&self, number: u64, length: usize) -> Option<Berth> {
+        let attempt = Berth::LENGTHS
+            .contains(&length)
+            .then(|| self.attempts.get(&number))??;
+        attempt.partition.berth_for_share(length)
+    }
+
+    pub(super) fn obey(&mut self, number: u64, verdict: Verdict) {
+        if let Some(attempt) = self.attempts.get_mut(&number) {
+            let pending = match verdict.finding {
+                Finding::Agreed => Pending::Agreement,
+                Finding::Diverged { .. } | Finding::Outdated { .. } => Pending::Question,
+            };
+            attempt.begin_step(pending, Step::Obey(verdict));
+        }
+    }
+
+    pub(super) fn take(&mut self, number: u64, share: Share<Batches>) {
+        let (from, length) = (share.from, share.batches.len());
+        match self.attempts.get_mut(&number) {
+            Some(attempt) => attempt.begin_step(Pending::Share { from, length }, Step::Take(share)),
+            None => {
+                self.freed += cost(length);
+                self.changed.ring();
+            }
+        }
+    }
+
+    /// The leader has ended the attempt.
+    pub(super) fn begin_again(&mut self, number: u64) {
+        self.fail(number, Cause::MovesOn);
+    }
+
+    pub(super) fn freed_credit(&self) -> usize {
+        self.freed
+    }
+
+    /// So much of the freed credit goes back. Returns the bytes among it that count for the throttle.
+    pub(super) fn granted(&mut self, credit: usize) -> usize {
+        let throttled = self.throttled.min(credit);
+        self.freed -= credit;
+        self.throttled -= throttled;
+        throttled
+    }
+
+    pub(super) fn next_attempt_at(&self) -> Option<Instant> {
+        self.resting.first().map(|(at, _)| *at)
+    }
+
+    /// Begins the attempts that are due, looks at the news, and writes the items of the next frame. False if there
+    /// are more than it takes.
+    pub(super) fn fill(&mut self, items: &mut Vec<u8>, now: Instant) -> bool {
+        while let Some(&(at, id)) = self.resting.first()
+            && at <= now
+        {
+            self.resting.pop_first();
+            self.begin(id);
+        }
+        while let Some(number) = self.changed.pop() {
+            self.look_at(number);
+        }
+        let count = self.reports.len().min(ITEMS_PER_FRAME);
+        for (number, report) in self.reports.drain(..count) {
+            report.put(number, items);
+        }
+        self.reports.is_empty()
+    }
+
+    fn begin(&mut self, id: TopicPartition) {
+        let member = self.members.get_mut(&id).expect("only members rest");
+        let number = self.following.next_attempt();
+        member.state = State::Attempts(number);
+        let mut attempt = Attempt {
+            id,
+            partition: Rc::clone(&member.partition),
+            steps: VecDeque::new(),
+            told: None,
+            is_agreed: false,
+            _watch: member.partition.watch(&self.changed, number),
+        };
+        attempt.begin_step(Pending::Question, Step::Begin(member.epoch));
+        self.attempts.insert(number, attempt);
+    }
+
+    fn look_at(&mut self, number: u64) {
+        while let Some(attempt) = self.attempts.get_mut(&number) {
+            let answered = attempt
+                .steps
+                .front_mut()
+                .and_then(|(pending, answer)| Some((*pending, answer.try_recv()?)));
+            let Some((pending, answer)) = answered else {
+                self.reports
+                    .extend(attempt.progress().map(|it| (number, Report::Reached(it))));
+                return;
+            };
+            attempt.steps.pop_front();
+            self.answered(number, pending, answer);
+        }
+    }
+
+    fn answered(&mut self, number: u64, pending: Pending, answer: Result<Position, Refusal>) {
+        let attempt = self.attempts.get_mut(&number).expect("it was just found");
+        let id = attempt.id;
+        if let Pending::Share { length, .. } = pending {
+            self.freed += cost(length);
+        }
+        match (pending, answer) {
+            (Pending::Question, Ok(position)) => {
+                attempt.told = Some(position.reached);
+                self.reports
+                    .push_back((number, Report::Follow(id, position)));
+            }
+            (Pending::Agreement, Ok(_)) => attempt.is_agreed = true,
+            (Pending::Share { length: 0, .. }, Ok(_)) => {}
+            (Pending::Share { length, .. }, Ok(_)) => {
+                self.members
+                    .entry(id)
+                    .and_modify(|member| member.pause = PAUSE);
+                let home = &self.following.home;
+                if self.is_throttled
+                    && Side::Follower
+                        .rate_of(&home.image(), home.parts.broker, id)
+                        .is_some()
+                {
+                    self.throttled += length;
+                }
+            }
+            (_, Err(refusal)) => self.refused(number, pending, &refusal),
+        }
+    }
+
+    fn refused(&mut self, number: u64, pending: Pending, refusal: &Refusal) {
+        let Attempt { id, partition, .. } = &self.attempts[&number];
+        let (id, home) = (*id, Rc::clone(&self.following.home));
+        if partition.has_refused_to_cut() {
+            self.end(number, Cause::GivesUp);
+            self.members
+                .entry(id)
+                .and_modify(|member| member.state = State::SetAside);
+            home.parts.damaged.note(id, Harm::Diverged);
+            return;
+        }
+        let cause = match (refusal.code, pending) {
+            (ErrorCode::CorruptMessage, Pending::Share { from, .. }) => {
+                home.metrics().replication_damaged_shares.increment();
+                Cause::Damage(from)
+            }
+            (ErrorCode::KafkaStorageError | ErrorCode::RecordListTooLarge, _) => Cause::GivesUp,
+            _ => Cause::MovesOn,
+        };
+        if cause != Cause::MovesOn {
+            let (name, reason) = (home.name_of(id), &refusal.message);
+            home.warn(format_args!(
+                "the replica of {name} does not follow for now: {reason}"
+            ));
+        }
+        self.fail(number, cause);
+    }
+
+    fn fail(&mut self, number: u64, cause: Cause) {
+        let Some(id) = self.end(number, cause) else {
+            return;
+        };
+        let member = self.members.get_mut(&id).expect("only members attempt");
+        let pause = match cause {
+            Cause::MovesOn => member.pause,
+            Cause::GivesUp | Cause::Damage(_) => member.pause.max(PAUSE_IN_TROUBLE),
+        };
+        member.pause = LONGEST_PAUSE.min(pause * 2);
+        self.rest(id, pause);
+    }
+
+    fn end(&mut self, number: u64, cause: Cause) -> Option<TopicPartition> {
+        let attempt = self.attempts.remove(&number)?;
+        // The next attempt's first step stands behind these, so no partition gathers more than one credit's worth.
+        for (pending, _) in &attempt.steps {
+            if let Pending::Share { length, .. } = pending {
+                self.freed += cost(*length);
+            }
+        }
+        self.reports.push_back((number, Report::Forget(cause)));
+        self.changed.ring();
+        Some(attempt.id)
+    }
+
+    fn rest(&mut self, id: TopicPartition, pause: Duration) {
+        let until = now() + pause;
+        self.members
+            .entry(id)
+            .and_modify(|member| member.state = State::RestsUntil(until));
+        self.resting.insert((until, id));
+    }
+}
+
+impl Attempt {
+    fn begin_step(&mut self, pending: Pending, step: Step<Batches>) {
+        self.steps.push_back((pending, self.partition.step(step)));
+    }
+
+    /// What the leader has to hear. That the log has grown is no news before it is durable: so an append costs one
+    /// report, and not two.
+    fn progress(&mut self) -> Option<Reached> {
+        let reached = self.is_agreed.then(|| self.partition.reached())??;
+        let counts = |it: Reached| {
+            (
+                it.log_start_offset,
+                it.durable_end_offset,
+                it.flushed_end_offset,
+            )
+        };
+        let before = self.told.replace(reached);
+        (before.map(counts) != Some(counts(reached))).then_some(reached)
+    }
+}

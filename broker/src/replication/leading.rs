@@ -1,0 +1,245 @@
+//! The partitions that this shard leads others in, and the review of their in-sync sets.
+//!
+//! A review looks only at partitions that had news since the last one, or where something is pending.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, LeaderEpoch};
+
+use super::Home;
+use super::far::FarReads;
+use super::messages::Lane;
+use crate::log::TopicPartition;
+use crate::metrics::Lags;
+use crate::partition::{Changed, InSyncChange, Partition, Watch};
+use crate::runtime::{Alarm, Notify, Task, now, spawn, yield_now};
+
+/// Between two reviews, unless `replica.lag.time.max.ms` asks for less.
+const REVIEW_EVERY: Duration = Duration::from_millis(250);
+/// Partitions that are reviewed before the shard's other tasks have their turn.
+const REVIEWS_PER_TURN: usize = 512;
+
+pub(super) struct Leading {
+    pub(super) home: Rc<Home>,
+    pub(super) far_reads: FarReads,
+    led: RefCell<BTreeMap<TopicPartition, Rc<Led>>>,
+    /// The same, by the numbers under which they are watched.
+    numbered: RefCell<BTreeMap<u64, Rc<Led>>>,
+    /// Also tells feeders that more is led than when they last looked.
+    next_number: Cell<u64>,
+    /// For the next review. Nobody waits for it.
+    changed: Rc<Changed>,
+    /// What does not wait for the next review, and the bell that says so.
+    urgent: RefCell<BTreeSet<u64>>,
+    bell: Changed,
+    is_review_due: Cell<bool>,
+    reviewer: RefCell<Option<Task<()>>>,
+    /// The lists of the connections, which may wait for a partition to be led here.
+    feeders: RefCell<Vec<Weak<Changed>>>,
+    proposals: RefCell<BTreeMap<TopicPartition, InSyncChange>>,
+    has_proposals: Notify,
+}
+
+/// A partition in one epoch of its leader.
+pub(super) struct Led {
+    pub(super) id: TopicPartition,
+    pub(super) partition: Rc<Partition>,
+    pub(super) epoch: LeaderEpoch,
+    number: u64,
+    is_over: Cell<bool>,
+    /// The latest of each follower.
+    attempts: RefCell<Vec<Attempt>>,
+    watch: Watch,
+}
+
+/// Tells a follower's attempts from each other, whichever connections they have come by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Attempt {
+    pub(super) follower: BrokerId,
+    pub(super) broker_epoch: i64,
+    pub(super) number: u64,
+    pub(super) lane: Lane,
+}
+
+impl Leading {
+    pub(super) fn new(home: Rc<Home>) -> Rc<Self> {
+        Rc::new(Self {
+            home,
+            far_reads: FarReads::default(),
+            led: RefCell::default(),
+            numbered: RefCell::default(),
+            next_number: Cell::new(0),
+            changed: Rc::default(),
+            urgent: RefCell::default(),
+            bell: Changed::default(),
+            is_review_due: Cell::new(false),
+            reviewer: RefCell::default(),
+            feeders: RefCell::default(),
+            proposals: RefCell::default(),
+            has_proposals: Notify::new(),
+        })
+    }
+
+    pub(super) fn lead(
+        self: &Rc<Self>,
+        id: TopicPartition,
+        partition: &Rc<Partition>,
+        epoch: LeaderEpoch,
+    ) {
+        let is_same = |led: Rc<Led>| led.epoch == epoch && Rc::ptr_eq(&led.partition, partition);
+        if self.get(id).is_some_and(is_same) {
+            return;
+        }
+        self.remove(id);
+        let number = self.next_number.replace(self.next_number.get() + 1);
+        let led = Rc::new(Led {
+            id,
+            partition: Rc::clone(partition),
+            epoch,
+            number,
+            is_over: Cell::new(false),
+            attempts: RefCell::default(),
+            watch: partition.watch(&self.changed, number),
+        });
+        led.watch.look_again();
+        self.numbered.borrow_mut().insert(number, Rc::clone(&led));
+        self.led.borrow_mut().insert(id, led);
+        for feeder in self.feeders.borrow().iter().filter_map(Weak::upgrade) {
+            feeder.ring();
+        }
+        let mut reviewer = self.reviewer.borrow_mut();
+        reviewer.get_or_insert_with(|| spawn(Rc::clone(self).review_for_ever()));
+        self.bell.ring();
+    }
+
+    pub(super) fn remove(&self, id: TopicPartition) {
+        if let Some(led) = self.led.borrow_mut().remove(&id) {
+            led.is_over.set(true);
+            self.numbered.borrow_mut().remove(&led.number);
+            self.proposals.borrow_mut().remove(&id);
+        }
+    }
+
+    pub(super) fn get(&self, id: TopicPartition) -> Option<Rc<Led>> {
+        self.led.borrow().get(&id).cloned()
+    }
+
+    /// Changes whenever another partition is led, or one in another epoch.
+    pub(super) fn generation(&self) -> u64 {
+        self.next_number.get()
+    }
+
+    /// The list is rung at each new [generation](Self::generation), for as long as somebody else holds it.
+    pub(super) fn add_feeder(&self, list: &Rc<Changed>) {
+        let mut feeders = self.feeders.borrow_mut();
+        feeders.retain(|it| it.strong_count() > 0);
+        feeders.push(Rc::downgrade(list));
+    }
+
+    /// A follower may be about to join or to leave.
+    pub(super) fn review_now(&self, led: &Led) {
+        self.urgent.borrow_mut().insert(led.number);
+        self.bell.ring();
+    }
+
+    /// Brokers may have been fenced or unfenced, and changes made.
+    pub(super) fn review_soon(&self) {
+        self.is_review_due.set(true);
+        self.bell.ring();
+    }
+
+    pub(super) async fn proposals(&self, most: usize) -> Vec<(TopicPartition, InSyncChange)> {
+        while self.proposals.borrow().is_empty() {
+            self.has_proposals.notified().await;
+        }
+        let mut proposals = self.proposals.borrow_mut();
+        std::iter::from_fn(|| proposals.pop_first())
+            .take(most)
+            .collect()
+    }
+
+    pub(super) fn lags(&self) -> Lags {
+        let mut lags = Lags::default();
+        for led in self.led.borrow().values() {
+            led.partition.add_lags(&mut lags);
+        }
+        lags
+    }
+
+    pub(super) fn close(&self) {
+        self.reviewer.take();
+        self.numbered.take();
+        self.led.take();
+    }
+
+    async fn review_for_ever(self: Rc<Self>) {
+        let every = REVIEW_EVERY.min(self.home.parts.lag_max / 4);
+        let (mut alarm, mut next) = (Alarm::default(), now() + every);
+        loop {
+            let deadline = (!self.led.borrow().is_empty()).then_some(next);
+            self.bell.wait(&mut alarm, deadline).await;
+            let mut numbers = self.urgent.take();
+            if self.is_review_due.take() || now() >= next {
+                numbers.extend(std::iter::from_fn(|| self.changed.pop()));
+                next = now() + every;
+            }
+            for (count, number) in (1..).zip(numbers) {
+                let led = self.numbered.borrow().get(&number).cloned();
+                if let Some(led) = led {
+                    self.review(&led);
+                }
+                if count % REVIEWS_PER_TURN == 0 {
+                    yield_now().await;
+                }
+            }
+        }
+    }
+
+    fn review(&self, led: &Led) {
+        let image = self.home.image();
+        let may_join = |broker, broker_epoch| {
+            image.may_join(broker, broker_epoch)
+                // It would hold the high watermark back for as long as it takes to catch up.
+                && led.latest(broker).is_some_and(|it| it.lane == Lane::Near)
+        };
+        match led
+            .partition
+            .review_in_sync(self.home.parts.lag_max, may_join)
+        {
+            Some(change) => {
+                self.proposals.borrow_mut().insert(led.id, change);
+                self.has_proposals.notify_waiters();
+            }
+            None => drop(self.proposals.borrow_mut().remove(&led.id)),
+        }
+        if !led.partition.in_sync_is_settled() {
+            led.watch.look_again();
+        }
+    }
+}
+
+impl Led {
+    pub(super) fn is_over(&self) -> bool {
+        self.is_over.get()
+    }
+
+    pub(super) fn latest(&self, follower: BrokerId) -> Option<Attempt> {
+        let attempts = self.attempts.borrow();
+        attempts.iter().find(|it| it.follower == follower).copied()
+    }
+
+    /// Makes an attempt its follower's latest. False if it has made a later one: this was on its way for long.
+    pub(super) fn admit(&self, attempt: Attempt) -> bool {
+        let order = |it: Attempt| (it.broker_epoch, it.number);
+        if self.latest(attempt.follower).map(order) > Some(order(attempt)) {
+            return false;
+        }
+        let mut attempts = self.attempts.borrow_mut();
+        attempts.retain(|it| it.follower != attempt.follower);
+        attempts.push(attempt);
+        true
+    }
+}

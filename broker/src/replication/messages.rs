@@ -1,0 +1,303 @@
+//! What the frames of a stream hold, as bytes: `protocol/docs/peers.md` shows them.
+//!
+//! A frame's metadata is a head and a list of items, which count in their order. An item names its partition by the
+//! number of an *attempt*: the follower draws a new and higher one whenever it begins again, and that number stands
+//! for one leader epoch. So whatever was on its way from before means nothing to either side.
+
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use crate::field_reader::FieldReader;
+use crate::log::TopicPartition;
+use crate::partition::{Finding, Position, Reached, Share, Verdict};
+use crate::peer::Broken;
+
+/// The only version of these messages there is.
+const VERSION: u16 = 1;
+
+/// Items in a frame, at most.
+pub(super) const ITEMS_PER_FRAME: usize = 2048;
+
+/// What a share costs of the credit beside its batches: that bounds how many wait at the follower.
+const SHARE_COST: usize = 256;
+
+/// Why a stream has ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Ended {
+    #[error(transparent)]
+    Broken(#[from] Broken),
+    #[error("a frame cannot be read: run the same version of Corelog on all brokers")]
+    Unreadable,
+    #[error("the leader has sent more than it had credit for")]
+    Overdrawn,
+    #[error("it is not needed any more")]
+    Retired,
+}
+
+/// Which of the connections between two shards this is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// For followers that keep up. Nothing here is paced.
+    Near,
+    /// For those that catch up.
+    Far,
+    /// For those that catch up under a throttle.
+    Throttled,
+}
+
+/// The follower's first frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Opening {
+    pub(super) lane: Lane,
+    pub(super) broker_epoch: i64,
+    /// The leader sends shares for as long as it has any.
+    pub(super) credit: u32,
+}
+
+/// The head of a follower's frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ReportHead {
+    /// The last stamp that it has got. It still follows all that it has not forgotten by the end of this frame.
+    pub(super) echo: Option<u64>,
+    /// More of it.
+    pub(super) credit: u32,
+}
+
+/// What a follower says of one attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Report {
+    /// Begins the attempt, or goes on with it after a verdict that was no agreement.
+    Follow(TopicPartition, Position),
+    Reached(Reached),
+    Forget(Cause),
+}
+
+/// Why a follower ends an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// Its role has changed, or it begins again.
+    MovesOn,
+    /// It cannot write, and is not to be waited for.
+    GivesUp,
+    /// What it was sent from this offset on is damaged.
+    Damage(Offset),
+}
+
+/// What a leader says of one attempt. Its frame's head is a stamp of its clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Push {
+    Verdict(Verdict),
+    /// With the length of its batches, which are the next of the frame's payload.
+    Share(Share<u32>),
+    /// The attempt is over: the follower begins another one after a pause.
+    Again,
+    /// The attempt is over: the follower begins another one at once, on that lane.
+    Move(Lane),
+}
+
+/// The credit that a share with so many bytes of batches takes.
+pub(super) fn cost(length: usize) -> usize {
+    length + SHARE_COST
+}
+
+impl Lane {
+    fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        let all = [Self::Near, Self::Far, Self::Throttled];
+        all.get(usize::from(fields.u8()?)).copied()
+    }
+}
+
+impl Opening {
+    pub(super) fn encode(self) -> Vec<u8> {
+        let mut bytes = VERSION.to_le_bytes().to_vec();
+        bytes.push(self.lane as u8);
+        bytes.extend(self.broker_epoch.to_le_bytes());
+        bytes.extend(self.credit.to_le_bytes());
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut FieldReader::new(bytes);
+        fields.u16().filter(|version| *version == VERSION)?;
+        Some(Self {
+            lane: Lane::read(fields)?,
+            broker_epoch: fields.i64()?,
+            credit: fields.u32()?,
+        })
+    }
+}
+
+impl ReportHead {
+    pub(super) fn put(self, bytes: &mut Vec<u8>) {
+        bytes.extend(self.echo.unwrap_or(u64::MAX).to_le_bytes());
+        bytes.extend(self.credit.to_le_bytes());
+    }
+
+    pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        Some(Self {
+            echo: Some(fields.u64()?).filter(|echo| *echo != u64::MAX),
+            credit: fields.u32()?,
+        })
+    }
+}
+
+impl Report {
+    pub(super) fn put(&self, attempt: u64, bytes: &mut Vec<u8>) {
+        match self {
+            Self::Follow(id, position) => {
+                begin_item(1, attempt, bytes);
+                id.put(bytes);
+                put_reached(&position.reached, bytes);
+                put_epoch(position.last_epoch, bytes);
+                put_offsets([position.dropped_tombstones_end], bytes);
+            }
+            Self::Reached(reached) => {
+                begin_item(2, attempt, bytes);
+                put_reached(reached, bytes);
+            }
+            Self::Forget(Cause::MovesOn) => begin_item(3, attempt, bytes),
+            Self::Forget(Cause::GivesUp) => begin_item(4, attempt, bytes),
+            Self::Forget(Cause::Damage(from)) => {
+                begin_item(5, attempt, bytes);
+                put_offsets([*from], bytes);
+            }
+        }
+    }
+
+    pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<(u64, Self)> {
+        let (kind, attempt) = (fields.u8()?, fields.u64()?);
+        let report = match kind {
+            1 => Self::Follow(
+                TopicPartition::take(fields)?,
+                Position {
+                    reached: read_reached(fields)?,
+                    last_epoch: LeaderEpoch::from_sentinel(fields.i32()?),
+                    dropped_tombstones_end: fields.offset()?,
+                },
+            ),
+            2 => Self::Reached(read_reached(fields)?),
+            3 => Self::Forget(Cause::MovesOn),
+            4 => Self::Forget(Cause::GivesUp),
+            5 => Self::Forget(Cause::Damage(fields.offset()?)),
+            _ => return None,
+        };
+        Some((attempt, report))
+    }
+}
+
+impl Push {
+    pub(super) fn put(&self, attempt: u64, bytes: &mut Vec<u8>) {
+        match self {
+            Self::Verdict(verdict) => {
+                begin_item(1, attempt, bytes);
+                put_epoch(Some(verdict.leader_epoch), bytes);
+                put_offsets([verdict.asked_end_offset, verdict.log_start_offset], bytes);
+                match verdict.finding {
+                    Finding::Agreed => bytes.push(0),
+                    Finding::Diverged { epoch, end } => {
+                        bytes.push(1);
+                        put_epoch(epoch, bytes);
+                        put_offsets([end], bytes);
+                    }
+                    Finding::Outdated { lacks_tombstones } => {
+                        bytes.push(2 + u8::from(lacks_tombstones));
+                    }
+                }
+            }
+            Self::Share(share) => {
+                begin_item(2, attempt, bytes);
+                put_epoch(Some(share.leader_epoch), bytes);
+                bytes.extend(share.batches.to_le_bytes());
+                let offsets = [
+                    share.from,
+                    share.high_watermark,
+                    share.epoch_start_offset,
+                    share.log_start_offset,
+                    share.dropped_tombstones_end,
+                ];
+                put_offsets(offsets, bytes);
+            }
+            Self::Again => begin_item(3, attempt, bytes),
+            Self::Move(lane) => {
+                begin_item(4, attempt, bytes);
+                bytes.push(*lane as u8);
+            }
+        }
+    }
+
+    pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<(u64, Self)> {
+        let (kind, attempt) = (fields.u8()?, fields.u64()?);
+        let push = match kind {
+            1 => Self::Verdict(Verdict {
+                leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
+                asked_end_offset: fields.offset()?,
+                log_start_offset: fields.offset()?,
+                finding: read_finding(fields)?,
+            }),
+            2 => Self::Share(Share {
+                leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
+                batches: fields.u32()?,
+                from: fields.offset()?,
+                high_watermark: fields.offset()?,
+                epoch_start_offset: fields.offset()?,
+                log_start_offset: fields.offset()?,
+                dropped_tombstones_end: fields.offset()?,
+            }),
+            3 => Self::Again,
+            4 => Self::Move(Lane::read(fields)?),
+            _ => return None,
+        };
+        Some((attempt, push))
+    }
+}
+
+fn begin_item(kind: u8, attempt: u64, bytes: &mut Vec<u8>) {
+    bytes.push(kind);
+    bytes.extend(attempt.to_le_bytes());
+}
+
+fn put_epoch(epoch: Option<LeaderEpoch>, bytes: &mut Vec<u8>) {
+    bytes.extend(LeaderEpoch::to_sentinel(epoch).to_le_bytes());
+}
+
+fn put_offsets<const N: usize>(offsets: [Offset; N], bytes: &mut Vec<u8>) {
+    for offset in offsets {
+        bytes.extend(offset.get().to_le_bytes());
+    }
+}
+
+fn put_reached(reached: &Reached, bytes: &mut Vec<u8>) {
+    put_epoch(Some(reached.leader_epoch), bytes);
+    let offsets = [
+        reached.log_start_offset,
+        reached.log_end_offset,
+        reached.durable_end_offset,
+        reached.flushed_end_offset,
+    ];
+    put_offsets(offsets, bytes);
+}
+
+fn read_reached(fields: &mut FieldReader<'_>) -> Option<Reached> {
+    let reached = Reached {
+        leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
+        log_start_offset: fields.offset()?,
+        log_end_offset: fields.offset()?,
+        durable_end_offset: fields.offset()?,
+        flushed_end_offset: fields.offset()?,
+    };
+    let furthest = (reached.log_start_offset).max(reached.durable_end_offset);
+    (furthest.max(reached.flushed_end_offset) <= reached.log_end_offset).then_some(reached)
+}
+
+fn read_finding(fields: &mut FieldReader<'_>) -> Option<Finding> {
+    Some(match fields.u8()? {
+        0 => Finding::Agreed,
+        1 => Finding::Diverged {
+            epoch: LeaderEpoch::from_sentinel(fields.i32()?),
+            end: fields.offset()?,
+        },
+        code @ (2 | 3) => Finding::Outdated {
+            lacks_tombstones: code == 3,
+        },
+        _ => return None,
+    })
+}

@@ -1,0 +1,102 @@
+//! A follower that is far behind, with and without a throttle.
+
+use corelog_protocol::Acks;
+
+use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, start, until};
+use crate::config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
+use crate::runtime::sim::World;
+use crate::runtime::sleep;
+
+const LISTED: [(&str, &str); 2] = [
+    ("leader.replication.throttled.replicas", "0:1"),
+    ("follower.replication.throttled.replicas", "0:2"),
+];
+
+/// The leader has 8 MB that the follower lacks, and which it does not follow yet.
+async fn far_behind(world: &World, throttle: &[(&str, &str)]) -> (Node, Node) {
+    let (leader, follower) = start(world, 2, &LISTED).await;
+    leader.set(throttle).await;
+    follower.set(throttle).await;
+    leader.assign(Roles::WITHOUT_FOLLOWER).await;
+    leader.produce(0, Acks::All, 80, 100_000).await;
+    (leader, follower)
+}
+
+#[test]
+fn a_follower_catches_up_on_a_connection_of_its_own_and_then_joins() {
+    World::run(1, async |world| {
+        let (leader, follower) = far_behind(&world, &[]).await;
+        let lag = async |it: &Shard| it.replication.lags().0[&TWO].bytes;
+        assert!((8_000_000..8_100_000).contains(&leader.run(lag).await));
+        follower.assign(Roles::WITHOUT_FOLLOWER).await;
+        let joins = async |it: &Shard| {
+            let is_first = |(id, _): &(crate::log::TopicPartition, _)| id.partition.get() == 0;
+            while !it
+                .replication
+                .proposals(2)
+                .await
+                .unwrap()
+                .iter()
+                .any(is_first)
+            {}
+        };
+        leader.run(joins).await;
+        assert_eq!(follower.ends(), leader.ends());
+        assert_equal(&leader, &follower).await;
+        assert_eq!(leader.shard.streams.get(), 2);
+        assert_eq!(leader.run(lag).await, 0);
+    });
+}
+
+#[test]
+fn either_throttle_sets_the_pace_and_holds_no_producer_up() {
+    for throttle in [LEADER_THROTTLE, FOLLOWER_THROTTLE] {
+        World::run(1, async |world| {
+            let (leader, follower) = far_behind(&world, &[(throttle, "1000000")]).await;
+            follower.assign(Roles::WITHOUT_FOLLOWER).await;
+            let began = world.now();
+            while follower.ends()[0].get() < 80 {
+                let asked = world.now();
+                leader.produce(0, Acks::All, 1, 10).await;
+                assert!(world.now() - asked < SECOND / 10, "{throttle}");
+                sleep(SECOND / 10).await;
+            }
+            // The last second's worth is free, and so is a follower's first credit.
+            let took = (world.now() - began).as_secs_f64();
+            assert!((5.0..8.5).contains(&took), "{throttle}: {took}");
+            assert_equal(&leader, &follower).await;
+        });
+    }
+}
+
+#[test]
+fn a_throttle_holds_for_listed_replicas_only_and_until_it_is_lifted() {
+    World::run(1, async |world| {
+        let (leader, follower) = far_behind(&world, &[(LEADER_THROTTLE, "1")]).await;
+        leader.produce(1, Acks::All, 60, 100_000).await;
+        follower.assign(Roles::WITHOUT_FOLLOWER).await;
+        until("the other partition", || {
+            follower.ends()[1] == leader.ends()[1]
+        })
+        .await;
+        sleep(10 * SECOND).await;
+        assert!(follower.ends()[0].get() <= 1);
+        leader.set(&[]).await;
+        let took = until("the rest", || follower.ends() == leader.ends()).await;
+        assert!(took < 2 * SECOND, "{took:?}");
+    });
+}
+
+#[test]
+fn a_follower_in_sync_is_never_throttled() {
+    World::run(1, async |world| {
+        let (leader, follower) = start(&world, 1, &LISTED).await;
+        for node in [&leader, &follower] {
+            node.set(&[(LEADER_THROTTLE, "1"), (FOLLOWER_THROTTLE, "1")])
+                .await;
+            node.assign(Roles::FIRST).await;
+        }
+        leader.produce(0, Acks::All, 20, 100_000).await;
+        assert_eq!(leader.shard.streams.get(), 1);
+    });
+}

@@ -1,0 +1,140 @@
+//! A follower that is in sync, and what it costs.
+
+use std::time::Duration;
+
+use corelog_protocol::{Acks, Durability};
+use futures_util::future::join_all;
+
+use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, start, until};
+use crate::runtime::sim::{World, seeds};
+use crate::runtime::sleep;
+
+async fn in_sync(world: &World, partitions: usize) -> (Node, Node) {
+    let (leader, follower) = start(world, partitions, &[]).await;
+    leader.assign(Roles::FIRST).await;
+    follower.assign(Roles::FIRST).await;
+    leader.produce(partitions - 1, Acks::All, 1, 10).await;
+    (leader, follower)
+}
+
+#[test]
+fn what_is_acknowledged_is_durable_on_the_follower() {
+    for seed in seeds(3) {
+        World::run(seed, async |world| {
+            let (leader, follower) = in_sync(&world, 8).await;
+            let producer = async |index: usize| {
+                for bytes in [10, 3000, 40_000, 10, 300_000, 70_000] {
+                    leader.produce(index, Acks::All, 1, bytes).await;
+                    let durable = follower.shard.logs[index].end_offset_at(Durability::Sync);
+                    assert_eq!(durable, leader.ends()[index]);
+                }
+            };
+            join_all((0..8).map(producer)).await;
+            assert_equal(&leader, &follower).await;
+            assert_eq!(leader.shard.streams.get(), 1, "one connection carries all");
+        });
+    }
+}
+
+#[test]
+fn appends_to_many_partitions_cost_one_frame_each_way() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world, 16).await;
+        let frames = || [&leader, &follower].map(|it| it.shard.metrics.replication_frames.get());
+        sleep(Duration::from_millis(50)).await;
+        let before = frames();
+        leader.produce(0, Acks::All, 1, 10).await;
+        assert_eq!(frames(), before.map(|count| count + 1));
+        let before = frames();
+        let all =
+            async |it: &Shard| join_all((0..16).map(|index| it.submit(index, Acks::All, 10))).await;
+        assert!(leader.run(all).await.iter().all(|it| it.result.is_ok()));
+        // The appends do not end in one turn, since each has its segment to create.
+        let spent = [0, 1].map(|end| frames()[end] - before[end]);
+        let before = frames();
+        leader.run(all).await;
+        let spent_again = [0, 1].map(|end| frames()[end] - before[end]);
+        assert!(
+            spent_again.iter().all(|count| *count <= 3),
+            "{spent:?}, then {spent_again:?}"
+        );
+    });
+}
+
+#[test]
+fn large_shares_are_received_where_they_are_written() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world, 1).await;
+        leader.produce(0, Acks::All, 10, 200_000).await;
+        assert_eq!(follower.shard.log.stats().berths_adopted, 10);
+        assert_equal(&leader, &follower).await;
+    });
+}
+
+#[test]
+fn a_high_watermark_travels_alone_if_nothing_else_does() {
+    World::run(1, async |world| {
+        let (_leader, follower) = in_sync(&world, 1).await;
+        let took = until("the high watermark", || follower.high_watermark(0) == 1).await;
+        assert!(took < Duration::from_millis(20), "{took:?}");
+    });
+}
+
+#[test]
+fn idle_partitions_cost_nothing() {
+    let steps = |partitions| {
+        World::run(1, async |world| {
+            let _nodes = in_sync(&world, partitions).await;
+            sleep(30 * SECOND).await;
+            let before = world.steps();
+            sleep(10 * SECOND).await;
+            world.steps() - before
+        })
+    };
+    let (few, many) = (steps(1), steps(300));
+    assert!(many <= few + few / 10, "{few} steps, and {many}");
+}
+
+#[test]
+fn a_follower_that_hears_of_an_epoch_first_is_answered_when_its_leader_does() {
+    World::run(1, async |world| {
+        let (first, second) = in_sync(&world, 1).await;
+        first.assign(Roles::SECOND_LEADS).await;
+        sleep(10 * SECOND).await;
+        let began = world.now();
+        second.assign(Roles::SECOND_LEADS).await;
+        second.produce(0, Acks::All, 1, 10).await;
+        assert!(world.now() - began < Duration::from_millis(50));
+        assert_eq!(second.shard.streams.get(), 1);
+    });
+}
+
+#[test]
+fn a_follower_confirms_the_epoch_until_it_goes_on_to_the_next() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world, 2).await;
+        let age = async |it: &Shard| it.partitions[0].confirmed_at(TWO).map(|at| at.elapsed());
+        for _ in 0..20 {
+            sleep(Duration::from_millis(130)).await;
+            assert!(leader.run(age).await.unwrap() < Duration::from_millis(500));
+        }
+        follower.assign(Roles::SECOND_LEADS).await;
+        sleep(Duration::from_millis(20)).await;
+        assert_eq!(leader.run(age).await, None);
+    });
+}
+
+#[test]
+fn records_that_the_next_leader_lacks_are_cut() {
+    World::run(1, async |world| {
+        let (first, second) = in_sync(&world, 1).await;
+        world.cut(&first.machine, &second.machine);
+        first.produce(0, Acks::Leader, 3, 10).await;
+        second.assign(Roles::SECOND_LEADS).await;
+        first.assign(Roles::SECOND_LEADS).await;
+        world.heal_all();
+        second.produce(0, Acks::All, 1, 20).await;
+        assert_equal(&second, &first).await;
+        assert_eq!(first.shard.metrics.truncated_records.get(), 3);
+    });
+}

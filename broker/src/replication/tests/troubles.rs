@@ -1,0 +1,161 @@
+//! Followers that stall, run out of room or lose their link, and replicas that cannot be trusted.
+
+use std::path::Path;
+
+use corelog_protocol::Acks;
+
+use super::rig::{LAG_MAX, Node, ONE, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
+use crate::replication::Harm;
+use crate::replication::leading::Attempt;
+use crate::replication::messages::Lane;
+use crate::runtime::sim::World;
+use crate::runtime::sleep;
+
+const LEFT: Roles = Roles {
+    partition_epoch: 1,
+    ..Roles::WITHOUT_FOLLOWER
+};
+
+async fn in_sync(world: &World) -> (Node, Node) {
+    let (leader, follower) = start(world, 1, &[]).await;
+    leader.assign(Roles::FIRST).await;
+    follower.assign(Roles::FIRST).await;
+    leader.produce(0, Acks::All, 1, 10).await;
+    (leader, follower)
+}
+
+async fn assert_it_comes_back(leader: &Node, follower: &Node) {
+    let change = leader.next_proposal().await;
+    assert_eq!((change.partition_epoch, change.joining.len()), (1, 1));
+    assert_equal(leader, follower).await;
+}
+
+#[test]
+fn a_follower_whose_disk_stalls_gets_no_more_than_its_credit_and_leaves_the_set() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world).await;
+        follower.machine.disk().stall();
+        let began = world.now();
+        leader.produce(0, Acks::Leader, 24, 500_000).await;
+        assert_eq!(leader.next_proposal().await.leaving, [TWO]);
+        assert!(world.now() - began >= LAG_MAX);
+        let received = follower.shard.metrics.replication_received_bytes.get();
+        let taken = follower.shard.logs[0].size_bytes();
+        assert!(
+            (8 << 20..=9 << 20).contains(&(received - taken)),
+            "{received}, {taken}"
+        );
+        assert_eq!(
+            leader.high_watermark(0),
+            1,
+            "it counts until the controller has spoken"
+        );
+        leader.assign(LEFT).await;
+        follower.machine.disk().resume();
+        sleep(SECOND).await;
+        assert_it_comes_back(&leader, &follower).await;
+    });
+}
+
+#[test]
+fn a_follower_without_room_leaves_at_once_and_comes_back_by_itself() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world).await;
+        follower.machine.disk().leave_room(Some(0));
+        let began = world.now();
+        leader.produce(0, Acks::Leader, 12, 500_000).await;
+        assert_eq!(leader.next_proposal().await.leaving, [TWO]);
+        assert!(world.now() - began < LAG_MAX);
+        leader.assign(LEFT).await;
+        sleep(20 * SECOND).await;
+        assert_ne!(follower.ends(), leader.ends());
+        follower.machine.disk().leave_room(None);
+        assert_it_comes_back(&leader, &follower).await;
+    });
+}
+
+#[test]
+fn a_silent_stream_is_dialled_anew() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world).await;
+        world.cut(&leader.machine, &follower.machine);
+        // Although the partition is idle: its leader could be certain of nothing.
+        assert_eq!(leader.next_proposal().await.leaving, [TWO]);
+        leader.assign(LEFT).await;
+        leader.produce(0, Acks::All, 3, 10).await;
+        world.heal_all();
+        assert_it_comes_back(&leader, &follower).await;
+        assert_eq!(follower.shard.metrics.replication_streams_broken.get(), 1);
+    });
+}
+
+#[test]
+fn a_flipped_bit_is_not_copied_and_its_replica_is_found_out() {
+    World::run(1, async |world| {
+        let (leader, follower) = start(&world, 1, &[]).await;
+        leader.assign(Roles::WITHOUT_FOLLOWER).await;
+        leader.produce(0, Acks::All, 30, 100_000).await;
+        leader
+            .run(async |it| it.log.checkpoint_now().await.unwrap())
+            .await;
+        let segment = Path::new("data/topic-0/00000000000000000000.log");
+        leader
+            .machine
+            .disk()
+            .flip_bit(segment, 1_250_000, 3)
+            .unwrap();
+        follower.assign(Roles::WITHOUT_FOLLOWER).await;
+        until("the finding", || leader.shard.damaged.contains(id(0))).await;
+        sleep(10 * SECOND).await;
+        assert!(follower.ends()[0].get() <= 12);
+        assert_eq!(follower.shard.damaged.ids(), []);
+    });
+}
+
+#[test]
+fn a_follower_keeps_committed_records_that_its_leader_lacks() {
+    World::run(1, async |world| {
+        let (first, second) = in_sync(&world).await;
+        world.cut(&first.machine, &second.machine);
+        first.assign(LEFT).await;
+        first.produce(0, Acks::All, 3, 10).await;
+        // No controller elects so without saying that records may be lost.
+        let wrong = Roles {
+            partition_epoch: 2,
+            ..Roles::SECOND_LEADS
+        };
+        second.assign(wrong).await;
+        first.assign(wrong).await;
+        world.heal_all();
+        until("the refusal", || first.shard.damaged.contains(id(0))).await;
+        assert_eq!(first.shard.damaged.take(id(0)), Some(Harm::Diverged));
+        assert_eq!(first.ends()[0].get(), 4);
+        assert_eq!(second.next_proposal().await.leaving, [ONE]);
+    });
+}
+
+#[test]
+fn an_attempt_that_comes_late_does_not_take_the_place_of_a_later_one() {
+    World::run(1, async |world| {
+        let (leader, _follower) = in_sync(&world).await;
+        let admitted = async |it: &Shard| {
+            let led = it
+                .replication
+                .running()
+                .unwrap()
+                .leading
+                .get(id(0))
+                .unwrap();
+            let epoch = led.latest(TWO).unwrap().broker_epoch;
+            [(epoch, 7), (epoch, 6), (epoch + 1, 0), (epoch, 8)].map(|(broker_epoch, number)| {
+                led.admit(Attempt {
+                    follower: TWO,
+                    broker_epoch,
+                    number,
+                    lane: Lane::Near,
+                })
+            })
+        };
+        assert_eq!(leader.run(admitted).await, [true, false, true, false]);
+    });
+}

@@ -1,0 +1,132 @@
+//! Kafka's throttles of replication (KIP-73): a rate for each broker as a leader and as a follower, which holds for
+//! the replicas that a topic lists, while they are not in sync.
+//!
+//! A rate is the broker's, whichever of its shards use it. So this is shared between them, and only touched for
+//! what is throttled.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+
+use crate::config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
+use crate::log::TopicPartition;
+use crate::metadata::{MetadataImage, SettingsOwner};
+use crate::runtime::{Instant, now};
+
+/// Nobody sleeps longer: the rate may have been raised.
+const LONGEST_WAIT: Duration = Duration::from_millis(250);
+/// Time in which nothing was spent is saved up to this, so that a timer that is late costs nothing of the rate.
+const SAVED: Duration = Duration::from_millis(50);
+
+/// What all shards of a broker have spent.
+#[derive(Debug, Default)]
+pub(crate) struct Throttles {
+    pub(super) leader: Throttle,
+    pub(super) follower: Throttle,
+}
+
+/// The bytes that time has not paid for yet, and when that was worked out.
+#[derive(Debug, Default)]
+pub(super) struct Throttle(Mutex<Option<(f64, Instant)>>);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Side {
+    Leader,
+    Follower,
+}
+
+impl Side {
+    /// Bytes a second that a broker has on this side, if there is a bound.
+    pub(super) fn rate(self, image: &MetadataImage, broker: BrokerId) -> Option<u64> {
+        let name = match self {
+            Self::Leader => LEADER_THROTTLE,
+            Self::Follower => FOLLOWER_THROTTLE,
+        };
+        let set_by = |owner| image.settings(&owner).get(name);
+        let rate =
+            set_by(SettingsOwner::Broker(broker)).or_else(|| set_by(SettingsOwner::AllBrokers));
+        rate?
+            .parse()
+            .ok()
+            .filter(|rate| *rate < i64::MAX.unsigned_abs())
+    }
+
+    /// That rate, if it holds for the broker's replica of a partition.
+    pub(super) fn rate_of(
+        self,
+        image: &MetadataImage,
+        broker: BrokerId,
+        id: TopicPartition,
+    ) -> Option<u64> {
+        let rate = self.rate(image, broker)?;
+        let config = &image.topic_by_id(id.topic_id)?.config;
+        let listed = match self {
+            Self::Leader => &config.leader_replication_throttled_replicas,
+            Self::Follower => &config.follower_replication_throttled_replicas,
+        };
+        listed.contains(id.partition, broker).then_some(rate)
+    }
+}
+
+impl Throttle {
+    /// How long to wait before asking again; `None` if more may be spent now.
+    pub(super) fn wait(&self, rate: Option<u64>) -> Option<Duration> {
+        let debt = self.settle(rate, 0);
+        let seconds = debt / rate? as f64;
+        (debt > 0.0)
+            .then(|| Duration::from_secs_f64(seconds.clamp(0.001, LONGEST_WAIT.as_secs_f64())))
+    }
+
+    pub(super) fn spend(&self, rate: Option<u64>, bytes: usize) {
+        self.settle(rate, bytes);
+    }
+
+    /// Returns the debt. Without a rate there is none.
+    fn settle(&self, rate: Option<u64>, spent: usize) -> f64 {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(rate) = rate.map(|rate| rate as f64) else {
+            *state = None;
+            return 0.0;
+        };
+        let now = now();
+        let (debt, since) = state.unwrap_or((0.0, now));
+        let paid = (now - since).as_secs_f64() * rate;
+        let debt = (debt - paid).max(-SAVED.as_secs_f64() * rate) + spent as f64;
+        *state = Some((debt, now.max(since)));
+        debt
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::{Simulator, sleep};
+
+    #[test]
+    fn bytes_take_the_time_that_the_rate_says() {
+        Simulator::new(1).run(async {
+            let (throttle, rate, start) = (Throttle::default(), Some(1 << 20), now());
+            for _ in 0..64 {
+                throttle.spend(rate, 64 << 10);
+                while let Some(wait) = throttle.wait(rate) {
+                    sleep(wait).await;
+                }
+            }
+            let took = start.elapsed().as_secs_f64();
+            assert!((3.99..4.1).contains(&took), "{took}");
+        });
+    }
+
+    #[test]
+    fn a_rate_of_zero_holds_until_it_is_lifted() {
+        Simulator::new(1).run(async {
+            let throttle = Throttle::default();
+            throttle.spend(Some(0), 1);
+            sleep(Duration::from_secs(3600)).await;
+            assert_eq!(throttle.wait(Some(0)), Some(LONGEST_WAIT));
+            assert_eq!(throttle.wait(None), None);
+            assert_eq!(throttle.wait(Some(1)), None, "the debt went with the rate");
+        });
+    }
+}

@@ -1,0 +1,172 @@
+//! A replica that cannot be trusted is set aside and copied anew, once others hold all that is committed.
+//!
+//! From when it is found it follows nobody, so it cannot join a set again with its old log. The controller takes it out
+//! of all sets, or refuses where it is the only one to hold everything; then it stays as it is, and is reported again.
+//! Its folder is moved, never removed at once. A damaged one goes when the new copy is in sync; one that had records
+//! which its leader lacks is the operator's.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{ErrorCode, PartitionIndex};
+
+use super::ownership::OwnedPartition;
+use super::partitions::Slot;
+use super::state::ShardState;
+use crate::controller::{Command, ControllerError, Outcome};
+use crate::log::{Aside, TopicPartition};
+use crate::metadata::{MetadataImage, shard_of};
+use crate::partition::Refusal;
+use crate::replication::Harm;
+use crate::runtime::timeout;
+
+/// Before the second look at what is left to do; twice as long before each that follows, and this at most.
+const PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+
+/// Runs until the shard closes.
+pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
+    shard.registered().await;
+    // The last run may have left some.
+    let mut has_old_copies = shard.image().brokers.len() > 1;
+    let mut pause = PAUSE;
+    while !shard.log.is_closing() {
+        let found = shard.damaged.found();
+        let ids = shard.damaged.ids();
+        if !ids.is_empty() {
+            match shard.report_damaged(&ids).await {
+                Ok(released) => has_old_copies |= shard.copy_anew(released).await,
+                Err(ControllerError::Stopping) => return,
+                Err(error) => tracing::warn!(%error, "damaged replicas stay as they are for now"),
+            }
+        }
+        has_old_copies = has_old_copies && shard.remove_old_copies().await;
+        if !has_old_copies && shard.damaged.ids().is_empty() {
+            found.await;
+            pause = PAUSE;
+        } else if timeout(pause, found).await.is_err() {
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+}
+
+impl ShardState {
+    /// For a partition whose files a start does not trust. True if it has other replicas to be copied from.
+    pub(super) fn note_suspect(&self, owned: &OwnedPartition) -> bool {
+        let has_others = owned.state().replicas.len() > 1;
+        if has_others {
+            self.damaged.note(owned.id, Harm::Damaged);
+        }
+        has_others
+    }
+
+    /// Returns those that the cluster can do without.
+    async fn report_damaged(
+        &self,
+        ids: &[TopicPartition],
+    ) -> Result<Vec<TopicPartition>, ControllerError> {
+        let command = Command::ReplicaDamaged {
+            broker: self.broker_id,
+            partitions: ids.iter().map(|id| (id.topic_id, id.partition)).collect(),
+        };
+        let Outcome::ReplicaDamaged(results) = self.control(command).await? else {
+            return Ok(Vec::new());
+        };
+        let released = ids.iter().zip(results).filter(|(_, result)| result.is_ok());
+        Ok(released.map(|(id, _)| *id).collect())
+    }
+
+    /// True if an old copy is to go later.
+    async fn copy_anew(self: &Rc<Self>, released: Vec<TopicPartition>) -> bool {
+        let mut has_old_copies = false;
+        for id in released {
+            let _turn = self.changing.acquire(1).await;
+            let image = self.image();
+            let topic = image.topic_by_id(id.topic_id);
+            let owned = topic.and_then(|topic| self.owner().owned(topic, id.partition));
+            let Some(owned) =
+                owned.filter(|owned| self.has_source(owned) && !self.log.is_closing())
+            else {
+                continue;
+            };
+            let Some(harm) = self.damaged.take(id) else {
+                continue;
+            };
+            has_old_copies |= harm == Harm::Damaged;
+            if self.set_aside(&owned, harm).await {
+                self.open(&image, vec![(None, owned)]).await;
+                self.look_after_postponed();
+            }
+        }
+        has_old_copies
+    }
+
+    /// Nobody counts on the replica here, and another one leads.
+    fn has_source(&self, owned: &OwnedPartition) -> bool {
+        let state = owned.state();
+        state.leader.is_some_and(|leader| leader != self.broker_id)
+            && state.holders().all(|holder| holder != self.broker_id)
+    }
+
+    /// False if the old files are still in their place.
+    async fn set_aside(&self, owned: &OwnedPartition, harm: Harm) -> bool {
+        let (id, folder) = (owned.id, owned.folder());
+        self.replication.remove(id);
+        let meanwhile = Refusal::new(
+            ErrorCode::NotLeaderOrFollower,
+            "the replica here was set aside, and is copied anew",
+        );
+        let old = self.partitions.get(id);
+        self.partitions.insert(id, Slot::Unusable(meanwhile));
+        if let Some(Slot::Open(partition)) = old {
+            partition.close().await;
+        }
+        let aside = match harm {
+            Harm::Damaged => Aside::Damaged,
+            Harm::Diverged => Aside::Diverged,
+        };
+        match self.log.set_aside(id, &folder, aside).await {
+            Ok(path) => {
+                self.metrics.replicas_set_aside.increment();
+                let path = self.data_dir.join(path);
+                tracing::warn!(partition = folder, path = %path.display(), "the replica is set aside, and copied anew from its leader");
+                true
+            }
+            Err(error) => {
+                tracing::error!(partition = folder, %error, "the replica cannot be set aside; that is tried again");
+                self.damaged.note(id, harm);
+                false
+            }
+        }
+    }
+
+    /// Removes the damaged copies of this shard that nobody needs any more. True if there are others.
+    async fn remove_old_copies(&self) -> bool {
+        let mut has_others = false;
+        let is_needless = |folder: &str| {
+            let is_needless = self.is_needless(&self.image(), folder);
+            has_others |= is_needless == Some(false);
+            is_needless == Some(true)
+        };
+        match self.log.remove_damaged(is_needless).await {
+            Ok(()) => has_others,
+            Err(error) => {
+                tracing::warn!(%error, "a replica that was set aside stays until the next start");
+                false
+            }
+        }
+    }
+
+    /// Of the damaged copy of the partition that has this folder. `None` if it is another shard's.
+    fn is_needless(&self, image: &MetadataImage, folder: &str) -> Option<bool> {
+        let (name, index) = folder.rsplit_once('-')?;
+        let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;
+        let topic = image.topic(name);
+        let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
+            return (self.id.get() == 0).then_some(true);
+        };
+        let is_replaced = state.in_sync_replicas.contains(&self.broker_id)
+            || !state.replicas.contains(&self.broker_id);
+        (shard_of(topic.id, index, self.shards) == self.id).then_some(is_replaced)
+    }
+}
