@@ -15,9 +15,9 @@ use super::users::{
     ALL, Operator, TURN, Traffic, config, eventually, found, partition, place, text,
 };
 
-const PARTITIONS: usize = 6;
+pub(super) const PARTITIONS: usize = 6;
 
-const SETTINGS: &str = "
+pub(super) const SETTINGS: &str = "
     group.consumer.heartbeat.interval.ms = 100
     group.consumer.min.heartbeat.interval.ms = 100
 ";
@@ -148,7 +148,7 @@ async fn one_on_each_broker(
     .await
 }
 
-async fn member_of(cluster: &Cluster, group: &str, topic: &str) -> GroupConsumer {
+pub(super) async fn member_of(cluster: &Cluster, group: &str, topic: &str) -> GroupConsumer {
     let config = config(cluster)
         .set("group.id", group)
         .set("enable.auto.commit", false)
@@ -160,7 +160,7 @@ async fn member_of(cluster: &Cluster, group: &str, topic: &str) -> GroupConsumer
 }
 
 /// Reads exactly so many records, and returns their partitions.
-async fn read(member: &mut GroupConsumer, count: usize) -> BTreeSet<usize> {
+pub(super) async fn read(member: &mut GroupConsumer, count: usize) -> BTreeSet<usize> {
     let mut read = Vec::new();
     eventually(&format!("{count} records are read"), async || {
         let records = member.poll(TURN).await.unwrap().into_iter();
@@ -173,7 +173,7 @@ async fn read(member: &mut GroupConsumer, count: usize) -> BTreeSet<usize> {
 }
 
 /// Begins a transaction with this value in every partition.
-async fn open(producer: &Producer, value: &str) {
+pub(super) async fn open(producer: &Producer, value: &str) {
     producer.begin().unwrap();
     for index in 0..PARTITIONS {
         let record = ProducerRecord::to("ledger").partition(partition("ledger", index).partition);
@@ -187,7 +187,7 @@ async fn open(producer: &Producer, value: &str) {
 }
 
 /// The first committed values of each partition.
-async fn committed(cluster: &Cluster, count: usize) -> Vec<Vec<String>> {
+pub(super) async fn committed(cluster: &Cluster, count: usize) -> Vec<Vec<String>> {
     let config = config(cluster).set("isolation.level", "read_committed");
     let mut consumer = Consumer::new(&config.set("auto.offset.reset", "earliest"))
         .await

@@ -1,5 +1,5 @@
-//! A broker that dies or falls silent takes only its own partitions away, and brings them back with every record that
-//! it has acknowledged. The controller is such a broker too.
+//! Where partitions have one replica, a broker that dies or falls silent takes only its own away, and brings them back
+//! with every record that it has acknowledged. The controller is such a broker too.
 
 use std::collections::BTreeSet;
 

@@ -7,6 +7,7 @@ mod lost_quorum;
 mod members;
 mod processes;
 mod recovery;
+mod replicas;
 mod users;
 
 pub(crate) use processes::Cluster;

@@ -20,6 +20,11 @@ const CORES: usize = 2;
 const SETTINGS: &str = "offsets.topic.num.partitions = 6\n\
                         transaction.state.log.num.partitions = 6\n";
 
+/// So that a test knows which broker has a partition, and sees what goes away with it.
+const ONE_REPLICA: &str = "default.replication.factor = 1\n\
+                           offsets.topic.replication.factor = 1\n\
+                           transaction.state.log.replication.factor = 1\n";
+
 /// Dropped, it kills its brokers and removes their folders.
 pub(crate) struct Cluster {
     running: BTreeMap<i32, BrokerProcess>,
@@ -29,7 +34,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Brokers 1 to `brokers`, all serving. `settings` are lines of their configuration file.
+    /// Brokers 1 to `brokers`, all serving, whose topics have one replica unless they ask for more. `settings` are lines
+    /// of their configuration file.
     pub(crate) fn start(brokers: i32, settings: &str) -> Self {
         let ids: Vec<i32> = (1..=brokers).collect();
         let mut cluster = Self::plan(&ids, settings);
@@ -37,12 +43,24 @@ impl Cluster {
         cluster
     }
 
+    /// As [`Cluster::start`], with the replicas that a cluster gives by default.
+    pub(crate) fn replicated(brokers: i32, settings: &str) -> Self {
+        let ids: Vec<i32> = (1..=brokers).collect();
+        let mut cluster = Self::with_settings(&ids, settings.to_owned());
+        cluster.run(&ids);
+        cluster
+    }
+
     /// A cluster whose file lists these brokers. None runs yet.
     pub(crate) fn plan(listed: &[i32], settings: &str) -> Self {
+        Self::with_settings(listed, format!("{ONE_REPLICA}{settings}"))
+    }
+
+    fn with_settings(listed: &[i32], settings: String) -> Self {
         let mut cluster = Self {
             running: BTreeMap::new(),
             addresses: BTreeMap::new(),
-            settings: settings.to_owned(),
+            settings,
             folder: tempfile::tempdir().unwrap(),
         };
         cluster.list(listed);

@@ -95,6 +95,16 @@ impl Operator {
         .await
     }
 
+    /// Waits until every partition, those of the cluster's own topics too, has three replicas in sync.
+    pub(super) async fn sees_all_in_sync(&self) {
+        eventually("three replicas of everything are in sync", async || {
+            let topics = self.0.describe_replicas(None).await.unwrap().topics;
+            let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.all(|it| it.in_sync.len() == 3)
+        })
+        .await;
+    }
+
     /// Returns the broker of each partition.
     pub(super) async fn create(&self, topic: &str, partitions: usize) -> Vec<i32> {
         let new = NewTopicBuilder::new(topic, partitions.try_into().unwrap()).build();
