@@ -3,7 +3,7 @@ use serde::Serialize;
 use super::snapshots::Collected;
 use crate::metrics::ClusterSnapshot;
 
-/// What `/health` answers.
+/// What `/health` and `/ready` answer.
 #[derive(Serialize, PartialEq, Debug)]
 pub(super) struct Health {
     status: &'static str,
@@ -12,7 +12,7 @@ pub(super) struct Health {
 }
 
 /// A broker is healthy when every shard answers and may write. One that has no room to write to, or does
-/// not serve some of its partitions, or misses other nodes, is degraded: a restart would not help it, so it still
+/// not serve some of its partitions, or misses other nodes or their replicas, is degraded: a restart would not help it, so it still
 /// answers 200.
 pub(super) fn judge(collected: &Collected, cluster: Option<ClusterSnapshot>) -> Health {
     let cluster = cluster.unwrap_or_else(|| ClusterSnapshot {
@@ -61,6 +61,26 @@ pub(super) fn judge(collected: &Collected, cluster: Option<ClusterSnapshot>) -> 
     }
 }
 
+/// A node is ready when the cluster can rely on it again: the next one of a rolling restart may then be stopped.
+pub(super) fn judge_readiness(
+    collected: &Collected,
+    mut cluster: Option<ClusterSnapshot>,
+) -> Health {
+    let awaited = cluster.as_mut().map(|it| std::mem::take(&mut it.awaited));
+    let (health, reasons) = (judge(collected, cluster), awaited.unwrap_or_default());
+    if !health.is_ok() {
+        return health;
+    }
+    Health {
+        status: if reasons.is_empty() {
+            "ready"
+        } else {
+            "not_ready"
+        },
+        reasons,
+    }
+}
+
 impl Health {
     /// The broker does not serve yet. `progress` says what it is doing.
     pub(super) fn starting(progress: String) -> Health {
@@ -71,7 +91,7 @@ impl Health {
     }
 
     pub(super) fn is_ok(&self) -> bool {
-        !matches!(self.status, "failed" | "starting")
+        !matches!(self.status, "failed" | "starting" | "not_ready")
     }
 
     pub(super) fn to_json(&self) -> String {
@@ -104,5 +124,30 @@ mod tests {
         assert_eq!(health.status, "degraded");
         assert_eq!(health.reasons.len(), 1, "{health:?}");
         assert!(health.reasons[0].starts_with("the disk is full"));
+    }
+
+    #[test]
+    fn a_node_is_ready_by_its_own_replicas_whatever_the_others_lack() {
+        let shards = Collected {
+            shards: Vec::new(),
+            silent: Vec::new(),
+        };
+        let mut cluster = ClusterSnapshot {
+            troubles: vec!["voter 3 does not answer".to_owned()],
+            ..ClusterSnapshot::default()
+        };
+        let ready = judge_readiness(&shards, Some(cluster.clone()));
+        assert!(ready.is_ok());
+        assert_eq!(ready.to_json(), "{\"status\":\"ready\"}\n");
+
+        cluster.awaited = vec!["this broker is fenced".to_owned()];
+        let awaited = judge_readiness(&shards, Some(cluster.clone()));
+        assert!(!awaited.is_ok());
+        assert_eq!(awaited.reasons, cluster.awaited);
+        assert!(
+            judge(&shards, Some(cluster)).is_ok(),
+            "no reason to restart it"
+        );
+        assert_eq!(judge_readiness(&shards, None).status, "failed");
     }
 }

@@ -1,6 +1,6 @@
 //! The control thread: HTTP for people and monitoring, off the path of every record.
 //!
-//! One thread with a tokio runtime of its own serves `/metrics` (Prometheus text) and `/health`. It
+//! One thread with a tokio runtime of its own serves `/metrics` (Prometheus text), `/health` and `/ready`. It
 //! owns nothing of the shards: each request asks them for their counts and waits for a bounded time, so
 //! that a shard that hangs shows up as silent instead of hanging the request too. It serves before the
 //! shards do: as long as the broker starts, it asks nobody and tells how far the start has come.
@@ -31,8 +31,8 @@ use self::health::Health;
 use self::listener::BoundedListener;
 pub(crate) use self::listener::most_http_connections;
 pub(crate) use self::snapshots::AskShards;
-use self::snapshots::Snapshots;
-use crate::metrics::encode_with_cluster;
+use self::snapshots::{Collected, Snapshots};
+use crate::metrics::{ClusterSnapshot, encode_with_cluster};
 use crate::runtime::Progress;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -110,6 +110,7 @@ async fn serve(
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/health", get(health))
+        .route("/ready", get(ready))
         .with_state(snapshots);
     let (graceful, begins) = oneshot::channel::<()>();
     let server = axum::serve(listener, router).with_graceful_shutdown(async {
@@ -141,11 +142,22 @@ async fn metrics(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
 }
 
 async fn health(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
+    judged(snapshots, health::judge).await
+}
+
+async fn ready(State(snapshots): State<Arc<Snapshots>>) -> impl IntoResponse {
+    judged(snapshots, health::judge_readiness).await
+}
+
+async fn judged(
+    snapshots: Arc<Snapshots>,
+    judge: fn(&Collected, Option<ClusterSnapshot>) -> Health,
+) -> impl IntoResponse {
     let health = match snapshots.start_under_way() {
         Some(start) => Health::starting(start.to_string()),
         None => {
             let (shards, cluster) = join(snapshots.collect(), snapshots.cluster()).await;
-            health::judge(&shards, cluster)
+            judge(&shards, cluster)
         }
     };
     let status = if health.is_ok() {

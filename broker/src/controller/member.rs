@@ -26,6 +26,7 @@ use super::store::MetadataError;
 use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
 use crate::config::ListenAddress;
 use crate::metadata::{BrokerRegistration, LastRun, MetadataImage};
+use crate::metrics::Decided;
 use crate::peer::{Call, Peers, Seat};
 use crate::runtime::{Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
@@ -47,6 +48,7 @@ pub(crate) struct Shared {
     pub(super) peers: Rc<Peers>,
     pub(super) quorum: Quorum,
     pub(super) sessions: Rc<RefCell<Sessions>>,
+    pub(super) decided: Rc<Cell<Decided>>,
     /// A session has changed.
     pub(super) heard: Notify,
     pub(super) applied: Applied,
@@ -77,7 +79,9 @@ impl Controller {
             Sessions::new(own.config.broker_session_timeout, now()).rebalancing(&own.config);
         let sessions = Rc::new(RefCell::new(sessions));
         let (jobs, waiting) = queue::bounded(TURN_JOBS);
+        let decided = Rc::default();
         let turns = Turns {
+            decided: Rc::clone(&decided),
             quorum: quorum.clone(),
             rules: Rules::from(&*own.config),
             sessions: Rc::clone(&sessions),
@@ -88,6 +92,7 @@ impl Controller {
             peers,
             quorum,
             sessions,
+            decided,
             heard: Notify::new(),
             answered: Cell::default(),
             unreached: RefCell::default(),

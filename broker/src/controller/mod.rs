@@ -27,6 +27,7 @@ mod quorum;
 mod sessions;
 mod standing;
 mod store;
+mod tally;
 mod topic_name;
 mod turn;
 

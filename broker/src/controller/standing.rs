@@ -1,13 +1,17 @@
-//! How this node sees its cluster: for `corelog cluster describe`, `/health` and `/metrics`.
+//! How this node sees its cluster: for `corelog cluster describe`, `/health`, `/ready` and `/metrics`.
+
+mod replicas;
 
 use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use self::replicas::Survey;
 use super::active::no_member;
 use super::cluster::{ClusterView, MemberView};
 use super::member::Controller;
 use super::quorum::{MemberState, Role};
+use crate::metadata::MetadataImage;
 use crate::metrics::ClusterSnapshot;
 
 impl Controller {
@@ -71,18 +75,36 @@ impl Controller {
             ),
             _ => {}
         }
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        let offline = partitions.filter(|it| it.leader.is_none()).count() as u64;
+        let survey = Survey::of(&image, me);
+        troubles.extend(survey.troubles());
         let newest = answered.map_or(image.offset, |it| it.offset.max(image.offset));
         let live = image.live_brokers().count() as u64;
         ClusterSnapshot {
             failures,
             troubles,
+            awaited: self
+                .why_awaited(&image)
+                .into_iter()
+                .chain(survey.lag())
+                .collect(),
             is_controller: matches!(self.quorum.role(), Role::Leads { .. }),
             lag_records: u64::try_from(newest.saturating_sub(self.applied.lowest())).unwrap_or(0),
             live_brokers: live,
             fenced_brokers: image.brokers.len() as u64 - live,
-            offline_partitions: offline,
+            draining_brokers: image.brokers.values().filter(|it| it.draining).count() as u64,
+            feature_level: image.feature_level,
+            partitions: survey.all,
+            decided: self.decided.get(),
+        }
+    }
+
+    /// A broker that serves goes on without a controller; a node that is no broker is there for nothing else.
+    fn why_awaited(&self, image: &MetadataImage) -> Option<String> {
+        match image.brokers.get(&self.own.config.broker_id) {
+            Some(own) if own.stopping => Some("this broker is stopping".to_owned()),
+            Some(own) if own.fenced => Some("this broker is fenced".to_owned()),
+            Some(_) => None,
+            None => self.active().is_none().then(|| self.why_no_controller()),
         }
     }
 

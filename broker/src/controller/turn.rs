@@ -5,7 +5,7 @@
 //! confirmed that this node still is the controller.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
@@ -17,7 +17,9 @@ use super::decide::brokers::{self, RegistrationError};
 use super::decide::{Rules, decide, grow_internal_topics, rebalance};
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{Sessions, Verdict};
+use super::tally;
 use crate::metadata::{BrokerRegistration, FeatureLevels, MetadataImage, MetadataRecord};
+use crate::metrics::Decided;
 use crate::runtime::{now, oneshot, queue, random_u64};
 
 /// Pieces of work that may wait, and that one turn takes at most. At the bound, senders wait.
@@ -46,6 +48,7 @@ pub(super) struct Done {
 }
 
 pub(super) struct Turns {
+    pub decided: Rc<Cell<Decided>>,
     pub quorum: Quorum,
     pub rules: Rules,
     pub sessions: Rc<RefCell<Sessions>>,
@@ -110,7 +113,10 @@ impl Turns {
             }
             records => {
                 let proposed = self.quorum.propose(term, image.offset, records);
-                proposed.await?.offset
+                let changed = proposed.await?;
+                self.decided
+                    .update(|so_far| tally::with_turn(so_far, &image, &changed));
+                changed.offset
             }
         };
         draft.verdicts.iter().for_each(tell);

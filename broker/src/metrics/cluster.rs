@@ -3,7 +3,7 @@
 use std::fmt;
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
 /// The cluster as this node sees it at one moment.
@@ -13,11 +13,37 @@ pub(crate) struct ClusterSnapshot {
     pub failures: Vec<String>,
     /// What a restart of this node would not mend.
     pub troubles: Vec<String>,
+    /// Why the next node of a rolling restart must wait for this one.
+    pub awaited: Vec<String>,
     pub is_controller: bool,
     pub lag_records: u64,
     pub live_brokers: u64,
     pub fenced_brokers: u64,
-    pub offline_partitions: u64,
+    pub draining_brokers: u64,
+    pub feature_level: u16,
+    pub partitions: PartitionStates,
+    pub decided: Decided,
+}
+
+/// How many partitions are in each state that an operator watches. One may be in several.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PartitionStates {
+    pub offline: u64,
+    pub under_min_in_sync: u64,
+    pub under_replicated: u64,
+    pub recovering: u64,
+    pub reassigning: u64,
+}
+
+/// What a node has decided as the controller, since it started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Decided {
+    pub hand_overs: u64,
+    pub clean_elections: u64,
+    pub unclean_elections: u64,
+    /// Replicas that joined an in-sync set, and that left one.
+    pub joined: u64,
+    pub left: u64,
 }
 
 impl Collector for ClusterSnapshot {
@@ -36,7 +62,17 @@ impl Collector for ClusterSnapshot {
             (
                 "offline_partitions",
                 "Partitions of the cluster that have no leader.",
-                self.offline_partitions,
+                self.partitions.offline,
+            ),
+            (
+                "draining_brokers",
+                "Brokers that an operator has drained. They lead only what no other broker can.",
+                self.draining_brokers,
+            ),
+            (
+                "feature_level",
+                "What the brokers may write. `corelog cluster upgrade --finalize` raises it.",
+                self.feature_level.into(),
             ),
         ];
         for (name, help, value) in gauges {
@@ -49,6 +85,63 @@ impl Collector for ClusterSnapshot {
             brokers
                 .encode_family(&[("state", state)])?
                 .encode_gauge(&count)?;
+        }
+        self.partitions.encode(&mut encoder)?;
+        self.decided.encode(&mut encoder)
+    }
+}
+
+impl PartitionStates {
+    fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "Partitions of the cluster that have no leader, too few replicas in sync for acks=all, a replica that is \
+                    not in sync, a leader that may have lacked records, or replicas on the move. Every node tells the same.";
+        let mut gauge = encoder.encode_descriptor("partitions", help, None, MetricType::Gauge)?;
+        for (state, count) in [
+            ("offline", self.offline),
+            ("under_min_isr", self.under_min_in_sync),
+            ("under_replicated", self.under_replicated),
+            ("recovering", self.recovering),
+            ("reassigning", self.reassigning),
+        ] {
+            gauge
+                .encode_family(&[("state", state)])?
+                .encode_gauge(&count)?;
+        }
+        Ok(())
+    }
+}
+
+impl Decided {
+    fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let elections = [
+            ("handover", self.hand_overs),
+            ("clean", self.clean_elections),
+            ("unclean", self.unclean_elections),
+        ];
+        let changes = [("expand", self.joined), ("shrink", self.left)];
+        let families = [
+            (
+                "elections",
+                "New leaders of partitions, counted by the controller: the old one handed over, or went away, or the new one \
+                 may lack acknowledged records.",
+                "kind",
+                &elections[..],
+            ),
+            (
+                "isr_changes",
+                "Replicas that joined or left an in-sync set, counted by the controller. While no broker restarts, both \
+                 should stand still.",
+                "change",
+                &changes[..],
+            ),
+        ];
+        for (name, help, label, counts) in families {
+            let mut counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+            for (value, count) in counts {
+                counter
+                    .encode_family(&[(label, *value)])?
+                    .encode_counter::<NoLabelSet, _, u64>(count, None)?;
+            }
         }
         Ok(())
     }

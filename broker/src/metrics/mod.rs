@@ -13,7 +13,7 @@ mod requests;
 mod shard_metrics;
 
 pub use cell::{Counter, Gauge, Histogram, HistogramSnapshot, LabeledCounter};
-pub(crate) use cluster::ClusterSnapshot;
+pub(crate) use cluster::{ClusterSnapshot, Decided, PartitionStates};
 pub use figures::{CommittedOffset, PartitionFigures, Sent, SentOfPartition, ShardFigures};
 pub(crate) use lags::{Lag, Lags};
 pub(crate) use prometheus::encode_with_cluster;
