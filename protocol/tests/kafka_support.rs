@@ -36,8 +36,8 @@ client tries again.
 | case | what a client is told |
 |---|---|
 | the controller | the broker that it asked, or another live one. Every broker takes requests of administration and forwards them |
-| a fenced broker | it is not listed, except by DescribeCluster when asked (KIP-1073). Its partitions have LEADER_NOT_AVAILABLE and an offline replica, its groups and transactional ids COORDINATOR_NOT_AVAILABLE |
-| a broker without `kafka.listen` | the same, and it is never listed |
+| a fenced broker | it is not listed, except by DescribeCluster when asked (KIP-1073). Its replicas are offline. Partitions that no other replica can lead have LEADER_NOT_AVAILABLE, their groups and transactional ids COORDINATOR_NOT_AVAILABLE |
+| a broker without `kafka.listen` | it is never listed, and what it leads cannot be reached |
 | a produce or fetch at the wrong broker | NOT_LEADER_OR_FOLLOWER, with the leader and its address from Produce 10 and Fetch 16 on (KIP-951) |
 | no quorum | NOT_CONTROLLER for changes, or REQUEST_TIMED_OUT if one may still take effect; LEADER_NOT_AVAILABLE for a topic that Metadata would make |
 | `kafka.shard.listeners` | each broker as its own setting has it. Node 1024 * id stands for a broker as a whole; a broker whose node ids another has is not let into the cluster |
@@ -52,7 +52,7 @@ fn remark(api: KafkaApi) -> &'static str {
              for a partition. In a transaction `acks=0` is refused and `acks=1` is answered like `all`"
         }
         KafkaApi::Fetch => {
-            "Sessions (KIP-227) are kept by connection. Nobody fetches as a replica; racks are not looked at"
+            "Sessions (KIP-227) are kept by connection. A consumer that names its rack may be sent to a follower there (KIP-392). Nobody fetches as a replica"
         }
         KafkaApi::ListOffsets => {
             "By time, earliest, latest, largest timestamp (KIP-734). Nothing is in tiered storage"
@@ -79,7 +79,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "Answered with ILLEGAL_SASL_STATE: there is no authentication"
         }
         KafkaApi::CreateTopics | KafkaApi::CreatePartitions => {
-            "Answered when the partitions are served. Each has one replica; an assignment chooses its broker, not its core"
+            "Answered when the partitions are served. An assignment chooses brokers, not their cores"
         }
         KafkaApi::DescribeConfigs => {
             "Topics, the asked broker, its loggers, groups and client metrics; at most 2,000 in one request"
@@ -95,14 +95,20 @@ fn remark(api: KafkaApi) -> &'static str {
         }
         KafkaApi::DescribeClientQuotas | KafkaApi::DescribeUserScramCredentials => "There are none",
         KafkaApi::AlterReplicaLogDirs => "There is one folder, where replicas stay",
-        KafkaApi::UpdateFeatures => "Each stays at the version in force",
+        KafkaApi::UpdateFeatures => {
+            "Raises `corelog.version`, the cluster's feature level. The others follow from it"
+        }
         KafkaApi::DescribeProducers => {
             "The last timestamp is when the producer wrote by the broker's clock"
         }
-        KafkaApi::DescribeTopicPartitions => "At most 2,000 partitions in one answer",
-        KafkaApi::ElectLeaders => "With one replica an election is not needed, or not possible",
+        KafkaApi::DescribeTopicPartitions => {
+            "With eligible replicas (KIP-966). At most 2,000 partitions in one answer"
+        }
+        KafkaApi::ElectLeaders => {
+            "Answered when the leaders have handed over, or after 10 s. An unclean election does not look for the longest log, as `corelog topic elect` does"
+        }
         KafkaApi::AlterPartitionReassignments => {
-            "Replicas do not move: only the broker that a partition is on is taken"
+            "Needs feature level 2. A node stands for its broker, whose core follows from the partition; so too in the lists of throttled replicas"
         }
         KafkaApi::DescribeQuorum => {
             "Offsets count the entries of the metadata log. Brokers that do not vote are observers"

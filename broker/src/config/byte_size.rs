@@ -42,7 +42,7 @@ impl ByteSize {
 
     /// Reads `1048576`, `1 MiB` or `1MiB`. Units are powers of 1024 and say so: `MB` is refused,
     /// because half of its readers take it for a million.
-    pub(crate) fn parse(text: &str) -> Option<i64> {
+    pub fn parse(text: &str) -> Option<i64> {
         let (number, unit) = number_and_unit(text)?;
         let scale = match unit {
             "" | "B" => 1,

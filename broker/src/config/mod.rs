@@ -48,5 +48,5 @@ pub use listen_address::ListenAddress;
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
 pub use table::{InvalidValue, Key};
-pub(crate) use topic_config::MIN_IN_SYNC;
 pub use topic_config::{CleanupPolicy, CompressionType, TopicConfig, TopicConfigError};
+pub(crate) use topic_config::{MIN_IN_SYNC, THROTTLED_REPLICAS};

@@ -10,6 +10,12 @@ use super::table::{DidYouMean, InvalidValue, config_table};
 use super::value::ConfigValue;
 use super::{Allowed, ByteSize, Key};
 
+/// The settings of a topic that list replicas.
+pub(crate) const THROTTLED_REPLICAS: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
+
 /// Of topics and of brokers.
 pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 

@@ -294,6 +294,11 @@ impl Partition {
         traffic.fetch_records.add(records);
     }
 
+    pub(crate) fn epoch_of_the_last_record(&self) -> Option<LeaderEpoch> {
+        self.shared
+            .with_leader_epochs(|epochs| epochs.of_the_last_record())
+    }
+
     /// What operators look at.
     pub(crate) fn figures(&self, partition: PartitionIndex) -> PartitionFigures {
         let Shared { log, traffic, .. } = &*self.shared;

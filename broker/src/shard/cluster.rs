@@ -6,6 +6,7 @@ use super::Router;
 use super::message::ShardMessage;
 use super::state::ShardState;
 use crate::controller::{ClusterView, Command, ControllerError, Outcome, VoterChange};
+use crate::metadata::MetadataImage;
 use crate::runtime::remote::ReplySender;
 
 /// In the mesh the control thread sits behind the shards, and the metadata thread behind that.
@@ -46,6 +47,13 @@ impl ShardState {
 }
 
 impl Router {
+    /// Resolves when this shard has an image of which that holds.
+    pub(crate) async fn image_in_which(&self, holds: impl Fn(&MetadataImage) -> bool) {
+        while !holds(&self.image()) {
+            self.shard.image_changed.notified().await;
+        }
+    }
+
     /// The members of the quorum, and how far each is. Answers without a controller too.
     pub(crate) async fn quorum(&self) -> Result<ClusterView, ControllerError> {
         let question = |reply| ShardMessage::ViewCluster { reply };

@@ -1,10 +1,14 @@
 //! What crosses the mesh between the shards, the metadata thread and the control thread.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use corelog_protocol::TopicId;
 
 use super::connection_limit::ConnectionPermit;
+use super::replica_logs::ReplicaLogs;
 use super::transactions::Listing;
 use crate::controller::{self, ControllerError};
 use crate::group::{self, GroupId};
@@ -70,6 +74,10 @@ pub(crate) enum ShardMessage {
     Describe {
         topic_partition: TopicPartition,
         reply: remote::ReplySender<DescribeOutcome>,
+    },
+    ReplicaLogs {
+        topics: Arc<BTreeSet<TopicId>>,
+        reply: remote::ReplySender<ReplicaLogs>,
     },
     DescribeProducers {
         topic_partition: TopicPartition,

@@ -116,6 +116,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 };
                 let _ = reply.send(outcome);
             }
+            ShardMessage::ReplicaLogs { topics, reply } => {
+                let shard = Rc::clone(&shard);
+                spawn(async move { drop(reply.send(shard.replica_logs(&topics).await)) }).detach();
+            }
             ShardMessage::DescribeProducers {
                 topic_partition,
                 reply,

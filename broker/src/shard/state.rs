@@ -74,7 +74,7 @@ pub(crate) struct ShardState {
     pub(super) groups: Groups,
     pub(super) transactions: Transactions,
     image: RefCell<Arc<MetadataImage>>,
-    image_changed: Notify,
+    pub(super) image_changed: Notify,
     pub(super) log: ShardLog,
     pub(super) pool: BufferPool,
     pub(super) data_dir: PathBuf,

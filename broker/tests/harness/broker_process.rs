@@ -263,6 +263,10 @@ impl BrokerProcess {
         Health::read(self.ports().http)
     }
 
+    pub(crate) fn readiness(&self) -> u16 {
+        super::metrics::readiness(self.ports().http)
+    }
+
     /// Asks for a clean stop (SIGTERM) and waits for the end. A broker that does not come to it is
     /// killed, which its status tells.
     pub(crate) fn stop(self) -> ExitStatus {

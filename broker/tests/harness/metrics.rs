@@ -17,6 +17,11 @@ impl Health {
     }
 }
 
+/// The status code of `/ready`.
+pub(super) fn readiness(http: SocketAddr) -> u16 {
+    get(http, "/ready").0
+}
+
 fn get(http: SocketAddr, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(http).unwrap();
     write!(

@@ -6,7 +6,7 @@ use corelog_protocol::kafka::messages::api_versions::ApiVersion;
 use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::call::{Answer, Call};
-use super::features::{FEATURES, Feature};
+use super::features::{self, Feature};
 use crate::listener::close::Close;
 
 const FIRST_WITH_FEATURES: i16 = 3;
@@ -29,9 +29,10 @@ pub(super) fn answer(call: &Call) -> Result<Answer, Close> {
         // Clients of the first version with features take no 0 there.
         let is_told =
             |it: &&Feature| call.version > FIRST_WITH_FEATURES || *it.versions.start() > 0;
-        let supported = FEATURES.iter().filter(is_told);
+        let features = features::of(&image);
+        let supported = features.iter().filter(is_told);
         response.supported_features = supported.map(Feature::supported).collect();
-        response.finalized_features = FEATURES.iter().map(Feature::finalized).collect();
+        response.finalized_features = features.iter().filter_map(Feature::finalized).collect();
         response.finalized_features_epoch = image.offset;
     }
     if !KafkaApi::ApiVersions.versions().contains(&call.version) {

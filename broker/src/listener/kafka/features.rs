@@ -1,44 +1,54 @@
 //! Features of the cluster as a whole (KIP-584). Tools read from them which Kafka they talk to, and take a broker
-//! without any for a very old one.
+//! without any for a very old one. Only `corelog.version`, the cluster's feature level, can be raised.
 
 use std::ops::RangeInclusive;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::api_versions::{FinalizedFeatureKey, SupportedFeatureKey};
-use corelog_protocol::kafka::messages::update_features::UpdatableFeatureResult;
+use corelog_protocol::kafka::messages::update_features::{FeatureUpdate, UpdatableFeatureResult};
 use corelog_protocol::kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::call::{Answer, Call};
+use crate::controller::{Command, Outcome};
 use crate::listener::close::Close;
+use crate::listener::topics::wrong_outcome;
+use crate::metadata::{FeatureLevels, MetadataImage};
+use crate::partition::Refusal;
+use crate::shard::Router;
 
-/// The first version of UpdateFeatures that has one outcome for all. Kafka has one in the others too where nothing was
-/// changed.
-const FIRST_WITHOUT_RESULTS: i16 = 2;
+const FEATURE_LEVEL: &str = "corelog.version";
 
 pub(super) struct Feature {
     name: &'static str,
     pub(super) versions: RangeInclusive<i16>,
+    in_force: i16,
 }
 
-/// As Kafka 4.4 has them; the highest version of each is in force.
-pub(super) const FEATURES: [Feature; 3] = [
-    Feature {
-        name: "group.version",
-        versions: 0..=1,
-    },
-    Feature {
-        name: "metadata.version",
-        versions: 7..=33,
-    },
-    // Without it no producer speaks the protocol of KIP-890.
-    Feature {
-        name: "transaction.version",
-        versions: 0..=2,
-    },
-];
+/// Ours, and Kafka's as its 4.4 has them.
+pub(super) fn of(image: &MetadataImage) -> [Feature; 5] {
+    let feature = |name, versions, in_force| Feature {
+        name,
+        versions,
+        in_force,
+    };
+    let version = |level: u16| i16::try_from(level).unwrap_or(i16::MAX);
+    let levels = version(FeatureLevels::OWN.lowest)..=version(FeatureLevels::OWN.highest);
+    [
+        feature(FEATURE_LEVEL, levels, version(image.feature_level)),
+        feature(
+            "eligible.leader.replicas.version",
+            0..=1,
+            image.replicates().into(),
+        ),
+        feature("group.version", 0..=1, 1),
+        feature("metadata.version", 7..=33, 33),
+        // Without it no producer speaks the protocol of KIP-890.
+        feature("transaction.version", 0..=2, 2),
+    ]
+}
 
 impl Feature {
-    pub(super) fn supported(&self) -> SupportedFeatureKey<'_> {
+    pub(super) fn supported(&self) -> SupportedFeatureKey<'static> {
         SupportedFeatureKey {
             name: self.name,
             min_version: *self.versions.start(),
@@ -46,56 +56,72 @@ impl Feature {
         }
     }
 
-    pub(super) fn finalized(&self) -> FinalizedFeatureKey<'_> {
-        FinalizedFeatureKey {
+    /// Version 0 is told by silence.
+    pub(super) fn finalized(&self) -> Option<FinalizedFeatureKey<'static>> {
+        (self.in_force > 0).then_some(FinalizedFeatureKey {
             name: self.name,
-            max_version_level: *self.versions.end(),
-            min_version_level: *self.versions.end(),
-        }
-    }
-}
-
-/// UpdateFeatures: each feature stays at the version in force.
-pub(super) fn update(call: &Call) -> Result<Answer, Close> {
-    let request: UpdateFeaturesRequest<'_> = call.decode()?;
-    let wanted = request.feature_updates.iter();
-    let wanted: Vec<(&str, Option<String>)> = wanted
-        .map(|update| {
-            (
-                update.feature,
-                refusal(update.feature, update.max_version_level),
-            )
+            max_version_level: self.in_force,
+            min_version_level: self.in_force,
         })
-        .collect();
-    let code = |is_refused: bool| match is_refused {
-        true => call.code(ErrorCode::InvalidUpdateVersion),
-        false => call.code(ErrorCode::None),
-    };
-    let mut response = UpdateFeaturesResponse::default();
-    let all_are_refused = wanted.iter().all(|(_, refusal)| refusal.is_some());
-    if call.version >= FIRST_WITHOUT_RESULTS || all_are_refused {
-        let refused = wanted.iter().find_map(|(_, refusal)| refusal.as_deref());
-        response.error_code = code(refused.is_some());
-        response.error_message = refused;
-    } else {
-        let results = wanted
-            .iter()
-            .map(|(feature, refusal)| UpdatableFeatureResult {
-                feature,
-                error_code: code(refusal.is_some()),
-                error_message: refusal.as_deref(),
-            });
-        response.results = results.collect();
     }
-    Ok(call.reply(&response))
 }
 
-/// Why the feature cannot have this version, if it cannot.
-fn refusal(name: &str, version: i16) -> Option<String> {
-    let Some(feature) = FEATURES.iter().find(|feature| feature.name == name) else {
-        return Some(format!("there is no feature {name}"));
+/// UpdateFeatures: all updates or none, as in Kafka 4.
+pub(super) async fn update(call: &Call) -> Result<Answer, Close> {
+    let request: UpdateFeaturesRequest<'_> = call.decode()?;
+    let refusal = carry_out(&call.server().router, &request).await.err();
+    let done = request.feature_updates.iter().filter(|_| refusal.is_none());
+    let results = done.map(|update| UpdatableFeatureResult {
+        feature: update.feature,
+        error_code: ErrorCode::None.code(),
+        error_message: None,
+    });
+    Ok(call.reply(&UpdateFeaturesResponse {
+        error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
+        error_message: refusal.as_ref().map(|it| &*it.message),
+        results: results.collect(),
+        ..Default::default()
+    }))
+}
+
+async fn carry_out(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result<(), Refusal> {
+    let features = of(&router.image());
+    let mut level = None;
+    for update in &request.feature_updates {
+        let raised = raised_level(&features, update);
+        level =
+            level.max(raised.map_err(|why| Refusal::new(ErrorCode::InvalidUpdateVersion, why))?);
+    }
+    if level.is_none() {
+        return Ok(());
+    }
+    let command = Command::Finalize {
+        level,
+        validate_only: request.validate_only,
     };
-    let in_force = *feature.versions.end();
-    (version != in_force)
-        .then(|| format!("{name} is at version {in_force} and stays there, not {version}"))
+    match router.control(command).await {
+        Ok(Outcome::Finalize(result)) => result
+            .map(drop)
+            .map_err(|it| Refusal::new(it.code, it.message)),
+        other => Err(wrong_outcome(other)),
+    }
+}
+
+/// The feature level that an update asks for, if it asks for more than is in force.
+fn raised_level(features: &[Feature], update: &FeatureUpdate<'_>) -> Result<Option<u16>, String> {
+    let (name, version) = (update.feature, update.max_version_level);
+    let Some(Feature { in_force, .. }) = features.iter().find(|feature| feature.name == name)
+    else {
+        return Err(format!("there is no feature {name}"));
+    };
+    if version == *in_force {
+        Ok(None)
+    } else if name == FEATURE_LEVEL && version > *in_force {
+        Ok(Some(version.unsigned_abs()))
+    } else {
+        Err(format!(
+            "{name} is at version {in_force} and cannot be set to {version}: {FEATURE_LEVEL} can be raised, and \
+             the other features follow from it"
+        ))
+    }
 }

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, THROTTLED_REPLICAS};
 use crate::listener::reached_by::{ReachedBy, is_every_address};
 use crate::metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
 
@@ -132,6 +132,30 @@ impl<'a> NodeMap<'a> {
         )
     }
 
+    pub(super) fn of_replicas(
+        self,
+        topic: TopicId,
+        partition: PartitionIndex,
+        brokers: &[BrokerId],
+    ) -> Vec<i32> {
+        brokers
+            .iter()
+            .map(|broker| self.of_replica(topic, partition, *broker))
+            .collect()
+    }
+
+    /// The value of a topic's setting as it is kept: a list of replicas names brokers there, not nodes.
+    pub(super) fn kept_value(self, setting: &str, value: &str) -> String {
+        renumbered(setting, value, |_, node| Some(self.member(node)?.get()))
+    }
+
+    /// The way back from [`kept_value`](Self::kept_value).
+    pub(super) fn shown_value(self, topic: TopicId, setting: &str, value: &str) -> String {
+        renumbered(setting, value, |partition, broker| {
+            Some(self.of_replica(topic, partition, BrokerId::from_sentinel(broker)?))
+        })
+    }
+
     pub(super) fn of_partition(
         self,
         topic: TopicId,
@@ -233,6 +257,29 @@ fn node_id(broker: BrokerId, kafka: Option<&KafkaPorts>, shard: ShardId) -> i32 
         i32::try_from(ids.start + number).ok()
     });
     id.unwrap_or(broker.get())
+}
+
+/// Gives the replicas of a list such as `0:1,1:2` other numbers. What cannot be read is left for the controller to refuse.
+fn renumbered(
+    setting: &str,
+    value: &str,
+    number: impl Fn(PartitionIndex, i32) -> Option<i32>,
+) -> String {
+    if !THROTTLED_REPLICAS.contains(&setting) {
+        return value.to_owned();
+    }
+    let renumber = |replica: &str| {
+        let (partition, holder) = replica.trim().split_once(':')?;
+        let partition = PartitionIndex::from_sentinel(partition.parse().ok()?)?;
+        Some(format!(
+            "{partition}:{}",
+            number(partition, holder.parse().ok()?)?
+        ))
+    };
+    let replicas = value
+        .split(',')
+        .map(|it| renumber(it).unwrap_or_else(|| it.to_owned()));
+    replicas.collect::<Vec<_>>().join(",")
 }
 
 fn is_loopback(host: &str) -> bool {

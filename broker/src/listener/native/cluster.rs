@@ -1,14 +1,20 @@
-//! DescribeCluster, ChangeVoter and RemoveBroker: the brokers from the image, the quorum from the metadata thread.
+//! What concerns brokers and the quorum. DescribeCluster has the brokers from the image and the quorum from the metadata
+//! thread; the others go to the controller.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
-    ChangeVoterRequest, ChangeVoterResponse, DescribeClusterResponse, QuorumMember,
+    AlterBrokerConfigsRequest, AlterBrokerConfigsResponse, ChangeVoterRequest, ChangeVoterResponse,
+    DescribeClusterResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse, QuorumMember,
     RegisteredBroker, RemoveBrokerRequest, RemoveBrokerResponse,
 };
 
-use crate::controller::{Command, ControllerError, MemberView, Outcome, VoterChange};
+use crate::controller::{
+    AlterSettings, Command, ConfigChange, ControllerError, MemberView, Outcome, TopicError,
+    VoterChange,
+};
 use crate::listener::reached_by::ReachedBy;
 use crate::listener::topics::wrong_outcome;
+use crate::metadata::SettingsOwner;
 use crate::partition::Refusal;
 use crate::shard::Router;
 
@@ -95,6 +101,67 @@ pub(super) async fn remove_broker(
         error_message,
         abandoned: u32::try_from(abandoned).unwrap_or(u32::MAX),
     })
+}
+
+/// # Errors
+/// The controller did not decide.
+pub(super) async fn finalize_upgrade(
+    router: Router,
+    request: FinalizeUpgradeRequest,
+) -> Result<FinalizeUpgradeResponse, Refusal> {
+    let command = Command::Finalize {
+        level: Some(request.level),
+        validate_only: request.validate_only,
+    };
+    let (error, error_message) = match router.control(command).await {
+        Ok(Outcome::Finalize(result)) => told(result.err()),
+        other => return Err(wrong_outcome(other)),
+    };
+    Ok(FinalizeUpgradeResponse {
+        error,
+        error_message,
+    })
+}
+
+/// # Errors
+/// The controller did not decide.
+pub(super) async fn alter_broker_configs(
+    router: Router,
+    request: AlterBrokerConfigsRequest,
+) -> Result<AlterBrokerConfigsResponse, Refusal> {
+    let owner = match request.broker {
+        None => SettingsOwner::AllBrokers,
+        Some(id) if router.image().brokers.contains_key(&id) => SettingsOwner::Broker(id),
+        Some(id) => {
+            return Ok(AlterBrokerConfigsResponse {
+                error: ErrorCode::BrokerIdNotRegistered,
+                error_message: Some(format!("there is no broker {id}")),
+            });
+        }
+    };
+    let changes = request.changes.into_iter().map(|it| ConfigChange {
+        name: it.name,
+        value: it.value,
+    });
+    let command = Command::AlterSettings {
+        owners: vec![AlterSettings {
+            owner,
+            changes: changes.collect(),
+        }],
+        validate_only: false,
+    };
+    let (error, error_message) = match router.control(command).await {
+        Ok(Outcome::AlterSettings(results)) => told(results.into_iter().find_map(Result::err)),
+        other => return Err(wrong_outcome(other)),
+    };
+    Ok(AlterBrokerConfigsResponse {
+        error,
+        error_message,
+    })
+}
+
+fn told(error: Option<TopicError>) -> (ErrorCode, Option<String>) {
+    error.map_or((ErrorCode::None, None), |it| (it.code, Some(it.message)))
 }
 
 fn refusal(error: ControllerError) -> Refusal {

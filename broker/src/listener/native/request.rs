@@ -18,8 +18,8 @@ use super::reply_order::Ticket;
 use super::server::Server;
 use super::{
     alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
-    delete_topics, describe_configs, describe_topics, fetch, groups, init_producer_id,
-    list_offsets, metadata, produce, subscribe, transactions,
+    delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
+    init_producer_id, list_offsets, metadata, moves, produce, subscribe, transactions,
 };
 use crate::listener::close::Close;
 use crate::listener::flow::InFlight;
@@ -300,16 +300,29 @@ fn begin(
             let answer = cluster::remove_broker(router, decode(request)?);
             change(server, answer, Reply::RemoveBroker)
         }
-        ApiKey::DescribeReplicas
-        | ApiKey::ElectLeaders
-        | ApiKey::Reassign
-        | ApiKey::DrainBroker
-        | ApiKey::FinalizeUpgrade
-        | ApiKey::AlterBrokerConfigs => {
-            return Err(Refusal::new(
-                ErrorCode::UnsupportedVersion,
-                format!("this broker does not serve {api}"),
-            ));
+        ApiKey::DescribeReplicas => {
+            let answer = describe_replicas::answer(router, decode(request)?);
+            reply(answer, Reply::DescribeReplicas)
+        }
+        ApiKey::ElectLeaders => {
+            let answer = moves::elect_leaders(router, decode(request)?);
+            change(server, answer, Reply::ElectLeaders)
+        }
+        ApiKey::Reassign => {
+            let answer = moves::reassign(router, decode(request)?);
+            change(server, answer, Reply::Reassign)
+        }
+        ApiKey::DrainBroker => {
+            let answer = moves::drain(router, decode(request)?);
+            change(server, answer, Reply::DrainBroker)
+        }
+        ApiKey::FinalizeUpgrade => {
+            let answer = cluster::finalize_upgrade(router, decode(request)?);
+            change(server, answer, Reply::FinalizeUpgrade)
+        }
+        ApiKey::AlterBrokerConfigs => {
+            let answer = cluster::alter_broker_configs(router, decode(request)?);
+            change(server, answer, Reply::AlterBrokerConfigs)
         }
         ApiKey::Hello => {
             return Err(Refusal::new(

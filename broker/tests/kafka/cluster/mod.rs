@@ -1,6 +1,7 @@
 //! Kafka's protocol on three brokers. A cluster is dear, so each test is a story of several steps.
 
 mod clients;
+mod moves;
 mod operators;
 
 use std::net::SocketAddr;

@@ -1,8 +1,5 @@
 //! What Kafka's admin clients do to a cluster, at whichever broker.
 
-use corelog_protocol::kafka::messages::alter_partition_reassignments::{
-    ReassignablePartition, ReassignableTopic,
-};
 use corelog_protocol::kafka::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
@@ -10,8 +7,7 @@ use corelog_protocol::kafka::messages::describe_quorum::{
     QuorumPartition, QuorumTopic, ReplicaState,
 };
 use corelog_protocol::kafka::messages::{
-    AddRaftVoterRequest, AddRaftVoterResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
+    AddRaftVoterRequest, AddRaftVoterResponse, CreatePartitionsRequest, CreatePartitionsResponse,
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest,
     ElectLeadersResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse, UnregisterBrokerRequest,
@@ -36,13 +32,13 @@ fn operators_place_partitions_change_voters_and_remove_a_broker() {
     cluster.wait_for(&[1, 2, 3, 4]);
     until_all_know(&cluster, &[1, 2, 3, 4], 4);
 
-    partitions_go_where_they_are_assigned_and_stay(&cluster);
+    partitions_go_where_they_are_assigned(&cluster);
     brokers_share_their_defaults_and_take_settings_for_each_other(&cluster);
     an_observer_takes_a_voters_place(&cluster);
     a_broker_is_unregistered_when_it_is_stopped_and_holds_nothing(&mut cluster);
 }
 
-fn partitions_go_where_they_are_assigned_and_stay(cluster: &Cluster) {
+fn partitions_go_where_they_are_assigned(cluster: &Cluster) {
     let mut client = connect(cluster, 4);
     assert_eq!(
         create_on(&mut client, "orders", &[5]),
@@ -82,28 +78,6 @@ fn partitions_go_where_they_are_assigned_and_stay(cluster: &Cluster) {
             held.map(|it| &it.partition_index).eq(expected)
         });
     }
-
-    let to_broker_1 = |partition_index| ReassignablePartition {
-        partition_index,
-        replicas: Some(vec![1]),
-    };
-    let request = AlterPartitionReassignmentsRequest {
-        topics: vec![ReassignableTopic {
-            name: "orders",
-            partitions: vec![to_broker_1(0), to_broker_1(1)],
-        }],
-        ..Default::default()
-    };
-    let body = client.ask(KafkaApi::AlterPartitionReassignments, 0, &request);
-    let response = AlterPartitionReassignmentsResponse::decode(&body, 0).unwrap();
-    let errors = response.responses[0]
-        .partitions
-        .iter()
-        .map(|it| code(it.error_code));
-    assert_eq!(
-        errors.collect::<Vec<_>>(),
-        [ErrorCode::InvalidReplicaAssignment, ErrorCode::None]
-    );
 }
 
 fn brokers_share_their_defaults_and_take_settings_for_each_other(cluster: &Cluster) {

@@ -13,6 +13,7 @@ use crate::config::{ConfigDescription, ValueType};
 use crate::controller::{AlterSettings, AlterTopic, Command, ConfigChange, Outcome, TopicError};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::kafka::nodes::NodeMap;
 use crate::listener::topics::wrong_outcome;
 use crate::logging::{self, LevelError};
 use crate::partition::Refusal;
@@ -51,7 +52,7 @@ pub(in crate::listener::kafka) async fn replace(call: &Call) -> Result<Answer, C
         };
         let unset = before.keys().filter(|name| !is_named(name));
         changes.extend(unset.map(|name| unset_setting(name)));
-        Ok(wish(asked, changes))
+        Ok(wish(call.nodes(&image), asked, changes))
     });
     let results = alter(call, wishes.collect(), request.validate_only).await;
     let responses = request.resources.iter().zip(&results);
@@ -81,7 +82,7 @@ pub(in crate::listener::kafka) async fn incrementally(call: &Call) -> Result<Ans
             _ if !changes_lists => Vec::new(),
             Resource::Topic(name) => {
                 let topic = settings::find(&image, name)?;
-                image.describe_topic(topic)
+                settings::of_topic(call, &image, topic)
             }
             Resource::Broker(_) | Resource::AllBrokers => settings::of_broker(call, &image, asked),
             _ => Vec::new(),
@@ -90,7 +91,8 @@ pub(in crate::listener::kafka) async fn incrementally(call: &Call) -> Result<Ans
             .configs
             .iter()
             .map(|config| change(&in_force, config));
-        Ok(wish(asked, changes.collect::<Result<_, _>>()?))
+        let changes = changes.collect::<Result<_, _>>()?;
+        Ok(wish(call.nodes(&image), asked, changes))
     });
     let results = alter(call, wishes.collect(), request.validate_only).await;
     let responses = request.resources.iter().zip(&results);
@@ -106,7 +108,10 @@ pub(in crate::listener::kafka) async fn incrementally(call: &Call) -> Result<Ans
     }))
 }
 
-fn wish(asked: Resource<'_>, changes: Vec<ConfigChange>) -> Wish {
+fn wish(nodes: NodeMap<'_>, asked: Resource<'_>, mut changes: Vec<ConfigChange>) -> Wish {
+    for ConfigChange { name, value } in &mut changes {
+        *value = value.as_ref().map(|value| nodes.kept_value(name, value));
+    }
     match (asked, asked.owner()) {
         (Resource::Topic(name), _) => Wish::Topic(AlterTopic {
             name: name.to_owned(),

@@ -1,8 +1,9 @@
 //! What Kafka's tools look for in a broker's settings, under the names that they know: mostly another view of a
 //! setting of ours, and what is always so.
 
-use crate::config::{Allowed, ConfigDescription};
+use crate::config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
 use crate::listener::kafka::call::Call;
+use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 
 const OF: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];
@@ -59,8 +60,41 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
         always("remote.log.storage.system.enable", "false"),
         always("sasl.enabled.mechanisms", ""),
         always("security.inter.broker.protocol", "PLAINTEXT"),
-        always("transaction.state.log.min.isr", "1"),
+        number(
+            "transaction.state.log.min.isr",
+            MIN_IN_SYNC,
+            transactions_min_in_sync(&image).to_string(),
+        ),
     ]
+}
+
+/// Applications make their topics with the factors that they read here. One that nobody has set is shown as what a topic
+/// gets in this cluster.
+pub(super) fn fit_factors(image: &MetadataImage, settings: &mut [ConfigDescription]) {
+    let most = if image.replicates() {
+        image.brokers.len().max(1)
+    } else {
+        1
+    };
+    for setting in settings {
+        if setting.name.ends_with(".replication.factor")
+            && setting.source == ValueSource::Default
+            && setting
+                .value
+                .parse()
+                .is_ok_and(|factor: usize| factor > most)
+        {
+            setting.value = most.to_string();
+            setting.default_value.clone_from(&setting.value);
+        }
+    }
+}
+
+/// The topic is not there before the first transaction.
+fn transactions_min_in_sync(image: &MetadataImage) -> u16 {
+    image
+        .topic(TRANSACTIONS_TOPIC)
+        .map_or(1, |topic| topic.config.min_insync_replicas)
 }
 
 /// A setting in milliseconds as whole hours; -1 for no limit.

@@ -93,7 +93,7 @@ fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic,
                 format!("{} is null: leave it out, or give it a value", config.name),
             )
         })?;
-        Ok::<_, Refusal>((config.name.to_owned(), value.to_owned()))
+        Ok::<_, Refusal>((config.name.to_owned(), nodes.kept_value(config.name, value)))
     };
     Ok(NewTopic {
         name: asked.name.to_owned(),

@@ -88,7 +88,7 @@ fn describe(
     let settings = match asked {
         Resource::Topic(name) => {
             let topic = settings::find(&image, name)?;
-            let mut settings = image.describe_topic(topic);
+            let mut settings = settings::of_topic(call, &image, topic);
             without = image.describe_settings(&BTreeMap::new(), topic.replication_factor());
             let id = server.router.broker_id();
             settings::tell_changed(&image, id, &mut settings);
@@ -102,7 +102,8 @@ fn describe(
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         Resource::Broker(_) => {
-            let settings = settings::of_broker(call, &image, asked);
+            let mut settings = settings::of_broker(call, &image, asked);
+            broker_names::fit_factors(&image, &mut settings);
             let theirs = broker_names::describe(call, &settings);
             [settings, theirs].concat()
         }

@@ -7,26 +7,31 @@ use corelog_protocol::kafka::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use corelog_protocol::kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use futures_util::{StreamExt, stream};
 
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, TopicImage};
-
-/// Partitions of a topic that are asked at the same time.
-const CONCURRENT_PARTITIONS: usize = 64;
+use crate::shard::ReplicaLogs;
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();
+    let ids = match &request.topics {
+        None => image.topics().map(|topic| topic.id).collect(),
+        Some(asked) => asked
+            .iter()
+            .filter_map(|it| Some(image.topic(it.topic)?.id))
+            .collect(),
+    };
+    let logs = server.router.replica_logs(ids).await;
     let mut topics = Vec::new();
     match &request.topics {
         None => {
             for topic in image.topics() {
                 let partitions = topic.indexed_partitions().map(|(index, _)| index);
-                topics.push(describe(call, &image, topic, partitions).await);
+                topics.push(describe(call, &image, &logs, topic, partitions));
             }
         }
         Some(asked) => {
@@ -38,7 +43,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
                 let once: HashSet<i32> = asked.partitions.iter().copied().collect();
                 let partitions = topic.indexed_partitions().map(|(index, _)| index);
                 let partitions = partitions.filter(|index| once.contains(&index.get()));
-                topics.push(describe(call, &image, topic, partitions).await);
+                topics.push(describe(call, &image, &logs, topic, partitions));
             }
         }
     }
@@ -61,9 +66,10 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
 
 /// Those of the partitions that the asked node has. One that cannot tell its size, as it is being opened or its log
 /// directory failed, is left out.
-async fn describe<'a>(
+fn describe<'a>(
     call: &Call,
     image: &MetadataImage,
+    logs: &ReplicaLogs,
     topic: &'a TopicImage,
     partitions: impl Iterator<Item = PartitionIndex>,
 ) -> DescribeLogDirsTopic<'a> {
@@ -73,29 +79,20 @@ async fn describe<'a>(
         router.broker_id(),
         server.shared.nodes.of(router.shard_id()),
     );
-    let partitions = partitions.filter(|index| {
-        let is_here = topic
-            .partition(*index)
-            .is_some_and(|it| it.replicas.contains(&broker));
-        is_here && nodes.of_replica(topic.id, *index, broker) == node
-    });
-    let partitions = stream::iter(partitions)
-        .map(|partition| async move {
-            let topic_partition = TopicPartition {
-                topic_id: topic.id,
-                partition,
-            };
-            let size = router.describe(topic_partition).await.result.ok()?;
-            Some(DescribeLogDirsPartition {
-                partition_index: partition.get(),
-                partition_size: i64::try_from(size.size_bytes).unwrap_or(i64::MAX),
-                ..Default::default()
-            })
+    let here = partitions.filter(|index| nodes.of_replica(topic.id, *index, broker) == node);
+    let partitions = here.filter_map(|partition| {
+        let log = logs.get(&TopicPartition {
+            topic_id: topic.id,
+            partition,
+        })?;
+        Some(DescribeLogDirsPartition {
+            partition_index: partition.get(),
+            partition_size: i64::try_from(log.size_bytes).unwrap_or(i64::MAX),
+            ..Default::default()
         })
-        .buffered(CONCURRENT_PARTITIONS)
-        .filter_map(async |described| described);
+    });
     DescribeLogDirsTopic {
         name: &topic.name,
-        partitions: partitions.collect().await,
+        partitions: partitions.collect(),
     }
 }

@@ -104,7 +104,8 @@ fn describe(
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),
 ) -> DescribeTopicPartitionsResponsePartition {
-    let nodes = call.nodes(image).of_partition(topic.id, index, partition);
+    let map = call.nodes(image);
+    let nodes = map.of_partition(topic.id, index, partition);
     DescribeTopicPartitionsResponsePartition {
         error_code: nodes.error().code(),
         partition_index: index.get(),
@@ -112,8 +113,12 @@ fn describe(
         leader_epoch: partition.leader_epoch.get(),
         replica_nodes: nodes.replicas,
         isr_nodes: nodes.in_sync,
-        eligible_leader_replicas: Some(Vec::new()),
-        last_known_elr: Some(Vec::new()),
+        eligible_leader_replicas: Some(map.of_replicas(topic.id, index, &partition.eligible)),
+        last_known_elr: Some(map.of_replicas(
+            topic.id,
+            index,
+            partition.last_known_leader.as_slice(),
+        )),
         offline_replicas: nodes.offline,
     }
 }

@@ -47,7 +47,10 @@ pub(super) use reassignments::{
 };
 pub(super) use unregister_broker::answer as unregister_broker;
 
-use crate::controller::TopicError;
+use corelog_protocol::{ErrorCode, PartitionIndex};
+
+use crate::controller::{NamedPartition, TopicError};
+use crate::metadata::MetadataImage;
 use crate::partition::Refusal;
 
 /// Has those of the wishes carried out that make sense, all with one command, and puts every outcome in its place.
@@ -78,6 +81,22 @@ async fn in_place<W, T>(
         })
     });
     places.collect()
+}
+
+/// Only what exists goes to the controller, however much a request names.
+fn named_partition(
+    image: &MetadataImage,
+    topic: &str,
+    index: i32,
+) -> Result<NamedPartition, Refusal> {
+    if !settings::find(image, topic)?.has_partition(index) {
+        let message = format!("topic `{topic}` has no partition {index}");
+        return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+    }
+    Ok(NamedPartition {
+        topic: topic.to_owned(),
+        partition: PartitionIndex::new(index),
+    })
 }
 
 fn refusal(error: TopicError) -> Refusal {

@@ -1,10 +1,12 @@
-//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). Replicas do not move so far: whoever asks
-//! for the broker that a partition is on gets it, and any other is refused.
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 
-use std::iter;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_protocol::kafka::messages::alter_partition_reassignments::{
-    ReassignablePartition, ReassignablePartitionResponse, ReassignableTopicResponse,
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use corelog_protocol::kafka::messages::list_partition_reassignments::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use corelog_protocol::kafka::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -13,73 +15,104 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use super::assignment::brokers_of;
+use super::{in_place, named_partition};
+use crate::controller::{Command, Outcome, Reassignment};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::nodes::NodeMap;
-use crate::metadata::TopicImage;
-use crate::partition::Refusal;
+use crate::listener::topics::wrong_outcome;
+use crate::metadata::{PartitionImage, TopicImage};
 
-/// Nothing is on its way.
+/// Topics and partitions that do not exist are passed over, as those are that do not move.
 pub(in crate::listener::kafka) fn list(call: &Call) -> Result<Answer, Close> {
-    let _: ListPartitionReassignmentsRequest<'_> = call.decode()?;
-    Ok(call.reply(&ListPartitionReassignmentsResponse::default()))
+    let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
+    let image = call.server().router.image();
+    let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter().flatten() {
+        asked
+            .entry(topic.name)
+            .or_default()
+            .extend(&topic.partition_indexes);
+    }
+    let is_asked = |topic: &str, index: PartitionIndex| {
+        request.topics.is_none() || asked.get(topic).is_some_and(|it| it.contains(&index.get()))
+    };
+    let topics = image.topics().map(|topic| {
+        let moving = topic.indexed_partitions();
+        let moving =
+            moving.filter(|(index, it)| it.is_reassigned() && is_asked(&topic.name, *index));
+        OngoingTopicReassignment {
+            name: &topic.name,
+            partitions: moving
+                .map(|it| ongoing(call.nodes(&image), topic, it))
+                .collect(),
+        }
+    });
+    Ok(call.reply(&ListPartitionReassignmentsResponse {
+        topics: topics.filter(|it| !it.partitions.is_empty()).collect(),
+        ..Default::default()
+    }))
 }
 
-pub(in crate::listener::kafka) fn alter(call: &Call) -> Result<Answer, Close> {
+fn ongoing(
+    nodes: NodeMap<'_>,
+    topic: &TopicImage,
+    (index, partition): (PartitionIndex, &PartitionImage),
+) -> OngoingPartitionReassignment {
+    // Kafka has no replica in both lists.
+    let mut adding = partition.adding.clone();
+    adding.retain(|it| !partition.removing.contains(it));
+    OngoingPartitionReassignment {
+        partition_index: index.get(),
+        replicas: nodes.of_replicas(topic.id, index, &partition.replicas),
+        adding_replicas: nodes.of_replicas(topic.id, index, &adding),
+        removing_replicas: nodes.of_replicas(topic.id, index, &partition.removing),
+    }
+}
+
+pub(in crate::listener::kafka) async fn alter(call: &Call) -> Result<Answer, Close> {
     let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
-    let checked = request.topics.iter().map(|topic| {
-        let found = image.topic(topic.name).map(|found| &**found);
-        let partitions = topic.partitions.iter();
-        let checked = partitions.map(|partition| check(call.nodes(&image), found, partition).err());
-        checked.collect::<Vec<Option<Refusal>>>()
+    let router = &call.server().router;
+    let image = router.image();
+    let asked = request.topics.iter();
+    let asked = asked.flat_map(|topic| topic.partitions.iter().map(|it| (topic.name, it)));
+    let wishes = asked.map(|(topic, asked)| {
+        let replicas = asked.replicas.as_ref();
+        Ok(Reassignment {
+            partition: named_partition(&image, topic, asked.partition_index)?,
+            replicas: replicas
+                .map(|it| brokers_of(call.nodes(&image), it))
+                .transpose()?,
+        })
     });
-    let checked: Vec<_> = checked.collect();
-    let responses = request.topics.iter().zip(&checked);
-    let responses = responses.map(|(topic, refusals)| ReassignableTopicResponse {
-        name: topic.name,
-        partitions: iter::zip(&topic.partitions, refusals)
-            .map(|(partition, refusal)| ReassignablePartitionResponse {
-                partition_index: partition.partition_index,
-                error_code: call.code(refusal.as_ref().map_or(ErrorCode::None, |it| it.code)),
-                error_message: refusal.as_ref().map(|it| &*it.message),
-            })
-            .collect(),
+    let results = in_place(wishes.collect(), async |partitions| {
+        let command = Command::Reassign {
+            partitions,
+            may_change_factor: request.allow_replication_factor_change,
+            validate_only: false,
+        };
+        match router.control(command).await {
+            Ok(Outcome::Reassign(results)) => Ok(results),
+            other => Err(wrong_outcome(other)),
+        }
+    });
+    let results = results.await;
+    let mut refusals = results.iter().map(|it| it.as_ref().err());
+    let responses = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut refusals);
+        let partitions = partitions.map(|(partition, refusal)| ReassignablePartitionResponse {
+            partition_index: partition.partition_index,
+            error_code: call.code(refusal.map_or(ErrorCode::None, |it| it.code)),
+            error_message: refusal.map(|it| &*it.message),
+        });
+        ReassignableTopicResponse {
+            name: topic.name,
+            partitions: partitions.collect(),
+        }
     });
     Ok(call.reply(&AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
         responses: responses.collect(),
         ..Default::default()
     }))
-}
-
-/// Whether the partition is where it is wanted.
-fn check(
-    nodes: NodeMap<'_>,
-    topic: Option<&TopicImage>,
-    asked: &ReassignablePartition,
-) -> Result<(), Refusal> {
-    let index = PartitionIndex::from_sentinel(asked.partition_index);
-    let Some(partition) = topic
-        .zip(index)
-        .and_then(|(topic, index)| topic.partition(index))
-    else {
-        return Err(Refusal::new(
-            ErrorCode::UnknownTopicOrPartition,
-            "there is no such partition",
-        ));
-    };
-    let Some(replicas) = &asked.replicas else {
-        return Err(Refusal::new(
-            ErrorCode::NoReassignmentInProgress,
-            "no replica of the partition is on its way to another broker",
-        ));
-    };
-    if brokers_of(nodes, replicas)? != *partition.replicas {
-        return Err(Refusal::new(
-            ErrorCode::InvalidReplicaAssignment,
-            "a partition has one replica so far, which stays on the broker where it was made",
-        ));
-    }
-    Ok(())
 }

@@ -83,6 +83,21 @@ pub(super) fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Topic
     })
 }
 
+/// What a topic goes by, with nodes in the place of brokers.
+pub(super) fn of_topic(
+    call: &Call,
+    image: &MetadataImage,
+    topic: &TopicImage,
+) -> Vec<ConfigDescription> {
+    let mut settings = image.describe_topic(topic);
+    for setting in &mut settings {
+        setting.value = call
+            .nodes(image)
+            .shown_value(topic.id, setting.name, &setting.value);
+    }
+    settings
+}
+
 /// What a broker goes by; of all brokers, what they go by that set nothing else themselves.
 pub(super) fn of_broker(
     call: &Call,

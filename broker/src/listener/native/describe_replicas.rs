@@ -1,0 +1,108 @@
+//! DescribeReplicas: who holds what from the image, how far this broker's replicas reach from its shards.
+
+use std::collections::BTreeSet;
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::messages::{
+    BrokerStanding, DescribeReplicasRequest, DescribeReplicasResponse, PartitionReplicas,
+    TopicReplicas, TopicSelector,
+};
+
+use super::metadata::{find, missing};
+use crate::config::THROTTLED_REPLICAS;
+use crate::log::TopicPartition;
+use crate::metadata::{BrokerRegistration, TopicImage};
+use crate::shard::{ReplicaLogs, Router};
+
+pub(super) async fn answer(
+    router: Router,
+    request: DescribeReplicasRequest,
+) -> DescribeReplicasResponse {
+    let image = router.image();
+    let topics: Vec<Result<&TopicImage, TopicSelector>> = match request.topics {
+        None => image.topics().map(|topic| Ok(&**topic)).collect(),
+        Some(selectors) => {
+            // A short request that names a large topic over and over must not make a long answer.
+            let mut named = BTreeSet::new();
+            let found = selectors.into_iter().map(|it| find(&image, &it).ok_or(it));
+            let found = found.filter(|it| it.as_ref().map_or(true, |it| named.insert(it.id)));
+            found.collect()
+        }
+    };
+    let logs = match request.with_logs {
+        true => {
+            let ids = topics.iter().flatten().map(|topic| topic.id);
+            router.replica_logs(ids.collect()).await
+        }
+        false => ReplicaLogs::new(),
+    };
+    let topics = topics.into_iter();
+    let disk = router.free_space();
+    DescribeReplicasResponse {
+        broker: router.broker_id(),
+        feature_level: image.feature_level,
+        disk_bytes: disk.map(|disk| disk.total_bytes),
+        disk_free_bytes: disk.map(|disk| disk.bytes),
+        brokers: image.brokers.values().map(standing).collect(),
+        topics: topics
+            .map(|topic| topic.map_or_else(unknown, |topic| describe(topic, &logs)))
+            .collect(),
+    }
+}
+
+fn standing(broker: &BrokerRegistration) -> BrokerStanding {
+    BrokerStanding {
+        id: broker.id,
+        fenced: broker.fenced,
+        draining: broker.draining || (broker.stopping && !broker.fenced),
+        rack: broker.rack.clone(),
+        highest_feature_level: broker.features.highest,
+    }
+}
+
+fn describe(topic: &TopicImage, logs: &ReplicaLogs) -> TopicReplicas {
+    let partitions = topic.indexed_partitions().map(|(index, partition)| {
+        let id = TopicPartition {
+            topic_id: topic.id,
+            partition: index,
+        };
+        PartitionReplicas {
+            index,
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            min_in_sync: u16::try_from(topic.min_in_sync(partition)).unwrap_or(u16::MAX),
+            replicas: partition.replicas.to_vec(),
+            in_sync: partition.in_sync_replicas.to_vec(),
+            eligible: partition.eligible.to_vec(),
+            adding: partition.adding.to_vec(),
+            removing: partition.removing.to_vec(),
+            last_known_leader: partition.last_known_leader,
+            successor: partition.successor,
+            recovering_since: partition.recovering_since,
+            logs: Vec::from_iter(logs.get(&id).copied()),
+        }
+    });
+    let mut lists = THROTTLED_REPLICAS
+        .iter()
+        .filter_map(|it| topic.configs.get(*it));
+    TopicReplicas {
+        error: ErrorCode::None,
+        name: topic.name.to_string(),
+        id: topic.id,
+        internal: topic.internal,
+        throttled: lists.any(|list| !list.is_empty()),
+        partitions: partitions.collect(),
+    }
+}
+
+fn unknown(selector: TopicSelector) -> TopicReplicas {
+    let (error, name, id) = missing(selector);
+    TopicReplicas {
+        error,
+        name,
+        id,
+        internal: false,
+        throttled: false,
+        partitions: Vec::new(),
+    }
+}

@@ -1,0 +1,64 @@
+//! How far this broker's replicas reach, whether they lead or follow: for operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use corelog_protocol::native::messages::ReplicaLog;
+use corelog_protocol::{ShardId, TopicId};
+use futures_util::future::join_all;
+
+use super::Router;
+use super::message::ShardMessage;
+use super::partitions::Slot;
+use super::state::ShardState;
+use crate::log::TopicPartition;
+use crate::runtime::yield_now;
+
+/// Partitions that are looked at before the shard's other tasks have their turn.
+const PARTITIONS_PER_TURN: usize = 256;
+
+pub(crate) type ReplicaLogs = BTreeMap<TopicPartition, ReplicaLog>;
+
+impl ShardState {
+    pub(super) async fn replica_logs(&self, topics: &BTreeSet<TopicId>) -> ReplicaLogs {
+        let mut logs = ReplicaLogs::new();
+        let ids = self.partitions.ids().into_iter();
+        for (looked_at, id) in ids.filter(|id| topics.contains(&id.topic_id)).enumerate() {
+            if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
+                yield_now().await;
+            }
+            let Some(Slot::Open(partition)) = self.partitions.get(id) else {
+                continue;
+            };
+            let figures = partition.figures(id.partition);
+            let log = ReplicaLog {
+                broker: self.broker_id,
+                log_start_offset: figures.log_start_offset,
+                high_watermark: figures.high_watermark,
+                log_end_offset: figures.log_end_offset,
+                last_epoch: partition.epoch_of_the_last_record(),
+                size_bytes: figures.size_bytes,
+            };
+            logs.insert(id, log);
+        }
+        logs
+    }
+}
+
+impl Router {
+    /// The replicas of these topics on all shards. One that is being opened, or cannot be, is left out.
+    pub(crate) async fn replica_logs(&self, topics: BTreeSet<TopicId>) -> ReplicaLogs {
+        let (shard, topics) = (&self.shard, Arc::new(topics));
+        let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {
+            if owner == shard.id {
+                return shard.replica_logs(&topics).await;
+            }
+            let forwarder = shard.request_forwarder(owner);
+            forwarder.room().await;
+            let topics = Arc::clone(&topics);
+            let answer = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
+            answer.await.unwrap_or_default()
+        });
+        join_all(asking).await.into_iter().flatten().collect()
+    }
+}
