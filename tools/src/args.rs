@@ -14,6 +14,7 @@ use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
 use crate::moment::Moment;
 use crate::produce::arguments::ProduceArguments;
+use crate::topic::{ElectArguments, ReassignArguments};
 use crate::transaction::arguments::TransactionCommand;
 
 /// Manage a Corelog cluster, and write and read its topics.
@@ -91,17 +92,17 @@ pub(crate) enum Format {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the brokers and what they hold, change the voters, and run a cluster on this machine.
+    /// Show the brokers and what they hold, change the voters, end an upgrade, and run a cluster on this machine.
     Cluster {
         #[command(subcommand)]
         command: ClusterCommand,
     },
-    /// Remove a broker that is gone for good.
+    /// Drain a broker, or remove one that is gone for good.
     Broker {
         #[command(subcommand)]
         command: BrokerCommand,
     },
-    /// Create, list, describe, delete and enlarge topics.
+    /// Create, list, describe, delete and enlarge topics, and move their replicas and leaders.
     Topic {
         #[command(subcommand)]
         command: TopicCommand,
@@ -222,6 +223,15 @@ pub(crate) enum TopicCommand {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Move replicas to other brokers, or change their number.
+    ///
+    /// Shows the plan, and has the controller carry it out: new replicas copy the log, and when they are in sync the old ones
+    /// go. Clients go on meanwhile. Without an option that says where to, it lists the moves under way.
+    Reassign(ReassignArguments),
+    /// Have partitions led by their preferred replicas, the first of each. Nothing is lost by that.
+    ///
+    /// With --unclean: give a leader to partitions that have none, and lose what it lacks. That says what is lost, and asks.
+    Elect(ElectArguments),
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,4 +1,6 @@
-//! `corelog broker remove`: the cluster forgets a broker.
+//! `corelog broker`: a broker is relieved of its work, or forgotten.
+
+mod drain;
 
 use std::process::ExitCode;
 
@@ -6,13 +8,24 @@ use clap::Subcommand;
 use corelog_client::{Admin, BrokerId};
 
 use crate::admin::{connect, watched};
-use crate::args::Global;
+use crate::args::{Format, Global};
 use crate::output;
 
 const TRANSACTION_STATE: &str = "__transaction_state";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrokerCommand {
+    /// Have a broker hand over what it leads, and wait for that. Nothing is lost, at any acks.
+    ///
+    /// It goes on following, and gets no new partitions, until it is undrained: through its restarts too. A broker that is
+    /// stopped with SIGTERM hands over by itself.
+    Drain(drain::DrainArguments),
+    /// Let a drained broker lead, and get partitions, again.
+    Undrain {
+        /// The broker's id.
+        #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+        id: i32,
+    },
     /// Have the cluster forget a broker that does not run any more.
     ///
     /// Its id is free again. A broker that has the only replica of some partition is not removed, unless that is given up.
@@ -30,21 +43,33 @@ pub(crate) enum BrokerCommand {
 }
 
 pub(crate) async fn run(command: &BrokerCommand, global: &Global) -> anyhow::Result<ExitCode> {
-    let BrokerCommand::Remove {
-        id,
-        abandon_partitions,
-    } = *command;
-    let admin = connect(global).await?;
+    let (admin, format) = (connect(global).await?, global.format);
+    match command {
+        BrokerCommand::Drain(arguments) => drain::drain(&admin, arguments, format).await,
+        BrokerCommand::Undrain { id } => watched(drain::undrain(&admin, *id, format)).await,
+        BrokerCommand::Remove {
+            id,
+            abandon_partitions,
+        } => remove(&admin, *id, *abandon_partitions, format).await,
+    }
+}
+
+async fn remove(
+    admin: &Admin,
+    id: i32,
+    abandon_partitions: bool,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
     let broker = BrokerId::new(id);
     let abandoned = match abandon_partitions {
-        true => abandon(&admin, broker).await?,
+        true => abandon(admin, broker).await?,
         false => watched(admin.remove_broker(broker)).await.map(|()| 0)?,
     };
     let members = admin.cluster_status().await?.members;
     let votes = members.iter().any(|it| it.id == broker && it.voter);
     let removed =
         serde_json::json!({ "id": id, "abandoned_partitions": abandoned, "voter": votes });
-    output::print(global.format, &removed, |out| {
+    output::print(format, &removed, |out| {
         match abandoned {
             0 => writeln!(out, "removed broker {id}")?,
             _ => writeln!(

@@ -1,18 +1,21 @@
-//! `corelog topic`: create, list, describe, delete, offsets, and more partitions.
+//! `corelog topic`: create, list, describe, delete, offsets, more partitions, and moves.
 
+mod describe;
+mod elect;
 mod offsets;
+mod reassign;
 
-use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::bail;
 use corelog_client::{
     Admin, AdminError, ConfigEntry, ConfigSource, CreatedTopic, DeleteUntil, ErrorCode,
-    MorePartitions, NewTopic, PartitionDescription, PartitionIndex, TopicDescription, TopicListing,
-    TopicPartition,
+    MorePartitions, NewTopic, PartitionIndex, TopicListing, TopicPartition,
 };
 use serde::Serialize;
 
+pub(crate) use self::elect::ElectArguments;
+pub(crate) use self::reassign::ReassignArguments;
 use crate::admin::connect;
 use crate::args::{Format, Global, TopicCommand};
 use crate::existing;
@@ -49,7 +52,7 @@ async fn carry_out(
             create(admin, topic, *if_not_exists, format).await
         }
         TopicCommand::List => list(admin, format).await,
-        TopicCommand::Describe { names } => describe(admin, names, format).await,
+        TopicCommand::Describe { names } => describe::run(admin, names, format).await,
         TopicCommand::Offsets { names, since } => offsets::run(admin, names, *since, format).await,
         TopicCommand::Delete { names } => delete(admin, names, format).await,
         TopicCommand::DeleteRecords {
@@ -62,6 +65,8 @@ async fn carry_out(
             count,
             dry_run,
         } => add_partitions(admin, name, *count, *dry_run, format).await,
+        TopicCommand::Reassign(arguments) => reassign::run(admin, arguments, format).await,
+        TopicCommand::Elect(arguments) => elect::run(admin, arguments, format).await,
     }
 }
 
@@ -85,6 +90,13 @@ async fn create(
         match result {
             Ok(created) => {
                 let created = Created::from(created);
+                if created.needs_all_replicas() {
+                    output::tell(format_args!(
+                        "corelog: warning: `min.insync.replicas` asks for all {} replicas: one stopped broker stops all \
+                         produces at acks=all to {}",
+                        created.replication_factor, created.name
+                    ));
+                }
                 output::print(format, &created, |out| {
                     writeln!(
                         out,
@@ -137,6 +149,17 @@ async fn known(admin: &Admin, wanted: &NewTopic) -> Option<String> {
     })
 }
 
+impl Created {
+    fn needs_all_replicas(&self) -> bool {
+        let minimum = self
+            .configs
+            .iter()
+            .find(|it| it.name == "min.insync.replicas");
+        let minimum = minimum.and_then(|it| it.value.parse::<i16>().ok());
+        self.replication_factor > 1 && minimum.is_some_and(|it| it >= self.replication_factor)
+    }
+}
+
 impl From<CreatedTopic> for Created {
     fn from(topic: CreatedTopic) -> Self {
         Self {
@@ -187,134 +210,11 @@ async fn list(admin: &Admin, format: Format) -> anyhow::Result<ExitCode> {
 }
 
 #[derive(Serialize)]
-struct Described {
-    name: String,
-    id: String,
-    internal: bool,
-    partitions: Vec<Partition>,
-    configs: Vec<Config>,
-}
-
-#[derive(Serialize)]
-struct Partition {
-    partition: i32,
-    leader: Option<i32>,
-    leader_shard: u16,
-    leader_epoch: i32,
-    replicas: Vec<i32>,
-    in_sync_replicas: Vec<i32>,
-    log_start_offset: i64,
-    high_watermark: i64,
-    last_stable_offset: i64,
-    log_end_offset: i64,
-    size_bytes: u64,
-}
-
-#[derive(Serialize)]
 struct Config {
     name: String,
     value: String,
     source: &'static str,
     read_only: bool,
-}
-
-async fn describe(admin: &Admin, names: &[String], format: Format) -> anyhow::Result<ExitCode> {
-    let all: Vec<String>;
-    let names = if names.is_empty() {
-        let topics = admin.list_topics().await?;
-        all = topics.into_iter().map(|topic| topic.name).collect();
-        &all
-    } else {
-        names
-    };
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (described, failures) = output::split(admin.describe_topics(&names).await?);
-    let described: Vec<Described> = described.into_iter().map(Described::from).collect();
-    output::print(format, &described, |out| {
-        for topic in &described {
-            topic.write(out)?;
-        }
-        Ok(())
-    })?;
-    Ok(existing::report(admin, &failures, format).await)
-}
-
-impl Described {
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(out, "{}  id {}", self.name, self.id)?;
-        let mut table = Table::new(&[
-            "PARTITION",
-            "LEADER",
-            "SHARD",
-            "EPOCH",
-            "REPLICAS",
-            "IN SYNC",
-            "START",
-            "END",
-            "BYTES",
-        ]);
-        for partition in &self.partitions {
-            // Only a leader knows them.
-            let known = |value: String| partition.leader.map_or("-".to_owned(), |_| value);
-            table.row([
-                partition.partition.to_string(),
-                partition
-                    .leader
-                    .map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
-                known(partition.leader_shard.to_string()),
-                partition.leader_epoch.to_string(),
-                join(&partition.replicas),
-                join(&partition.in_sync_replicas),
-                known(partition.log_start_offset.to_string()),
-                known(partition.high_watermark.to_string()),
-                known(partition.size_bytes.to_string()),
-            ]);
-        }
-        table.write(out, "  ")?;
-        let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE"]);
-        for config in &self.configs {
-            table.row([
-                config.name.clone(),
-                config.value.clone(),
-                config.source.to_owned(),
-            ]);
-        }
-        table.write(out, "  ")
-    }
-}
-
-impl From<TopicDescription> for Described {
-    fn from(topic: TopicDescription) -> Self {
-        Self {
-            name: topic.name,
-            id: topic.id.to_string(),
-            internal: topic.internal,
-            partitions: topic.partitions.into_iter().map(Partition::from).collect(),
-            configs: configs_of(topic.configs),
-        }
-    }
-}
-
-impl From<PartitionDescription> for Partition {
-    fn from(partition: PartitionDescription) -> Self {
-        Self {
-            partition: partition.index.get(),
-            leader: partition.leader.map(|broker| broker.get()),
-            leader_shard: partition.leader_shard.get(),
-            leader_epoch: partition.leader_epoch.get(),
-            replicas: partition.replicas.iter().map(|it| it.get()).collect(),
-            in_sync_replicas: partition
-                .in_sync_replicas
-                .iter()
-                .map(|it| it.get())
-                .collect(),
-            log_start_offset: partition.log_start_offset.get(),
-            high_watermark: partition.high_watermark.get(),
-            last_stable_offset: partition.last_stable_offset.get(),
-            log_end_offset: partition.log_end_offset.get(),
-            size_bytes: partition.size_bytes,
-        }
-    }
 }
 
 fn configs_of(configs: Vec<ConfigEntry>) -> Vec<Config> {
@@ -447,9 +347,4 @@ async fn add_partitions(
         writeln!(out, "{name} {has} {count} partitions")
     })?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn join(ids: &[i32]) -> String {
-    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
-    ids.join(",")
 }

@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod harness;
+#[path = "cluster/moves.rs"]
+mod moves;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -153,7 +155,15 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(folder.path(), 2, &[]);
     cluster.described(&["live"; 3], true);
-    cluster.run(&["topic", "create", "orders", "-p", "6"]);
+    cluster.run(&[
+        "topic",
+        "create",
+        "orders",
+        "-p",
+        "6",
+        "--replication-factor",
+        "1",
+    ]);
     cluster.produce("orders", 0..60);
     let whole = cluster.described(&["live"; 3], true);
     assert_eq!(column(&whole["brokers"], "leaders"), [2, 2, 2]);
@@ -233,7 +243,16 @@ fn under_nohup_a_hangup_stops_nothing() {
 #[test]
 fn abandoning_coordinators_of_transactions_warns_of_torn_commits() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(folder.path(), 21, &["--brokers", "2"]);
+    let mut cluster = Cluster::start(
+        folder.path(),
+        21,
+        &[
+            "--brokers",
+            "2",
+            "--set",
+            "transaction.state.log.replication.factor=1",
+        ],
+    );
     cluster.described(&["live"; 2], true);
     let config = ClientConfig::new()
         .set(
@@ -258,7 +277,15 @@ fn voters_are_changed_and_a_broker_is_removed() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(folder.path(), 3, &["--brokers", "4"]);
     cluster.described(&["live"; 4], true);
-    cluster.run(&["topic", "create", "orders", "-p", "4"]);
+    cluster.run(&[
+        "topic",
+        "create",
+        "orders",
+        "-p",
+        "4",
+        "--replication-factor",
+        "1",
+    ]);
     assert_eq!(
         cluster.run(&["cluster", "voters", "add", "4"]),
         "voters: 1, 2, 3, 4\n"

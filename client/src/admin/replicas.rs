@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use corelog_protocol::BrokerId;
 use corelog_protocol::native::{DescribeReplicasRequest, DescribeReplicasResponse};
+use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 use tracing::debug;
 
 use super::calls::{Destination, OneBroker, Repeat};
 use super::{Admin, BrokerStanding, TopicReplicas, accept, selectors};
-use crate::error::AdminError;
+use crate::error::{AdminError, RequestError};
 
 const ACTION: &str = "describing replicas";
 
@@ -56,13 +56,21 @@ impl Admin {
     /// The replicas of these topics, or of all, as one broker's metadata has them. Their `logs` are empty.
     ///
     /// # Errors
-    /// A topic that does not exist, a broker that is too old for the question, or no answer within `default.api.timeout.ms`.
+    /// A topic that does not exist, brokers that are all too old for the question, or no answer within `default.api.timeout.ms`.
     pub async fn describe_replicas(&self, topics: Option<&[&str]>) -> Result<Replicas, AdminError> {
         let request = DescribeReplicasRequest {
             topics: topics.map(selectors),
             with_logs: false,
         };
-        let mut response = self.call(ACTION, &request, Repeat::Harmless).await?;
+        let mut response = match self.call(ACTION, &request, Repeat::Harmless).await {
+            Err(
+                error @ AdminError::Request(RequestError::Broker {
+                    code: ErrorCode::UnsupportedVersion,
+                    ..
+                }),
+            ) => self.ask_a_newer_broker(&request).await.ok_or(error)?,
+            response => response?,
+        };
         for topic in &response.topics {
             accept(topic.error, &None, &topic.name)?;
         }
@@ -96,7 +104,7 @@ impl Admin {
         let live = replicas.brokers.iter().filter(|it| !it.fenced);
         let live: Vec<BrokerId> = live.map(|it| it.id).collect();
         self.cluster.keep_up_with(live.clone()).await;
-        let answers = join_all(live.iter().map(|id| self.ask_for_logs(*id, &request))).await;
+        let answers = join_all(live.iter().map(|id| self.ask_for_replicas(*id, &request))).await;
         let places = replicas.topics.iter().enumerate();
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
         for answer in answers.into_iter().flatten() {
@@ -114,7 +122,20 @@ impl Admin {
         Ok(replicas)
     }
 
-    async fn ask_for_logs(
+    /// During an upgrade only some brokers know the question.
+    async fn ask_a_newer_broker(
+        &self,
+        request: &DescribeReplicasRequest,
+    ) -> Option<DescribeReplicasResponse> {
+        for broker in self.describe_cluster().await.ok()?.brokers {
+            if let Some(response) = self.ask_for_replicas(broker.id, request).await {
+                return Some(response);
+            }
+        }
+        None
+    }
+
+    async fn ask_for_replicas(
         &self,
         broker: BrokerId,
         request: &DescribeReplicasRequest,

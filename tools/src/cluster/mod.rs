@@ -1,8 +1,9 @@
-//! `corelog cluster`: running one on this machine, looking at one, and changing its quorum.
+//! `corelog cluster`: running one on this machine, looking at one, changing its quorum, and ending an upgrade.
 
 mod describe;
 mod recover;
 mod start;
+mod upgrade;
 mod voters;
 
 use std::process::ExitCode;
@@ -33,6 +34,10 @@ pub(crate) enum ClusterCommand {
         #[command(subcommand)]
         command: voters::VotersCommand,
     },
+    /// Show which nodes run which program, and end an upgrade.
+    ///
+    /// Until it is finalized, brokers write and send only what the older program reads, and each can go back to it.
+    Upgrade(upgrade::UpgradeArguments),
     /// Go on when most voters are gone for good. Works on the data folders of stopped nodes.
     ///
     /// Stop all nodes that are left. Compare their copies of the metadata with --dry-run, and recover the one with the
@@ -47,6 +52,7 @@ pub(crate) async fn run(command: &ClusterCommand, global: &Global) -> anyhow::Re
         ClusterCommand::Start(arguments) => start::run(arguments, global.format).await,
         ClusterCommand::Describe => describe::run(global).await,
         ClusterCommand::Voters { command } => voters::run(command, global).await,
+        ClusterCommand::Upgrade(arguments) => upgrade::run(arguments, global).await,
         ClusterCommand::Recover(arguments) => recover::run(arguments, global.format),
     }
 }

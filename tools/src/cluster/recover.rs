@@ -2,7 +2,7 @@
 //! their brokers are stopped.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -14,8 +14,8 @@ use serde::Serialize;
 
 use super::listed;
 use crate::args::Format;
-use crate::output;
 use crate::table::Table;
+use crate::{confirmation, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArguments {
@@ -71,8 +71,8 @@ pub(crate) fn run(arguments: &RecoverArguments, format: Format) -> anyhow::Resul
         Format::Json => {}
     }
     if !arguments.dry_run {
-        if asks && !is_confirmed()? {
-            bail!("nothing was changed: answer `yes`, or give --yes");
+        if asks {
+            confirmation::ask()?;
         }
         // The chosen one last: should this end half way, it is still the furthest when it is run again.
         let chosen = chosen.map(|position| copies.remove(position));
@@ -122,14 +122,6 @@ fn furthest(copies: &[MetadataCopy]) -> anyhow::Result<usize> {
         "no folder given was ever sent its cluster's metadata: recover from another node's folder",
     )?;
     Ok(position)
-}
-
-fn is_confirmed() -> anyhow::Result<bool> {
-    output::tell("Type `yes` to go on:");
-    let mut answer = String::new();
-    let read = io::stdin().lock().take(100).read_line(&mut answer);
-    read.context("cannot read the answer")?;
-    Ok(answer.trim().eq_ignore_ascii_case("yes"))
 }
 
 impl Plan {

@@ -133,7 +133,7 @@ fn trouble(member: &Member) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Offline;
+    use super::super::{Copies, Offline};
     use super::*;
 
     /// Voters 1 to 3 as node 1 sees them, each a broker in its state with one partition.
@@ -154,6 +154,7 @@ mod tests {
                 leaders: 0,
                 size_bytes: 0,
                 shards: Vec::new(),
+                copies: Copies::default(),
             });
             overview.quorum.members.push(Member {
                 id,

@@ -1,17 +1,21 @@
 //! `corelog cluster describe`: the brokers, their cores, what lies where, and the quorum.
 
 mod findings;
+mod replication;
 mod text;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use corelog_client::{Admin, ClusterStatus, QuorumMember, RegisteredBroker, TopicDescription};
+use corelog_client::{
+    Admin, AdminError, BrokerId, ClusterStatus, ErrorCode, QuorumMember, RegisteredBroker,
+    Replicas, RequestError, TopicDescription,
+};
 use serde::Serialize;
 
 use crate::admin::{connect, watched};
 use crate::args::{Format, Global};
-use crate::output;
+use crate::{output, replicas};
 use findings::Finding;
 
 #[derive(Default, Serialize)]
@@ -25,6 +29,11 @@ struct Overview {
     size_bytes: u64,
     partitions_without_leader: usize,
     partitions_not_in_sync: usize,
+    /// They have a leader, and refuse produces at acks=all.
+    partitions_below_minimum: usize,
+    partitions_on_the_move: usize,
+    /// Absent where no broker is new enough to tell.
+    feature_level: Option<u16>,
     quorum: Quorum,
     /// The partitions that have no leader, or one that cannot be reached.
     offline: Vec<Offline>,
@@ -43,6 +52,20 @@ struct Broker {
     leaders: usize,
     size_bytes: u64,
     shards: Vec<Shard>,
+    #[serde(flatten)]
+    copies: Copies,
+}
+
+/// What a broker holds, whether it leads or follows.
+#[derive(Default, Serialize)]
+struct Copies {
+    draining: bool,
+    replicas: usize,
+    replicas_not_in_sync: usize,
+    /// Committed records that its replicas lack, if it answers.
+    lag_records: Option<u64>,
+    disk_bytes: Option<u64>,
+    disk_free_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -99,12 +122,23 @@ async fn describe(admin: &Admin, format: Format) -> anyhow::Result<ExitCode> {
     let status = admin.cluster_status().await?;
     let listed = admin.list_topics().await?;
     let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
-    let (described, answering) =
-        tokio::join!(admin.describe_topics(&names), admin.answering_brokers());
+    let (described, answering, replicas) = tokio::join!(
+        admin.describe_topics(&names),
+        admin.answering_brokers(),
+        admin.describe_replica_logs(None)
+    );
     // One that was deleted a moment ago is none of the cluster's any more.
     let described = described?.into_iter().flatten();
     let answering: Vec<i32> = answering?.into_iter().map(|id| id.get()).collect();
-    let overview = Overview::new(status, &answering, described);
+    let mut overview = Overview::new(status, &answering, described);
+    match replicas {
+        Ok(replicas) => overview.add(&replicas),
+        Err(AdminError::Request(RequestError::Broker {
+            code: ErrorCode::UnsupportedVersion,
+            ..
+        })) => {}
+        Err(error) => return Err(error.into()),
+    }
     output::print(format, &overview, |out| text::write(&overview, out))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -133,6 +167,20 @@ impl Overview {
         }
         overview.findings = findings::of(&overview);
         overview
+    }
+
+    fn add(&mut self, replicas: &Replicas) {
+        let partitions = replicas::partitions(replicas);
+        self.feature_level = Some(replicas.feature_level);
+        self.partitions_below_minimum = partitions
+            .clone()
+            .filter(|it| replication::is_below_minimum(*it))
+            .count();
+        self.partitions_on_the_move = partitions.filter(|it| it.is_moving()).count();
+        for broker in &mut self.brokers {
+            broker.copies = Copies::of(BrokerId::new(broker.id), broker.state, replicas);
+        }
+        self.findings.extend(replication::findings(replicas));
     }
 
     /// Counts the partitions, and returns what each core of each broker leads.
@@ -195,11 +243,36 @@ impl Broker {
             leaders: shards.iter().map(|shard| shard.partitions).sum(),
             size_bytes: shards.iter().map(|shard| shard.size_bytes).sum(),
             shards,
+            copies: Copies::default(),
         }
     }
 
     fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
+    }
+}
+
+impl Copies {
+    fn of(id: BrokerId, state: State, replicas: &Replicas) -> Self {
+        let held = replicas::partitions(replicas).filter(|it| it.state.replicas.contains(&id));
+        let behind = held.clone().filter(|it| !it.state.in_sync.contains(&id));
+        // Brokers are asked at different moments: a replica that is in sync has all that is committed, whatever it said.
+        let lags = behind.clone().filter_map(|it| {
+            let leader = it.log_of(it.state.leader?)?;
+            let end = it
+                .log_of(id)
+                .map_or(leader.log_start_offset, |own| own.log_end_offset);
+            u64::try_from(leader.high_watermark.get() - end.max(leader.log_start_offset).get()).ok()
+        });
+        let disk = replicas.disks.get(&id);
+        Self {
+            draining: replicas.brokers.iter().any(|it| it.id == id && it.draining),
+            replicas: held.count(),
+            replicas_not_in_sync: behind.count(),
+            lag_records: (state == State::Live).then(|| lags.sum()),
+            disk_bytes: disk.map(|it| it.bytes),
+            disk_free_bytes: disk.map(|it| it.free_bytes),
+        }
     }
 }
 

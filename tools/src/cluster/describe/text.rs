@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use indicatif::HumanBytes;
+
 use super::{Overview, State};
 use crate::table::Table;
 
@@ -39,10 +41,21 @@ pub(super) fn write(overview: &Overview, out: &mut dyn Write) -> io::Result<()> 
 
 fn brokers(overview: &Overview) -> Table {
     let mut table = Table::new(&[
-        "BROKER", "ADDRESS", "STATE", "RACK", "VERSION", "LEADERS", "BYTES",
+        "BROKER",
+        "ADDRESS",
+        "STATE",
+        "RACK",
+        "VERSION",
+        "LEADERS",
+        "BYTES",
+        "REPLICAS",
+        "BEHIND",
+        "LAG",
+        "DISK FREE",
     ]);
     for broker in &overview.brokers {
         let state = match broker.state {
+            State::Live if broker.copies.draining => "draining",
             State::Live => "live",
             State::Fenced => "fenced",
             State::Unreachable => "unreachable",
@@ -55,6 +68,10 @@ fn brokers(overview: &Overview) -> Table {
             cell(broker.version.as_ref()),
             broker.leaders.to_string(),
             broker.size_bytes.to_string(),
+            broker.copies.replicas.to_string(),
+            broker.copies.replicas_not_in_sync.to_string(),
+            cell(broker.copies.lag_records),
+            cell(broker.copies.disk_free_bytes.map(HumanBytes)),
         ]);
     }
     table

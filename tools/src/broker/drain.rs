@@ -1,0 +1,136 @@
+//! `corelog broker drain` and `undrain`.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use corelog_client::{Admin, BrokerId, Drain, Replicas};
+use serde::Serialize;
+
+use crate::args::Format;
+use crate::replicas::{self, Partition, Progress};
+use crate::{confirmation, output};
+
+#[derive(Debug, Args)]
+pub(crate) struct DrainArguments {
+    /// The broker's id.
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    id: i32,
+    /// Move its replicas to other brokers too: before it is removed.
+    #[arg(long)]
+    replicas: bool,
+    /// Return when the drain has begun.
+    #[arg(long)]
+    no_wait: bool,
+    /// Only say whether it can be done, and what its stop would cost.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask when its stop would leave partitions without a leader, or with too few replicas.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+#[derive(Serialize)]
+struct Report {
+    id: i32,
+    /// What it has now.
+    leaders: usize,
+    replicas: usize,
+    warning: Option<String>,
+    dry_run: bool,
+}
+
+pub(super) async fn drain(
+    admin: &Admin,
+    arguments: &DrainArguments,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let id = BrokerId::new(arguments.id);
+    let drain = if arguments.replicas {
+        Drain::Replicas
+    } else {
+        Drain::Leaders
+    };
+    let warning = admin.validate_drain_broker(id, drain).await?;
+    if let Some(warning) = &warning {
+        output::tell(format_args!("corelog: warning: {warning}"));
+        if !arguments.yes && !arguments.dry_run {
+            confirmation::ask()?;
+        }
+    }
+    if !arguments.dry_run {
+        admin.drain_broker(id, drain).await?;
+    }
+    let waits = !arguments.dry_run && !arguments.no_wait;
+    let patience = (drain == Drain::Leaders).then_some(replicas::HAND_OVER_PATIENCE);
+    let last = match waits {
+        true => replicas::follow(admin, &[], patience, |now| progress(now, id, drain)).await?,
+        false => admin.describe_replicas(None).await?,
+    };
+    let report = Report {
+        id: arguments.id,
+        leaders: left(&last, id, Drain::Leaders).count(),
+        replicas: left(&last, id, Drain::Replicas).count(),
+        warning,
+        dry_run: arguments.dry_run,
+    };
+    let left: Vec<Partition<'_>> = left(&last, id, drain).collect();
+    // The operator was warned of those that nobody else can lead.
+    let is_foreseen = |it: &Partition<'_>| report.warning.is_some() && it.state.successor.is_none();
+    let has_failed = waits && !left.iter().all(is_foreseen);
+    let printed = output::print(format, &report, |out| {
+        let has = format!(
+            "it leads {} partitions and holds {} replicas",
+            report.leaders, report.replicas
+        );
+        match (waits, left.is_empty()) {
+            _ if report.dry_run => writeln!(out, "broker {id} can be drained; {has}"),
+            (true, true) => writeln!(out, "broker {id} is drained; {has}"),
+            (true, false) => writeln!(
+                out,
+                "broker {id} is draining; {has}. Left: {}",
+                replicas::named(left)
+            ),
+            (false, _) => writeln!(out, "broker {id} is draining; {has}"),
+        }
+    });
+    output::finish(printed, ExitCode::from(u8::from(has_failed)))
+}
+
+/// What the drain is still to take from the broker.
+fn left(replicas: &Replicas, id: BrokerId, drain: Drain) -> impl Iterator<Item = Partition<'_>> {
+    replicas::partitions(replicas).filter(move |it| match drain {
+        Drain::Leaders => it.state.leader == Some(id),
+        Drain::Replicas => it.state.replicas.contains(&id),
+    })
+}
+
+fn progress(now: &Replicas, id: BrokerId, drain: Drain) -> Progress {
+    let left: Vec<Partition<'_>> = left(now, id, drain).collect();
+    let handing_over = left
+        .iter()
+        .filter(|it| it.state.successor.is_some())
+        .count();
+    match replicas::moves_left(left.iter().copied()).filter(|_| drain == Drain::Replicas) {
+        Some(moves) => Progress::Waits(moves),
+        None if handing_over > 0 => Progress::Waits(format!(
+            "leaders that have not handed over yet: {handing_over}"
+        )),
+        None if left.is_empty() => Progress::Done,
+        None => Progress::Stands,
+    }
+}
+
+pub(super) async fn undrain(admin: &Admin, id: i32, format: Format) -> anyhow::Result<ExitCode> {
+    admin.undrain_broker(BrokerId::new(id)).await?;
+    output::print(
+        format,
+        &serde_json::json!({ "id": id, "draining": false }),
+        |out| {
+            writeln!(
+                out,
+                "broker {id} may lead again; `corelog topic elect` gives it its partitions back at once"
+            )
+        },
+    )?;
+    Ok(ExitCode::SUCCESS)
+}

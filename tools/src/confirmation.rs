@@ -1,0 +1,20 @@
+//! Asking before something is done that cannot be undone.
+
+use std::io::{self, BufRead, Read};
+
+use anyhow::{Context, bail};
+
+use crate::output;
+
+/// # Errors
+/// The answer is not `yes`, or nobody is there to give one.
+pub(crate) fn ask() -> anyhow::Result<()> {
+    output::tell("Type `yes` to go on:");
+    let mut answer = String::new();
+    let read = io::stdin().lock().take(100).read_line(&mut answer);
+    read.context("cannot read the answer")?;
+    if !answer.trim().eq_ignore_ascii_case("yes") {
+        bail!("nothing was changed: answer `yes`, or give --yes");
+    }
+    Ok(())
+}

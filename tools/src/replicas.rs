@@ -1,0 +1,207 @@
+//! What the commands that move leaders and replicas have in common: choosing partitions, naming them, and following a move.
+
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use corelog_client::{Admin, BrokerId, PartitionReplicas, ReplicaLog, Replicas};
+use indicatif::HumanBytes;
+
+use crate::output;
+
+/// Most moves of leaders are over at the first look; those of replicas may take hours.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// How often a command that waits says for what.
+const TELL_EVERY: Duration = Duration::from_secs(5);
+/// A hand-over takes half a second at most, and is tried again.
+pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(30);
+/// The broker that is asked may not have heard of a change for so long.
+const NEWS_PATIENCE: Duration = Duration::from_secs(3);
+/// Partitions that a sentence names.
+const NAMED: usize = 8;
+
+/// A partition, with the name of its topic.
+#[derive(Clone, Copy)]
+pub(crate) struct Partition<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) state: &'a PartitionReplicas,
+}
+
+/// What a look at a move has found.
+pub(crate) enum Progress {
+    Done,
+    /// For this, in words.
+    Waits(String),
+    /// Nothing moves, and it is not as it should be either.
+    Stands,
+}
+
+pub(crate) fn partitions(replicas: &Replicas) -> impl Iterator<Item = Partition<'_>> + Clone {
+    replicas.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|state| Partition {
+            topic: &topic.name,
+            state,
+        })
+    })
+}
+
+/// Those with these numbers in each topic; without numbers, all.
+pub(crate) fn chosen<'a>(
+    replicas: &'a Replicas,
+    numbers: &[i32],
+) -> anyhow::Result<Vec<Partition<'a>>> {
+    for topic in &replicas.topics {
+        let count = topic.partitions.len();
+        if let Some(number) = numbers
+            .iter()
+            .find(|it| it.unsigned_abs() as usize >= count)
+        {
+            bail!(
+                "{} has no partition {number}: its last is {}",
+                topic.name,
+                count.saturating_sub(1)
+            );
+        }
+    }
+    let is_chosen =
+        |it: &Partition<'_>| numbers.is_empty() || numbers.contains(&it.state.index.get());
+    Ok(partitions(replicas).filter(is_chosen).collect())
+}
+
+/// No names mean all topics.
+pub(crate) async fn describe(admin: &Admin, topics: &[String]) -> anyhow::Result<Replicas> {
+    let mut names: Vec<&str> = topics.iter().map(String::as_str).collect();
+    names.sort_unstable();
+    names.dedup();
+    Ok(admin
+        .describe_replica_logs((!names.is_empty()).then_some(&names))
+        .await?)
+}
+
+/// Looks again and again, until the move is done, or stands, or `patience` is over. Returns the last look.
+pub(crate) async fn follow(
+    admin: &Admin,
+    topics: &[String],
+    patience: Option<Duration>,
+    progress: impl Fn(&Replicas) -> Progress,
+) -> anyhow::Result<Replicas> {
+    let start = Instant::now();
+    let (mut pause, mut told, mut has_moved) = (FIRST_PAUSE, start, start);
+    loop {
+        let replicas = describe(admin, topics).await?;
+        match progress(&replicas) {
+            Progress::Done => return Ok(replicas),
+            Progress::Stands if has_moved.elapsed() > NEWS_PATIENCE => return Ok(replicas),
+            Progress::Stands => {}
+            Progress::Waits(_) if patience.is_some_and(|it| start.elapsed() > it) => {
+                return Ok(replicas);
+            }
+            Progress::Waits(what) => {
+                has_moved = Instant::now();
+                if told.elapsed() >= TELL_EVERY {
+                    output::tell(format_args!(
+                        "corelog: {what}; Ctrl-C ends this command, not the move"
+                    ));
+                    told = Instant::now();
+                }
+            }
+        }
+        tokio::time::sleep(pause).await;
+        pause = LONGEST_PAUSE.min(pause * 2);
+    }
+}
+
+/// What is left of the moves among these partitions, if there are any.
+pub(crate) fn moves_left<'a>(partitions: impl Iterator<Item = Partition<'a>>) -> Option<String> {
+    let moving = partitions.filter(|it| it.is_moving());
+    let (count, bytes) = moving.fold((0, 0), |(count, bytes), it| {
+        (count + 1, bytes + it.bytes_left())
+    });
+    (count > 0).then(|| {
+        format!(
+            "partitions on the move: {count}, with {} left to copy",
+            HumanBytes(bytes)
+        )
+    })
+}
+
+/// `orders-0, orders-3 and 12 more`
+pub(crate) fn named<'a>(partitions: impl IntoIterator<Item = Partition<'a>>) -> String {
+    let mut partitions = partitions.into_iter();
+    let names: Vec<String> = partitions
+        .by_ref()
+        .take(NAMED)
+        .map(|it| it.name())
+        .collect();
+    match partitions.count() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+pub(crate) fn ids(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|broker| broker.get()).collect()
+}
+
+/// `1,2,3`
+pub(crate) fn cell(ids: &[i32]) -> String {
+    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+    ids.join(",")
+}
+
+impl<'a> Partition<'a> {
+    pub(crate) fn name(self) -> String {
+        format!("{}-{}", self.topic, self.state.index)
+    }
+
+    pub(crate) fn is_moving(self) -> bool {
+        !self.state.adding.is_empty() || !self.state.removing.is_empty()
+    }
+
+    /// Its replicas once the move under way is complete.
+    pub(crate) fn target(self) -> Vec<BrokerId> {
+        let replicas = self.state.replicas.iter().copied();
+        replicas
+            .filter(|it| !self.state.removing.contains(it))
+            .collect()
+    }
+
+    /// Its replicas before the move under way.
+    pub(crate) fn origin(self) -> Vec<BrokerId> {
+        let replicas = self.state.replicas.iter().copied();
+        replicas
+            .filter(|it| !self.state.adding.contains(it))
+            .collect()
+    }
+
+    /// Replicas that should be in sync and are not. Those that a move adds are not relied on yet.
+    pub(crate) fn behind(self) -> impl Iterator<Item = BrokerId> + 'a {
+        let state = self.state;
+        let replicas = state.replicas.iter().copied();
+        replicas.filter(move |it| !state.in_sync.contains(it) && !state.adding.contains(it))
+    }
+
+    pub(crate) fn log_of(self, broker: BrokerId) -> Option<&'a ReplicaLog> {
+        self.state.logs.iter().find(|log| log.broker == broker)
+    }
+
+    /// What a new replica has to copy.
+    pub(crate) fn size_bytes(self) -> u64 {
+        let leaders = self.state.leader.and_then(|leader| self.log_of(leader));
+        let largest = || self.state.logs.iter().max_by_key(|log| log.size_bytes);
+        leaders.or_else(largest).map_or(0, |log| log.size_bytes)
+    }
+
+    pub(crate) fn bytes_left(self) -> u64 {
+        let copying = self
+            .state
+            .adding
+            .iter()
+            .filter(|it| !self.state.in_sync.contains(it));
+        let copied = copying.map(|it| self.log_of(*it).map_or(0, |log| log.size_bytes));
+        copied
+            .map(|copied| self.size_bytes().saturating_sub(copied))
+            .sum()
+    }
+}

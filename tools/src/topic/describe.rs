@@ -1,0 +1,140 @@
+//! `corelog topic describe`.
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use corelog_client::{Admin, PartitionDescription, TopicDescription};
+use serde::Serialize;
+
+use super::{Config, configs_of};
+use crate::args::Format;
+use crate::replicas::cell;
+use crate::table::Table;
+use crate::{existing, output};
+
+#[derive(Serialize)]
+struct Described {
+    name: String,
+    id: String,
+    internal: bool,
+    partitions: Vec<Partition>,
+    configs: Vec<Config>,
+}
+
+#[derive(Serialize)]
+struct Partition {
+    partition: i32,
+    leader: Option<i32>,
+    leader_shard: u16,
+    leader_epoch: i32,
+    replicas: Vec<i32>,
+    in_sync_replicas: Vec<i32>,
+    log_start_offset: i64,
+    high_watermark: i64,
+    last_stable_offset: i64,
+    log_end_offset: i64,
+    size_bytes: u64,
+}
+
+pub(super) async fn run(
+    admin: &Admin,
+    names: &[String],
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let all: Vec<String>;
+    let names = if names.is_empty() {
+        let topics = admin.list_topics().await?;
+        all = topics.into_iter().map(|topic| topic.name).collect();
+        &all
+    } else {
+        names
+    };
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (described, failures) = output::split(admin.describe_topics(&names).await?);
+    let described: Vec<Described> = described.into_iter().map(Described::from).collect();
+    output::print(format, &described, |out| {
+        for topic in &described {
+            topic.write(out)?;
+        }
+        Ok(())
+    })?;
+    Ok(existing::report(admin, &failures, format).await)
+}
+
+impl Described {
+    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "{}  id {}", self.name, self.id)?;
+        let mut table = Table::new(&[
+            "PARTITION",
+            "LEADER",
+            "SHARD",
+            "EPOCH",
+            "REPLICAS",
+            "IN SYNC",
+            "START",
+            "END",
+            "BYTES",
+        ]);
+        for partition in &self.partitions {
+            // Only a leader knows them.
+            let known = |value: String| partition.leader.map_or("-".to_owned(), |_| value);
+            table.row([
+                partition.partition.to_string(),
+                partition
+                    .leader
+                    .map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+                known(partition.leader_shard.to_string()),
+                partition.leader_epoch.to_string(),
+                cell(&partition.replicas),
+                cell(&partition.in_sync_replicas),
+                known(partition.log_start_offset.to_string()),
+                known(partition.high_watermark.to_string()),
+                known(partition.size_bytes.to_string()),
+            ]);
+        }
+        table.write(out, "  ")?;
+        let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE"]);
+        for config in &self.configs {
+            table.row([
+                config.name.clone(),
+                config.value.clone(),
+                config.source.to_owned(),
+            ]);
+        }
+        table.write(out, "  ")
+    }
+}
+
+impl From<TopicDescription> for Described {
+    fn from(topic: TopicDescription) -> Self {
+        Self {
+            name: topic.name,
+            id: topic.id.to_string(),
+            internal: topic.internal,
+            partitions: topic.partitions.into_iter().map(Partition::from).collect(),
+            configs: configs_of(topic.configs),
+        }
+    }
+}
+
+impl From<PartitionDescription> for Partition {
+    fn from(partition: PartitionDescription) -> Self {
+        Self {
+            partition: partition.index.get(),
+            leader: partition.leader.map(|broker| broker.get()),
+            leader_shard: partition.leader_shard.get(),
+            leader_epoch: partition.leader_epoch.get(),
+            replicas: partition.replicas.iter().map(|it| it.get()).collect(),
+            in_sync_replicas: partition
+                .in_sync_replicas
+                .iter()
+                .map(|it| it.get())
+                .collect(),
+            log_start_offset: partition.log_start_offset.get(),
+            high_watermark: partition.high_watermark.get(),
+            last_stable_offset: partition.last_stable_offset.get(),
+            log_end_offset: partition.log_end_offset.get(),
+            size_bytes: partition.size_bytes,
+        }
+    }
+}

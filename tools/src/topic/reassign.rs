@@ -1,0 +1,353 @@
+//! `corelog topic reassign`: plans where replicas go, has the controller move them, and follows that.
+
+mod plan;
+mod throttle;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use anyhow::bail;
+use clap::Args;
+use corelog_client::{Admin, BrokerId, PartitionIndex, Reassignment, Replicas};
+use indicatif::HumanBytes;
+use serde::Serialize;
+
+use self::plan::{Placed, Wish};
+use self::throttle::Rate;
+use crate::args::Format;
+use crate::replicas::{self, Partition, Progress, cell, ids};
+use crate::table::Table;
+use crate::{confirmation, output};
+
+const WARNINGS_SHOWN: usize = 8;
+
+#[derive(Debug, Args)]
+pub(crate) struct ReassignArguments {
+    /// The topics' names [default: all].
+    topics: Vec<String>,
+    /// Only this partition of each topic. May be repeated [default: all].
+    #[arg(long, requires = "topics", value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Vec<i32>,
+    /// Onto exactly these brokers. Of a single partition, the first is the preferred leader; several share the lead out.
+    #[arg(
+        long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..),
+        requires = "topics", conflicts_with_all = ["away_from", "replication_factor", "balance"]
+    )]
+    replicas: Vec<i32>,
+    /// Away from these brokers, to those that hold least.
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    away_from: Vec<i32>,
+    /// Add or give up replicas until each partition has so many.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// Spread replicas and preferred leaders evenly over the live brokers: after one was added.
+    #[arg(long)]
+    balance: bool,
+    /// Give the moves under way up, and go back to the replicas before them.
+    #[arg(long, conflicts_with_all = ["replicas", "away_from", "replication_factor", "balance", "throttle"])]
+    cancel: bool,
+    /// Bytes a second that each broker sends, and takes, for these moves, such as 50MiB. Also for moves under way.
+    #[arg(long, value_name = "BYTES")]
+    throttle: Option<Rate>,
+    /// Wait until the moves are complete, and then lift the topics' throttle.
+    #[arg(long, conflicts_with = "dry_run")]
+    watch: bool,
+    /// Only show the plan.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask when the controller warns.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// A partition and where it is to be. `None`: where it was before the move under way.
+type Planned<'a> = (Partition<'a>, Option<Vec<BrokerId>>);
+
+#[derive(Default, Serialize)]
+struct Report {
+    moves: Vec<Move>,
+    warnings: Vec<String>,
+    dry_run: bool,
+    /// Nothing moves any more.
+    complete: bool,
+    throttle_lifted: bool,
+}
+
+#[derive(Serialize)]
+struct Move {
+    topic: String,
+    partition: i32,
+    from: Vec<i32>,
+    to: Vec<i32>,
+    bytes_to_copy: u64,
+}
+
+pub(super) async fn run(
+    admin: &Admin,
+    arguments: &ReassignArguments,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let named = replicas::describe(admin, &arguments.topics).await?;
+    let chosen = replicas::chosen(&named, &arguments.partition)?;
+    let under_way = chosen.iter().copied().filter(|it| it.is_moving());
+    let (planned, moves): (Vec<Planned<'_>>, Vec<Move>) = match arguments.wish() {
+        Some(wish) => {
+            let planned = plan(admin, &chosen, &wish).await?.into_iter();
+            planned
+                .map(|(it, to)| ((it, Some(to.clone())), Move::planned(it, &to)))
+                .unzip()
+        }
+        None if arguments.cancel => under_way
+            .map(|it| ((it, None), Move::cancelled(it)))
+            .unzip(),
+        None => (Vec::new(), under_way.map(Move::under_way).collect()),
+    };
+    let mut report = Report {
+        complete: moves.is_empty(),
+        moves,
+        warnings: send(admin, &planned, true).await?,
+        dry_run: arguments.dry_run,
+        ..Report::default()
+    };
+    let mut printed = Ok(());
+    if format == Format::Text {
+        printed = output::print(format, &report, |out| report.write_plan(out));
+    }
+    for warning in report.warnings.iter().take(WARNINGS_SHOWN) {
+        output::tell(format_args!("corelog: warning: {warning}"));
+    }
+    if let more @ 1.. = report.warnings.len().saturating_sub(WARNINGS_SHOWN) {
+        output::tell(format_args!(
+            "corelog: and {more} more warnings, which --format json lists"
+        ));
+    }
+    if !arguments.dry_run {
+        if !report.warnings.is_empty() && !arguments.yes {
+            confirmation::ask()?;
+        }
+        carry_out(admin, arguments, &named, &planned, &mut report).await?;
+    }
+    let ended = output::print(format, &report, |out| report.write_end(arguments, out));
+    output::finish(printed.and(ended), ExitCode::SUCCESS)
+}
+
+impl ReassignArguments {
+    fn wish(&self) -> Option<Wish> {
+        let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId::new).collect();
+        let wish = Wish {
+            onto: brokers(&self.replicas),
+            away_from: brokers(&self.away_from),
+            factor: self.replication_factor.map(usize::from),
+            balance: self.balance,
+        };
+        let names_brokers = !wish.onto.is_empty() || !wish.away_from.is_empty();
+        (names_brokers || wish.factor.is_some() || wish.balance).then_some(wish)
+    }
+}
+
+/// Those of the partitions that get other replicas, and which. The other topics count as the brokers' load.
+async fn plan<'a>(
+    admin: &Admin,
+    chosen: &[Partition<'a>],
+    wish: &Wish,
+) -> anyhow::Result<Vec<(Partition<'a>, Vec<BrokerId>)>> {
+    let cluster = admin.describe_replicas(None).await?;
+    let keys: BTreeSet<_> = chosen.iter().map(|it| (it.topic, it.state.index)).collect();
+    let others =
+        replicas::partitions(&cluster).filter(|it| !keys.contains(&(it.topic, it.state.index)));
+    let all = chosen
+        .iter()
+        .map(|it| (*it, true))
+        .chain(others.map(|it| (it, false)));
+    let placed = all.map(|(partition, may_move)| Placed {
+        topic: partition.topic,
+        replicas: partition.target(),
+        in_sync: &partition.state.in_sync,
+        size_bytes: partition.size_bytes(),
+        may_move,
+    });
+    let mut placed: Vec<Placed<'_>> = placed.collect();
+    plan::place(&mut placed, &cluster.brokers, wish)?;
+    let planned = chosen
+        .iter()
+        .zip(placed)
+        .map(|(partition, placed)| (*partition, placed.replicas));
+    Ok(planned
+        .filter(|(partition, to)| *to != partition.target())
+        .collect())
+}
+
+/// Returns the controller's warnings.
+async fn send(
+    admin: &Admin,
+    planned: &[Planned<'_>],
+    validate_only: bool,
+) -> anyhow::Result<Vec<String>> {
+    if planned.is_empty() {
+        return Ok(Vec::new());
+    }
+    let wanted = planned.iter().map(|(partition, replicas)| Reassignment {
+        topic: partition.topic.to_owned(),
+        partition: partition.state.index,
+        replicas: replicas.clone(),
+    });
+    let wanted: Vec<Reassignment> = wanted.collect();
+    let results = match validate_only {
+        true => admin.validate_reassign(&wanted).await?,
+        false => admin.reassign(&wanted).await?,
+    };
+    let (warnings, refusals) = output::split(results);
+    match (refusals.first(), validate_only) {
+        (None, _) => {}
+        (Some(first), true) => bail!("{first}; nothing was changed"),
+        (Some(first), false) => bail!(
+            "{first}; {} of the {} partitions move all the same, as `corelog topic reassign` shows",
+            warnings.len(),
+            planned.len()
+        ),
+    }
+    Ok(warnings.into_iter().flatten().collect())
+}
+
+async fn carry_out(
+    admin: &Admin,
+    arguments: &ReassignArguments,
+    named: &Replicas,
+    planned: &[Planned<'_>],
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    if let Some(rate) = arguments.throttle {
+        let under_way = replicas::partitions(named).map(|it| (it, it.state.adding.clone()));
+        let new = planned
+            .iter()
+            .map(|(it, to)| (*it, newcomers(*it, to.as_deref().unwrap_or_default())));
+        throttle::set(admin, rate, under_way.chain(new)).await?;
+    }
+    send(admin, planned, false).await?;
+    if !arguments.watch && !arguments.cancel {
+        return Ok(());
+    }
+    let moves = report.moves.iter();
+    let goals: BTreeMap<_, _> = moves
+        .map(|it| ((&*it.topic, PartitionIndex::new(it.partition)), &it.to))
+        .collect();
+    let goal = |it: Partition<'_>| {
+        goals
+            .get(&(it.topic, it.state.index))
+            .map(|to| (*to).clone())
+    };
+    // A cancelled move leaves the replicas in some order.
+    let is_astray = |it: Partition<'_>| {
+        goal(it).is_some_and(|to| {
+            BTreeSet::from_iter(to) != BTreeSet::from_iter(ids(&it.state.replicas))
+        })
+    };
+    let patience = (!arguments.watch).then_some(replicas::HAND_OVER_PATIENCE);
+    let last = replicas::follow(
+        admin,
+        &arguments.topics,
+        patience,
+        |now| match replicas::moves_left(replicas::partitions(now).filter(|it| goal(*it).is_some()))
+        {
+            Some(left) => Progress::Waits(left),
+            None if replicas::partitions(now).any(is_astray) => Progress::Stands,
+            None => Progress::Done,
+        },
+    );
+    let last = last.await?;
+    let astray: Vec<_> = replicas::partitions(&last)
+        .filter(|it| is_astray(*it))
+        .collect();
+    if astray.iter().any(|it| !it.is_moving()) {
+        bail!(
+            "the moves of {} were given up or changed meanwhile: `corelog topic describe` shows where they are",
+            replicas::named(astray)
+        );
+    }
+    report.complete = astray.is_empty();
+    report.throttle_lifted = throttle::lift(admin, &last).await?;
+    Ok(())
+}
+
+fn newcomers(partition: Partition<'_>, to: &[BrokerId]) -> Vec<BrokerId> {
+    to.iter()
+        .copied()
+        .filter(|it| !partition.state.replicas.contains(it))
+        .collect()
+}
+
+impl Move {
+    fn new(
+        partition: Partition<'_>,
+        from: &[BrokerId],
+        to: &[BrokerId],
+        bytes_to_copy: u64,
+    ) -> Self {
+        Self {
+            topic: partition.topic.to_owned(),
+            partition: partition.state.index.get(),
+            from: ids(from),
+            to: ids(to),
+            bytes_to_copy,
+        }
+    }
+
+    fn planned(partition: Partition<'_>, to: &[BrokerId]) -> Self {
+        let bytes = partition.size_bytes() * newcomers(partition, to).len() as u64;
+        Self::new(partition, &partition.origin(), to, bytes)
+    }
+
+    fn under_way(partition: Partition<'_>) -> Self {
+        Self::new(
+            partition,
+            &partition.origin(),
+            &partition.target(),
+            partition.bytes_left(),
+        )
+    }
+
+    fn cancelled(partition: Partition<'_>) -> Self {
+        Self::new(partition, &partition.state.replicas, &partition.origin(), 0)
+    }
+}
+
+impl Report {
+    fn write_plan(&self, out: &mut dyn Write) -> io::Result<()> {
+        if self.moves.is_empty() {
+            return Ok(());
+        }
+        let mut table = Table::new(&["PARTITION", "FROM", "TO", "TO COPY"]);
+        for it in &self.moves {
+            let (name, bytes) = (
+                format!("{}-{}", it.topic, it.partition),
+                HumanBytes(it.bytes_to_copy),
+            );
+            table.row([name, cell(&it.from), cell(&it.to), bytes.to_string()]);
+        }
+        table.write(out, "")
+    }
+
+    fn write_end(&self, arguments: &ReassignArguments, out: &mut dyn Write) -> io::Result<()> {
+        let count = self.moves.len();
+        let bytes = HumanBytes(self.moves.iter().map(|it| it.bytes_to_copy).sum());
+        match (count, self.dry_run, self.complete) {
+            (0, ..) => writeln!(out, "nothing moves")?,
+            (_, true, _) => writeln!(
+                out,
+                "partitions that would move: {count}, with {bytes} to copy"
+            )?,
+            (_, _, true) if arguments.cancel => writeln!(out, "moves given up: {count}")?,
+            (_, _, true) => writeln!(out, "partitions moved: {count}")?,
+            _ => writeln!(
+                out,
+                "partitions on the move: {count}, with {bytes} to copy; `corelog topic reassign --watch` waits for them{}",
+                arguments.throttle.map_or("", |_| " and lifts the throttle")
+            )?,
+        }
+        match self.throttle_lifted {
+            true => writeln!(out, "the throttle is lifted"),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Where replicas should be. A replica stays wherever it may, and of several that could move, the smallest does.
+//!
+//! Brokers are told apart by how many replicas they hold, first of the same topic and then of all: sizes and traffic change,
+//! and a topic's partitions tend to be alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::ensure;
+use corelog_client::{BrokerId, BrokerStanding};
+
+/// One partition of the cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Placed<'a> {
+    pub(super) topic: &'a str,
+    /// The preferred leader first.
+    pub(super) replicas: Vec<BrokerId>,
+    /// Those that keep up. They are the last to be given up.
+    pub(super) in_sync: &'a [BrokerId],
+    pub(super) size_bytes: u64,
+    /// The others only count as load.
+    pub(super) may_move: bool,
+}
+
+/// What the operator wants of the partitions that may move.
+#[derive(Default)]
+pub(super) struct Wish {
+    /// Each has its replicas on exactly these brokers.
+    pub(super) onto: Vec<BrokerId>,
+    pub(super) away_from: Vec<BrokerId>,
+    pub(super) factor: Option<usize>,
+    pub(super) balance: bool,
+}
+
+/// Gives the partitions their new replicas.
+///
+/// # Errors
+/// The wish names a broker that there is not, or needs more brokers than take replicas.
+pub(super) fn place(
+    partitions: &mut [Placed<'_>],
+    brokers: &[BrokerStanding],
+    wish: &Wish,
+) -> anyhow::Result<()> {
+    for id in wish.onto.iter().chain(&wish.away_from) {
+        let is_known = brokers.iter().any(|it| it.id == *id);
+        ensure!(
+            is_known,
+            "there is no broker {id}: `corelog cluster describe` lists them"
+        );
+    }
+    let distinct: BTreeSet<_> = wish.onto.iter().collect();
+    ensure!(
+        distinct.len() == wish.onto.len(),
+        "--replicas names a broker twice"
+    );
+    let mut planner = Planner::new(partitions, brokers, wish);
+    let mut movable: Vec<&mut Placed<'_>> =
+        partitions.iter_mut().filter(|it| it.may_move).collect();
+    movable.sort_by_key(|it| it.size_bytes);
+    let before: Vec<Vec<BrokerId>> = movable.iter().map(|it| it.replicas.clone()).collect();
+    for partition in &mut movable {
+        planner.fulfil(partition, wish)?;
+    }
+    while wish.balance && sweep(&mut movable, |partition| planner.even_out(partition)) {}
+    if let ([only], [_, ..]) = (&mut movable[..], &wish.onto[..]) {
+        only.replicas.clone_from(&wish.onto);
+        return Ok(());
+    }
+    let changed = movable.into_iter().zip(before);
+    let changed = changed.filter(|(it, before)| wish.balance || it.replicas != *before);
+    let mut changed: Vec<_> = changed.map(|(partition, _)| partition).collect();
+    while sweep(&mut changed, |partition| {
+        planner.even_out_leaders(partition)
+    }) {}
+    Ok(())
+}
+
+/// True if a step changed something.
+fn sweep<'a>(
+    partitions: &mut [&mut Placed<'a>],
+    mut step: impl FnMut(&mut Placed<'a>) -> bool,
+) -> bool {
+    let mut has_changed = false;
+    for partition in partitions {
+        has_changed |= step(partition);
+    }
+    has_changed
+}
+
+struct Planner<'a, 'b> {
+    brokers: &'b [BrokerStanding],
+    /// Those that may get replicas and leaders.
+    takers: Vec<BrokerId>,
+    replicas: Counts<'a>,
+    leaders: Counts<'a>,
+}
+
+impl<'a, 'b> Planner<'a, 'b> {
+    fn new(partitions: &[Placed<'a>], brokers: &'b [BrokerStanding], wish: &Wish) -> Self {
+        let takers = brokers.iter().filter(|it| !it.fenced && !it.draining);
+        let takers = takers
+            .map(|it| it.id)
+            .filter(|id| !wish.away_from.contains(id));
+        let mut planner = Self {
+            brokers,
+            takers: takers.collect(),
+            replicas: Counts::default(),
+            leaders: Counts::default(),
+        };
+        partitions
+            .iter()
+            .for_each(|partition| planner.count(partition, 1));
+        planner
+    }
+
+    fn count(&mut self, partition: &Placed<'a>, by: isize) {
+        for (place, broker) in partition.replicas.iter().enumerate() {
+            self.replicas.add(partition.topic, *broker, by);
+            if place == 0 {
+                self.leaders.add(partition.topic, *broker, by);
+            }
+        }
+    }
+
+    fn set(&mut self, partition: &mut Placed<'a>, replicas: Vec<BrokerId>) {
+        self.count(partition, -1);
+        partition.replicas = replicas;
+        self.count(partition, 1);
+    }
+
+    fn fulfil(&mut self, partition: &mut Placed<'a>, wish: &Wish) -> anyhow::Result<()> {
+        let (topic, mut replicas) = (partition.topic, partition.replicas.clone());
+        let mut factor = wish.factor.unwrap_or(replicas.len());
+        if !wish.onto.is_empty() {
+            replicas.retain(|it| wish.onto.contains(it));
+            replicas.extend(
+                wish.onto
+                    .iter()
+                    .filter(|it| !partition.replicas.contains(it)),
+            );
+            factor = replicas.len();
+        }
+        replicas.retain(|it| !wish.away_from.contains(it));
+        while replicas.len() > factor {
+            let going = replicas.iter().copied().max_by_key(|going| {
+                let racks_left = self.racks(replicas.iter().filter(|it| *it != going));
+                (
+                    !partition.in_sync.contains(going),
+                    racks_left,
+                    self.replicas.of(topic, *going),
+                )
+            });
+            replicas.retain(|it| Some(*it) != going);
+        }
+        while replicas.len() < factor {
+            let Some(taker) = self.best_taker(topic, &replicas) else {
+                anyhow::bail!(
+                    "{topic} needs {factor} replicas of each partition, and only {} brokers can hold them: add a broker, \
+                     or give a lower --replication-factor",
+                    replicas.len()
+                );
+            };
+            replicas.push(taker);
+        }
+        self.set(partition, replicas);
+        Ok(())
+    }
+
+    /// Another rack if there is one, and there the broker that holds least.
+    fn best_taker(&self, topic: &'a str, beside: &[BrokerId]) -> Option<BrokerId> {
+        let takers = self
+            .takers
+            .iter()
+            .copied()
+            .filter(|it| !beside.contains(it));
+        takers.min_by_key(|taker| {
+            let racks = self.racks(beside.iter().chain([taker]));
+            (std::cmp::Reverse(racks), self.replicas.of(topic, *taker))
+        })
+    }
+
+    /// Moves one replica if that makes the brokers more alike, and the partition no less spread over racks.
+    fn even_out(&mut self, partition: &mut Placed<'a>) -> bool {
+        let topic = partition.topic;
+        let steps = partition.replicas.iter().filter_map(|from| {
+            let mut replicas = partition.replicas.clone();
+            replicas.retain(|it| it != from);
+            let to = self.best_taker(topic, &replicas)?;
+            replicas.push(to);
+            let keeps_racks = self.racks(&replicas) >= self.racks(&partition.replicas);
+            let is_better = keeps_racks && self.replicas.is_evened(topic, *from, to);
+            is_better.then(|| (self.replicas.of(topic, *from), replicas))
+        });
+        let best = steps.max_by_key(|(load, _)| *load);
+        best.map(|(_, replicas)| self.set(partition, replicas))
+            .is_some()
+    }
+
+    /// Another order of the replicas copies nothing.
+    fn even_out_leaders(&mut self, partition: &mut Placed<'a>) -> bool {
+        let (topic, mut replicas) = (partition.topic, partition.replicas.clone());
+        let others = (1..replicas.len()).filter(|at| self.takers.contains(&replicas[*at]));
+        let least = others.min_by_key(|at| self.leaders.of(topic, replicas[*at]));
+        let Some(at) = least.filter(|at| self.leaders.is_evened(topic, replicas[0], replicas[*at]))
+        else {
+            return false;
+        };
+        replicas.swap(0, at);
+        self.set(partition, replicas);
+        true
+    }
+
+    /// A broker without a rack counts as one of its own.
+    fn racks<'c>(&self, brokers: impl IntoIterator<Item = &'c BrokerId>) -> usize {
+        let rack = |id: &BrokerId| {
+            let broker = self.brokers.iter().find(|it| it.id == *id);
+            broker.and_then(|it| it.rack.as_deref()).ok_or(*id)
+        };
+        brokers.into_iter().map(rack).collect::<BTreeSet<_>>().len()
+    }
+}
+
+/// Replicas or leaders, by broker.
+#[derive(Default)]
+struct Counts<'a> {
+    by_topic: BTreeMap<(&'a str, BrokerId), isize>,
+    in_all: BTreeMap<BrokerId, isize>,
+}
+
+impl<'a> Counts<'a> {
+    fn add(&mut self, topic: &'a str, broker: BrokerId, by: isize) {
+        *self.by_topic.entry((topic, broker)).or_default() += by;
+        *self.in_all.entry(broker).or_default() += by;
+    }
+
+    /// Of this topic, and of all.
+    fn of(&self, topic: &'a str, broker: BrokerId) -> (isize, isize) {
+        let count = |found: Option<&isize>| found.copied().unwrap_or(0);
+        (
+            count(self.by_topic.get(&(topic, broker))),
+            count(self.in_all.get(&broker)),
+        )
+    }
+
+    /// Whether one fewer here and one more there brings the two closer. So every sweep comes to an end.
+    fn is_evened(&self, topic: &'a str, from: BrokerId, to: BrokerId) -> bool {
+        let (from, to) = (self.of(topic, from), self.of(topic, to));
+        (from.0 - to.0, from.1 - to.1) > (1, 1)
+    }
+}
+
+#[cfg(test)]
+mod tests;

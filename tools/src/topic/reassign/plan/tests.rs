@@ -1,0 +1,159 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use super::*;
+
+fn ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId::new).collect()
+}
+
+/// Broker 1 and the following ones, each in its rack; none where that is empty.
+fn brokers(racks: &[&str]) -> Vec<BrokerStanding> {
+    let broker = |(id, rack): (i32, &&str)| BrokerStanding {
+        id: BrokerId::new(id),
+        fenced: false,
+        draining: false,
+        rack: (!rack.is_empty()).then(|| (*rack).to_owned()),
+        highest_feature_level: 2,
+    };
+    (1..).zip(racks).map(broker).collect()
+}
+
+fn placed<'a>(topic: &'a str, replicas: &[i32], size_bytes: u64) -> Placed<'a> {
+    Placed {
+        topic,
+        replicas: ids(replicas),
+        in_sync: &[],
+        size_bytes,
+        may_move: true,
+    }
+}
+
+/// On brokers 1 to 3, each leading a third; the later ones are the larger.
+fn on_three(count: usize) -> Vec<Placed<'static>> {
+    let orders = [[1, 2, 3], [2, 3, 1], [3, 1, 2]];
+    (0..count)
+        .map(|at| placed("orders", &orders[at % 3], at as u64))
+        .collect()
+}
+
+/// How many replicas a broker holds, and how many of them come first.
+fn load(partitions: &[Placed<'_>], broker: i32) -> (usize, usize) {
+    let broker = BrokerId::new(broker);
+    let held = partitions.iter().filter(|it| it.replicas.contains(&broker));
+    (
+        held.clone().count(),
+        held.filter(|it| it.replicas[0] == broker).count(),
+    )
+}
+
+fn balance() -> Wish {
+    Wish {
+        balance: true,
+        ..Wish::default()
+    }
+}
+
+#[test]
+fn a_new_broker_gets_its_share_from_the_smallest_partitions() {
+    let mut partitions = on_three(12);
+    place(&mut partitions, &brokers(&[""; 4]), &balance()).unwrap();
+    for broker in 1..=4 {
+        assert_eq!(load(&partitions, broker), (9, 3), "{partitions:?}");
+    }
+    assert_eq!(load(&partitions[9..], 4).0, 0, "the largest stay");
+
+    let even = partitions.clone();
+    place(&mut partitions, &brokers(&[""; 4]), &balance()).unwrap();
+    assert!(
+        partitions
+            .iter()
+            .zip(&even)
+            .all(|(now, then)| now.replicas == then.replicas)
+    );
+}
+
+#[test]
+fn topics_of_one_partition_are_spread_too() {
+    let mut partitions = ["a", "b", "c", "d", "e", "f"].map(|topic| placed(topic, &[1], 0));
+    place(&mut partitions, &brokers(&[""; 3]), &balance()).unwrap();
+    assert_eq!([1, 2, 3].map(|broker| load(&partitions, broker).0), [2; 3]);
+}
+
+#[test]
+fn balance_never_costs_a_partition_one_of_its_racks() {
+    let mut partitions = on_three(12);
+    place(&mut partitions, &brokers(&["a", "b", "c", "c"]), &balance()).unwrap();
+    assert_eq!(
+        [1, 2, 3, 4].map(|broker| load(&partitions, broker).0),
+        [12, 12, 6, 6]
+    );
+}
+
+#[test]
+fn only_the_replicas_of_a_broker_that_goes_are_moved_and_within_its_rack() {
+    let mut partitions = on_three(6);
+    partitions.push(placed("audit", &[2, 1], 0));
+    let wish = Wish {
+        away_from: ids(&[3]),
+        ..Wish::default()
+    };
+    place(&mut partitions, &brokers(&["a", "b", "c", "a", "c"]), &wish).unwrap();
+    assert_eq!(
+        [1, 2, 3, 4, 5].map(|broker| load(&partitions, broker).0),
+        [7, 7, 0, 0, 6]
+    );
+    assert_eq!(partitions[6].replicas, ids(&[2, 1]));
+}
+
+#[test]
+fn a_lower_factor_gives_up_the_replica_that_is_behind() {
+    let in_sync = ids(&[1, 3]);
+    let mut partitions = [Placed {
+        in_sync: &in_sync,
+        ..placed("orders", &[1, 2, 3], 0)
+    }];
+    let wish = Wish {
+        factor: Some(2),
+        ..Wish::default()
+    };
+    place(&mut partitions, &brokers(&[""; 3]), &wish).unwrap();
+    assert_eq!(partitions[0].replicas, in_sync);
+}
+
+#[test]
+fn named_replicas_keep_their_order_for_one_partition_and_share_the_lead_of_several() {
+    let wish = Wish {
+        onto: ids(&[4, 2]),
+        ..Wish::default()
+    };
+    let mut one = on_three(1);
+    place(&mut one, &brokers(&[""; 4]), &wish).unwrap();
+    assert_eq!(one[0].replicas, wish.onto);
+    let mut several = on_three(6);
+    place(&mut several, &brokers(&[""; 4]), &wish).unwrap();
+    assert_eq!([2, 4].map(|broker| load(&several, broker)), [(6, 3); 2]);
+}
+
+#[test]
+fn brokers_that_are_away_drained_or_unknown_get_nothing() {
+    let mut brokers = brokers(&[""; 5]);
+    (brokers[3].fenced, brokers[4].draining) = (true, true);
+    let refusal = |wish| {
+        place(&mut on_three(3), &brokers, &wish)
+            .unwrap_err()
+            .to_string()
+    };
+    let too_few = refusal(Wish {
+        factor: Some(4),
+        ..Wish::default()
+    });
+    assert!(
+        too_few.contains("only 3 brokers can hold them"),
+        "{too_few}"
+    );
+    let unknown = refusal(Wish {
+        onto: ids(&[1, 9]),
+        ..Wish::default()
+    });
+    assert!(unknown.starts_with("there is no broker 9"), "{unknown}");
+}

@@ -1,0 +1,164 @@
+//! The commands that move replicas and leaders. A cluster is dear, so the test is a story of several steps.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::{Cluster, column, eventually, signal};
+
+#[test]
+fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = [
+        ["--brokers", "4"],
+        ["--set", "auto.leader.rebalance.enable=false"],
+        ["--set", "broker.session.timeout.ms=30000"],
+    ];
+    let mut cluster = Cluster::start(folder.path(), 22, settings.as_flattened());
+    cluster.described(&["live"; 4], true);
+    cluster.run(&["topic", "create", "orders", "-p", "4"]);
+    cluster.produce("orders", 0..40);
+    assert!(
+        cluster
+            .run(&["cluster", "upgrade", "--finalize"])
+            .contains("at feature level 2")
+    );
+
+    bad_plans_move_nothing(&cluster);
+    a_drained_broker_leads_nothing_until_it_is_elected_again(&cluster);
+    replicas_leave_a_broker_and_come_back_under_a_throttle(&cluster);
+    assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..40));
+    an_unclean_election_says_what_is_lost_and_asks(&mut cluster, folder.path());
+}
+
+fn json_of(cluster: &Cluster, arguments: &[&str]) -> Value {
+    serde_json::from_str(&cluster.run(&[arguments, &["--format", "json"]].concat())).unwrap()
+}
+
+fn until_brokers_have(cluster: &Cluster, field: &str, expected: [u64; 4]) {
+    let mut last = Value::Null;
+    let holds = eventually(|| {
+        last = json_of(cluster, &["cluster", "describe"]);
+        column(&last["brokers"], field) == expected && last["partitions_not_in_sync"] == 0
+    });
+    assert!(holds, "{field} is not {expected:?}: {last}");
+}
+
+fn bad_plans_move_nothing(cluster: &Cluster) {
+    cluster.refuses(
+        &["topic", "reassign", "orders", "--replicas", "1,9"],
+        "there is no broker 9",
+    );
+    cluster.refuses(
+        &["topic", "reassign", "--replication-factor", "5"],
+        "only 4 brokers",
+    );
+    cluster.refuses(
+        &[
+            "topic",
+            "reassign",
+            "orders",
+            "--partition",
+            "4",
+            "--balance",
+        ],
+        "no partition 4",
+    );
+    cluster.refuses(
+        &["topic", "reassign", "order", "--balance"],
+        "did you mean `orders`",
+    );
+    let planned = json_of(
+        cluster,
+        &["topic", "reassign", "--away-from", "4", "--dry-run"],
+    );
+    assert_eq!(planned["moves"].as_array().unwrap().len(), 3, "{planned}");
+    assert_eq!(cluster.run(&["topic", "reassign"]), "nothing moves\n");
+    until_brokers_have(cluster, "replicas", [3; 4]);
+}
+
+fn a_drained_broker_leads_nothing_until_it_is_elected_again(cluster: &Cluster) {
+    cluster.refuses(&["broker", "drain", "9"], "broker 9");
+    let drained = json_of(cluster, &["broker", "drain", "2"]);
+    assert_eq!(
+        (&drained["leaders"], &drained["replicas"]),
+        (&json!(0), &json!(3))
+    );
+    assert!(eventually(|| cluster
+        .run(&["cluster", "describe"])
+        .contains("corelog broker undrain")));
+    cluster.run(&["broker", "undrain", "2"]);
+    cluster.run(&["topic", "elect"]);
+    until_brokers_have(cluster, "leaders", [1; 4]);
+}
+
+fn replicas_leave_a_broker_and_come_back_under_a_throttle(cluster: &Cluster) {
+    cluster.run(&["broker", "drain", "4", "--replicas"]);
+    until_brokers_have(cluster, "replicas", [4, 4, 4, 0]);
+    cluster.run(&["broker", "undrain", "4"]);
+    let balanced = json_of(
+        cluster,
+        &[
+            "topic",
+            "reassign",
+            "--balance",
+            "--throttle",
+            "10MiB",
+            "--watch",
+        ],
+    );
+    assert_eq!(
+        (&balanced["complete"], &balanced["throttle_lifted"]),
+        (&json!(true), &json!(true))
+    );
+    until_brokers_have(cluster, "replicas", [3; 4]);
+    assert!(eventually(
+        || json_of(cluster, &["cluster", "describe"])["findings"] == json!([])
+    ));
+}
+
+/// Broker 4 has no vote, so the quorum outlives both brokers.
+fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder: &Path) {
+    cluster.run(&["topic", "create", "audit", "-p", "1"]);
+    cluster.run(&[
+        "topic",
+        "reassign",
+        "audit",
+        "--replicas",
+        "4,3",
+        "--watch",
+        "--yes",
+    ]);
+    cluster.produce("audit", 0..5);
+    cluster.kill(3);
+    cluster.described(&["live", "live", "fenced", "live"], true);
+    cluster.produce("audit", 5..10);
+    cluster.refuses(
+        &["broker", "drain", "4"],
+        "have no leader while the broker is stopped: audit-0",
+    );
+    cluster.kill(4);
+    cluster.described(&["live", "live", "fenced", "fenced"], true);
+    assert!(
+        cluster
+            .run(&["cluster", "describe"])
+            .contains("have no leader: audit-0")
+    );
+    cluster.refuses(
+        &["topic", "elect", "audit", "--unclean"],
+        "none of its replicas answers",
+    );
+
+    // Broker 4 finds a file in the place of its folder, and does not start.
+    std::fs::remove_dir_all(folder.join("broker-4")).unwrap();
+    std::fs::write(folder.join("broker-4"), "").unwrap();
+    signal("USR1", &cluster.told["pid"]);
+    cluster.described(&["live", "live", "live", "fenced"], true);
+    cluster.refuses(
+        &["topic", "elect", "audit", "--unclean"],
+        "from offset 5 on",
+    );
+    let elected = cluster.run(&["topic", "elect", "audit", "--unclean", "--yes"]);
+    assert_eq!(elected, "audit-0 is led by broker 3\n");
+    assert_eq!(cluster.lines_of("audit"), Vec::from_iter(0..5));
+}
