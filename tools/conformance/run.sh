@@ -8,7 +8,7 @@
 #   --only CLIENT  only this client (see `all` in clients.sh); may be repeated
 #   --quick        only the clients that take little time
 #   --checks NAMES only the checks whose names begin with one of these, separated by |, such as `transactions`
-#   --brokers N    a cluster of so many brokers in the place of one (default: 1)
+#   --brokers N    a cluster of so many brokers in the place of one, with up to three replicas (default: 1)
 #   --clients DIR  keep the installed clients there, for the next run (default: a temporary folder)
 #   --table        write the table of README.md anew from this run, which is of all clients then
 #
@@ -79,7 +79,7 @@ in_both() {
     done
     echo "${both[*]}"
 }
-export CHECKS=$checks BROKERS=$brokers NODES=$brokers
+export CHECKS=$checks BROKERS=$brokers NODES=$brokers REPLICAS=$((brokers < 3 ? brokers : 3))
 [ ! "$checks" ] || shard_checks=$(in_both "$checks" "$shard_checks")
 
 broker=$binaries

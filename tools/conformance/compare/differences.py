@@ -29,7 +29,7 @@ REASONS = [
     ("", r"Message$", "the code decides; a text says more to people"),
     # What is not here.
     ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "share groups, changes of quotas and accounts, and controllers are not served: clients go by this list"),
-    ("^ApiVersions", r"Features\[(share|streams|kraft|eligible)", "features of what is not served"),
+    ("^ApiVersions", r"Features\[(share|streams|kraft|corelog)", "features of what is not served, and the feature level"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),
     ("^DescribeConfigs 5", r"(ConfigSource|ReadOnly|ConfigType|Synonyms)$", "each broker shows its own configuration"),

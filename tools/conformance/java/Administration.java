@@ -327,8 +327,8 @@ final class Administration {
         var topic = client.newTopic("reassigned", 1);
         var partition = new TopicPartition(topic, 0);
         Checks.equal(admin.listPartitionReassignments().reassignments().get(), Map.of());
-        var leader = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).partitions().get(0).leader();
-        var same = Optional.of(new NewPartitionReassignment(List.of(leader.id())));
+        var nodes = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).partitions().get(0).replicas();
+        var same = Optional.of(new NewPartitionReassignment(nodes.stream().map(node -> node.id()).toList()));
         admin.alterPartitionReassignments(Map.of(partition, same)).all().get();
         Checks.equal(admin.listPartitionReassignments(Set.of(partition)).reassignments().get(), Map.of());
         Checks.equal(Checks.refusal(() -> admin.alterPartitionReassignments(Map.of(partition, Optional.empty()))

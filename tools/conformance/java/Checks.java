@@ -28,6 +28,8 @@ final class Checks {
     /** As many nodes as the cluster shows: one for each broker, or for each shard. */
     static final int NODES = Integer.parseInt(System.getenv().getOrDefault("NODES", "1"));
     static final int BROKERS = Integer.parseInt(System.getenv().getOrDefault("BROKERS", "1"));
+    /** Of each partition that a check makes. */
+    static final short REPLICAS = Short.parseShort(System.getenv().getOrDefault("REPLICAS", "1"));
     /** The checks themselves can be tried on Apache Kafka; then there is no broker for a check of its own. */
     static final boolean AGAINST_CORELOG = System.getenv("BROKER") != null;
     /** The checks' own: some of what they run writes to the standard output, and some of it is read there. */

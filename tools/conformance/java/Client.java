@@ -93,7 +93,7 @@ abstract class Client {
         var topic = Checks.unique(what);
         var settings = IntStream.range(0, configs.length / 2).boxed()
                 .collect(toMap(i -> configs[2 * i], i -> configs[2 * i + 1]));
-        admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1).configs(settings))).all().get();
+        admin.createTopics(List.of(new NewTopic(topic, partitions, Checks.REPLICAS).configs(settings))).all().get();
         if (!Checks.AGAINST_CORELOG) {
             // Apache Kafka's controller answers before its brokers know of the topic.
             Checks.eventually("the topic is known", () -> replicasOnDisk().stream()
@@ -328,7 +328,7 @@ abstract class Client {
         var topic = newTopic("admin", 2);
         Checks.equal(create(topic, 2, 1), "TopicExistsException");
         Checks.equal(create("no topic's name", 1, 1), "InvalidTopicException");
-        Checks.equal(create(Checks.unique("replicas"), 1, 3), "InvalidReplicationFactorException");
+        Checks.equal(create(Checks.unique("replicas"), 1, 10), "InvalidReplicationFactorException");
         Checks.equal(create(Checks.unique("partitions"), 0, 1), "InvalidPartitionsException");
         admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(5))).all().get();
         Checks.equal(partitions(topic), List.of(0, 1, 2, 3, 4));
@@ -406,6 +406,6 @@ abstract class Client {
     private void adminLogDirs() throws Exception {
         var topic = newTopic("dirs", 3);
         var found = replicasOnDisk().stream().filter(it -> it.topic().equals(topic)).map(TopicPartition::partition);
-        Checks.equal(found.sorted().toList(), List.of(0, 1, 2));
+        Checks.equal(found.sorted().toList(), IntStream.range(0, 3 * Checks.REPLICAS).mapToObj(i -> i / Checks.REPLICAS).toList());
     }
 }

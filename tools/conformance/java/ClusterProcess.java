@@ -2,6 +2,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.regex.Pattern;
 
@@ -13,11 +14,12 @@ final class ClusterProcess implements AutoCloseable {
     private List<String> pids;
     final String address;
 
-    ClusterProcess(Path folder) throws IOException {
-        process = new ProcessBuilder(System.getenv("CORELOG"), "cluster", "start", "--brokers", "" + Checks.BROKERS,
+    ClusterProcess(Path folder, int brokers, String... settings) throws IOException {
+        var command = new ArrayList<>(List.of(System.getenv("CORELOG"), "cluster", "start", "--brokers", "" + brokers,
                 "--data-dir", folder.toString(), "--free-ports", "--cores", "1", "--program", System.getenv("BROKER"),
-                "--set", "journal.file.bytes=4MiB", "--set", "offsets.topic.num.partitions=3")
-                .redirectErrorStream(true).start();
+                "--set", "journal.file.bytes=4MiB", "--set", "offsets.topic.num.partitions=3"));
+        List.of(settings).forEach(setting -> command.addAll(List.of("--set", setting)));
+        process = new ProcessBuilder(command).redirectErrorStream(true).start();
         lines = new BufferedReader(new InputStreamReader(process.getInputStream()));
         address = all(serving(), "bootstrap.servers=(\\S+)").get(0);
     }

@@ -14,11 +14,10 @@ import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
-import org.apache.kafka.common.TopicPartition;
 
 /**
  * Each broker of a cluster is killed in its turn, the controller and the group's coordinator among them. One producer and
- * one member of a group go on with the other partitions, and with all once it is back; nothing is lost or doubled.
+ * one member of a group go on with all partitions; nothing is lost or doubled.
  */
 final class KilledBrokers {
     private static final String TOPIC = "killed";
@@ -38,10 +37,10 @@ final class KilledBrokers {
     }
 
     static void check() throws Exception {
-        try (var cluster = new ClusterProcess(Checks.folder())) {
+        try (var cluster = new ClusterProcess(Checks.folder(), Checks.BROKERS)) {
             var own = new String[] {"bootstrap.servers", cluster.address};
             try (var admin = AdminClient.create(Records.config(own))) {
-                admin.createTopics(List.of(new NewTopic(TOPIC, PARTITIONS, (short) 1))).all().get();
+                admin.createTopics(List.of(new NewTopic(TOPIC, PARTITIONS, Checks.REPLICAS))).all().get();
             }
             var producer = Records.producer(Client.and(own, "enable.idempotence", "true", "acks", "all"));
             try (producer; var consumer = Records.consumer(Client.and(own, "group.id", TOPIC))) {
@@ -51,33 +50,21 @@ final class KilledBrokers {
     }
 
     private void goThrough(ClusterProcess cluster) throws Exception {
-        var all = IntStream.range(0, PARTITIONS).boxed().toList();
-        var leaders = new HashMap<Integer, Integer>();
-        producer.partitionsFor(TOPIC).forEach(it -> leaders.put(it.partition(), it.leader().id()));
         consumer.subscribe(List.of(TOPIC));
         send();
-        readAllOf(all);
+        readAll();
         for (int broker = 1; broker <= Checks.BROKERS; broker++) {
-            int killed = broker;
-            var others = all.stream().filter(partition -> leaders.get(partition) != killed).toList();
-            Checks.equal(others.size(), PARTITIONS - 2);
             send();
-            cluster.kill(killed);
+            cluster.kill(broker);
             send();
-            // A member of version 2 fetches nothing while it knows no coordinator, and the group's may be the one killed.
-            if (Checks.client.equals("java-2")) {
-                readWithoutGroup(cluster, others);
-            } else {
-                readAllOf(others);
-            }
+            readAll();
             cluster.startAgain();
-            readAllOf(all);
             consumer.commitSync();
         }
         for (var answer : answers) {
             answer.get();
         }
-        for (int partition : all) {
+        for (int partition : read.keySet()) {
             Checks.equal(List.copyOf(read.get(partition).values()),
                     IntStream.range(0, sent[partition]).mapToObj(String::valueOf).toList());
         }
@@ -90,25 +77,12 @@ final class KilledBrokers {
         }
     }
 
-    private void readWithoutGroup(ClusterProcess cluster, List<Integer> partitions) throws Exception {
-        try (var reader = Records.consumer("bootstrap.servers", cluster.address)) {
-            var assigned = partitions.stream().map(partition -> new TopicPartition(TOPIC, partition)).toList();
-            reader.assign(assigned);
-            reader.seekToBeginning(assigned);
-            var counts = new int[PARTITIONS];
-            Checks.eventually("all of partitions " + partitions + " is read without a group", () -> {
-                reader.poll(Duration.ofMillis(100)).forEach(record -> counts[record.partition()]++);
-                return partitions.stream().allMatch(partition -> counts[partition] == sent[partition]);
-            });
-        }
-    }
-
-    private void readAllOf(List<Integer> partitions) throws Exception {
-        Checks.eventually("all of partitions " + partitions + " is read", () -> {
+    private void readAll() throws Exception {
+        Checks.eventually("all is read", () -> {
             for (var record : consumer.poll(Duration.ofMillis(100))) {
                 read.get(record.partition()).put(record.offset(), new String(record.value(), UTF_8));
             }
-            return partitions.stream().allMatch(partition -> read.get(partition).size() >= sent[partition]);
+            return read.keySet().stream().allMatch(partition -> read.get(partition).size() >= sent[partition]);
         });
     }
 }

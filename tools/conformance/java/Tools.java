@@ -40,6 +40,9 @@ final class Tools {
         Checks.check("kafka-verifiable-producer-and-consumer", Tools::verifiable);
         Checks.check("kafka-streams-application-reset", Tools::streamsReset);
         TransactionTools.run();
+        if (Checks.BROKERS >= 3) {
+            Moves.check();
+        }
         Checks.end();
     }
 
@@ -77,7 +80,7 @@ final class Tools {
         Tool.runWithInput(lines(values), "ConsoleProducer", withServer("--topic", topic));
     }
 
-    private static Path file(String text) throws Exception {
+    static Path file(String text) throws Exception {
         return Files.writeString(Files.createTempFile("tools", ".json"), text);
     }
 
@@ -285,6 +288,10 @@ final class Tools {
         says(told, "^Feature: metadata.version\\s+SupportedMinVersion: \\S+\\s+SupportedMaxVersion: \\S+\\s+"
                 + "FinalizedVersionLevel: \\S+");
         says(told, "^Feature: group.version\\s");
+        if (Checks.AGAINST_CORELOG) {
+            says(told, "^Feature: corelog.version\\s.*FinalizedVersionLevel: 2");
+            says(run("FeatureCommand", "upgrade", "--feature", "corelog.version=2"), "was upgraded to 2");
+        }
     }
 
     private static void quorum() throws Exception {
@@ -300,7 +307,7 @@ final class Tools {
     }
 
     private static void reassign() throws Exception {
-        // Partitions do not move yet: they are made where the plan will have them.
+        // They are made where the plan will have them, so that one broker is enough. `Moves` has several.
         var topic = Checks.unique("reassign");
         var broker = broker();
         run("TopicCommand", "--create", "--topic", topic, "--replica-assignment", broker + "," + broker);

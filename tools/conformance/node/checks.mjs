@@ -8,6 +8,8 @@ export { assert, sleep }
 export const [client, bootstrap] = process.argv.slice(2)
 // As many nodes as the cluster shows: one for each broker, or for each shard.
 export const nodes = Number(process.env.NODES ?? 1)
+// Of each partition that a check makes.
+export const replicas = Number(process.env.REPLICAS ?? 1)
 // What the names of the checks to run begin with; all run if it is empty.
 const chosen = (process.env.CHECKS ?? '').split('|')
 export const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd']

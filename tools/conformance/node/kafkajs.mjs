@@ -5,7 +5,7 @@ import zlib from 'node:zlib'
 import kafkajs from 'kafkajs'
 import snappy from 'kafkajs-snappy'
 import lz4 from 'lz4js'
-import { assert, bootstrap, codecs, eventually, nodes, range, run, sampleRecords, sleep, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { assert, bootstrap, codecs, eventually, nodes, range, replicas, run, sampleRecords, sleep, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
 import { transactionChecks } from './transactions.mjs'
 
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs
@@ -25,7 +25,7 @@ await admin.connect()
 
 async function newTopic (what, partitions = 1, configEntries = []) {
   const topic = unique(what)
-  await admin.createTopics({ topics: [{ topic, numPartitions: partitions, replicationFactor: 1, configEntries }] })
+  await admin.createTopics({ topics: [{ topic, numPartitions: partitions, replicationFactor: replicas, configEntries }] })
   return topic
 }
 
@@ -268,7 +268,7 @@ await run(createRequire(import.meta.url)('kafkajs/package.json').version, {
     // kafkajs says of a topic that it is there already by a false, not by an error.
     assert.equal(await create(topic), false)
     assert.equal(await refusal(create("no topic's name")), 'INVALID_TOPIC_EXCEPTION')
-    assert.equal(await refusal(create(unique('replicas'), 1, 3)), 'INVALID_REPLICATION_FACTOR')
+    assert.equal(await refusal(create(unique('replicas'), 1, 10)), 'INVALID_REPLICATION_FACTOR')
     await admin.createPartitions({ topicPartitions: [{ topic, count: 5 }] })
     const { topics: [{ partitions }] } = await admin.fetchTopicMetadata({ topics: [topic] })
     assert.equal(partitions.length, 5)

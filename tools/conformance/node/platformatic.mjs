@@ -4,7 +4,7 @@ import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { readFileSync } from 'node:fs'
 import { Admin, ConfigResourceTypes, Consumer, IncrementalAlterConfigOperationTypes, ListOffsetTimestamps, Producer } from '@platformatic/kafka'
-import { assert, bootstrap, codecs, eventually, nodes, range, run, sampleRecords, sleep, staticMemberKeepsItsPartitions, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
+import { assert, bootstrap, codecs, eventually, nodes, range, replicas, run, sampleRecords, sleep, staticMemberKeepsItsPartitions, twoMembersShareAndOneLeaves, unique } from './checks.mjs'
 import { transactionChecks } from './transactions.mjs'
 
 // How long a fetch waits for records.
@@ -14,7 +14,7 @@ const admin = new Admin(base)
 
 async function newTopic (what, partitions = 1, configs = []) {
   const topic = unique(what)
-  await admin.createTopics({ topics: [topic], partitions, replicas: 1, configs })
+  await admin.createTopics({ topics: [topic], partitions, replicas, configs })
   return topic
 }
 
@@ -281,7 +281,7 @@ await run(version, {
     const create = (name, replicas = 1) => refusal(admin.createTopics({ topics: [name], partitions: 1, replicas }))
     assert.equal(await create(topic), 'TOPIC_ALREADY_EXISTS')
     assert.equal(await create("a-topic's-name"), 'INVALID_TOPIC_EXCEPTION')
-    assert.equal(await create(unique('replicas'), 3), 'INVALID_REPLICATION_FACTOR')
+    assert.equal(await create(unique('replicas'), 10), 'INVALID_REPLICATION_FACTOR')
     await admin.createPartitions({ topics: [{ name: topic, count: 5 }] })
     const { topics } = await admin.metadata({ topics: [topic], forceUpdate: true })
     assert.equal(topics.get(topic).partitions.length, 5)

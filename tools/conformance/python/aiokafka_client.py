@@ -10,7 +10,7 @@ import kafka_interface
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, for_code
 from aiokafka.structs import OffsetAndMetadata, TopicPartition
-from checks import BOOTSTRAP, run
+from checks import BOOTSTRAP, REPLICAS, run
 from kafka_interface_transactions import OfKafkaInterface
 from transactions import check_transactions
 
@@ -92,7 +92,7 @@ class Client(kafka_interface.Client):
     def poll(self, consumer, timeout_ms, max_records):
         return consumer.getmany(timeout_ms=timeout_ms, max_records=max_records)
 
-    def create_topic(self, topic, partitions=1, replicas=1, configs=None):
+    def create_topic(self, topic, partitions=1, replicas=REPLICAS, configs=None):
         new = aiokafka.admin.NewTopic(topic, partitions, replicas, topic_configs=configs or {})
         check_errors(self.admin.create_topics([new]).topic_errors)
 

@@ -16,6 +16,8 @@ CHECK_SECONDS = 45
 # As many nodes as the cluster shows: one for each broker, or for each shard.
 NODES = int(os.environ.get("NODES", "1"))
 BROKERS = int(os.environ.get("BROKERS", "1"))
+# Of each partition that a check makes.
+REPLICAS = int(os.environ.get("REPLICAS", "1"))
 # What the names of the checks to run begin with; all run if it is empty.
 CHOSEN = tuple(os.environ.get("CHECKS", "").split("|"))
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")

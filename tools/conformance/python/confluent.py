@@ -10,6 +10,7 @@ from confluent_kafka import (
     ConsumerGroupState,
     ConsumerGroupTopicPartitions,
     ConsumerGroupType,
+    ElectionType,
     KafkaError,
     KafkaException,
     Producer,
@@ -55,7 +56,8 @@ def refusal(futures):
 
 def new_topic(what, partitions=1, **config):
     name = unique(what)
-    one(admin.create_topics([NewTopic(name, partitions, 1, config={k.replace("_", "."): v for k, v in config.items()})]))
+    config = {key.replace("_", "."): value for key, value in config.items()}
+    one(admin.create_topics([NewTopic(name, partitions, REPLICAS, config=config)]))
     return name
 
 
@@ -246,7 +248,7 @@ def consumer_of_empty_partitions_reads_on_after_restarts():
 
 def goes_on_while_brokers_are_killed():
     """Each broker is killed in its turn, the controller and the group's coordinator among them. A producer and a member of
-    a group go on with the other partitions, and with all once it is back; nothing is lost or doubled."""
+    a group go on with all partitions; nothing is lost or doubled."""
     partitions = range(2 * BROKERS)
     sent, failures = [0 for _ in partitions], []
     # By offset: a member that has to join again reads once more what it had not committed.
@@ -254,8 +256,7 @@ def goes_on_while_brokers_are_killed():
     with OwnCluster(BROKERS) as cluster:
         servers = {"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500}
         creator = AdminClient(servers)
-        one(creator.create_topics([NewTopic("killed", len(partitions), 1)]))
-        listed = creator.list_topics("killed", timeout=10).topics["killed"].partitions
+        one(creator.create_topics([NewTopic("killed", len(partitions), REPLICAS)]))
         producer = Producer({**servers, "enable.idempotence": True})
         consumer = Consumer({**servers, "group.id": "killed", "auto.offset.reset": "earliest"})
         consumer.subscribe(["killed"])
@@ -266,23 +267,20 @@ def goes_on_while_brokers_are_killed():
                 producer.produce("killed", value, partition=partition, on_delivery=lambda error, _: failures.append(error))
                 sent[partition] += 1
 
-        def has_read(some):
+        def has_read_all():
             for message in consumer.consume(1000, 0.1):
                 if not message.error():
                     found[message.partition()][message.offset()] = message.value()
-            return all(len(found[partition]) >= sent[partition] for partition in some)
+            return all(len(found[partition]) >= sent[partition] for partition in partitions)
 
         send_to_all()
-        eventually(lambda: has_read(partitions), "all is read")
+        eventually(has_read_all, "all is read")
         for killed in range(1, BROKERS + 1):
-            others = [partition for partition in partitions if listed[partition].leader != killed]
-            equal(len(others), len(partitions) - 2, f"partitions of others than broker {killed}")
             send_to_all()
             cluster.kill(killed)
             send_to_all()
-            eventually(lambda: has_read(others), f"the others' partitions are read without broker {killed}")
+            eventually(has_read_all, f"all is read without broker {killed}")
             cluster.start_again()
-            eventually(lambda: has_read(partitions), f"all is read with broker {killed} back")
         equal(producer.flush(10), 0, "records without an answer")
         equal(set(failures), {None}, "errors of records")
         for partition in partitions:
@@ -290,8 +288,33 @@ def goes_on_while_brokers_are_killed():
         consumer.close()
 
 
+def moves_the_leader_back():
+    """This client elects leaders. It has no calls that reassign, or that are about the quorum."""
+    with OwnCluster(3, "auto.leader.rebalance.enable=false") as cluster:
+        own = AdminClient({"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500})
+        one(own.create_topics([NewTopic("moved", 1, replica_assignment=[[3, 1, 2]])]))
+
+        def has(leader, in_sync):
+            found = own.list_topics("moved", timeout=10).topics["moved"].partitions[0]
+            return (found.leader, sorted(found.isrs)) == (leader, in_sync)
+
+        def elect():
+            (error,) = own.elect_leaders(ElectionType.PREFERRED, [TopicPartition("moved", 0)]).result(20).values()
+            return error and error.name()
+
+        equal(elect(), "ELECTION_NOT_NEEDED")
+        cluster.kill(3)
+        eventually(lambda: has(1, [1, 2]), "the next replica leads")
+        equal(elect(), "PREFERRED_LEADER_NOT_AVAILABLE")
+        cluster.start_again()
+        eventually(lambda: has(1, [1, 2, 3]), "the first replica is in sync again")
+        equal(elect(), None)
+        eventually(lambda: has(3, [1, 2, 3]), "the first replica leads")
+
+
 if BROKERS >= 3:
     check(goes_on_while_brokers_are_killed)
+    check(moves_the_leader_back)
 
 
 @check
@@ -439,7 +462,7 @@ def admin_topics():
     topic = new_topic("admin", 2)
     equal(refusal(admin.create_topics([NewTopic(topic, 2, 1)])), "TOPIC_ALREADY_EXISTS")
     equal(refusal(admin.create_topics([NewTopic("no topic's name", 1, 1)])), "TOPIC_EXCEPTION")
-    equal(refusal(admin.create_topics([NewTopic(unique("replicas"), 1, 3)])), "INVALID_REPLICATION_FACTOR")
+    equal(refusal(admin.create_topics([NewTopic(unique("replicas"), 1, 10)])), "INVALID_REPLICATION_FACTOR")
     one(admin.create_topics([NewTopic(unique("validated"), 1, 1)], validate_only=True))
     one(admin.create_partitions([NewPartitions(topic, 5)]))
     equal(len(admin.list_topics(topic, timeout=10).topics[topic].partitions), 5)

@@ -2,12 +2,13 @@
 
 import kafka
 import kafka_interface
-from checks import BOOTSTRAP, run
+from checks import BOOTSTRAP, BROKERS, REPLICAS, check, equal, eventually, run
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
 from kafka.errors import BrokerResponseError, KafkaError, for_code
 from kafka.structs import OffsetAndMetadata
 from kafka_interface_transactions import OfKafkaInterface
+from own_cluster import OwnCluster
 from transactions import check_transactions
 
 
@@ -33,7 +34,7 @@ class Version3(kafka_interface.Client):
     def poll(self, consumer, timeout_ms, max_records):
         return consumer.poll(timeout_ms=timeout_ms, max_records=max_records)
 
-    def create_topic(self, topic, partitions=1, replicas=1, configs=None):
+    def create_topic(self, topic, partitions=1, replicas=REPLICAS, configs=None):
         self.admin.create_topics([NewTopic(topic, partitions, replicas, topic_configs=configs or {})])
 
     def delete_topic(self, topic):
@@ -113,6 +114,35 @@ def raise_by_name(name):
         raise next(c for c in BrokerResponseError.__subclasses__() if c.__name__ == name)()
 
 
+def moves_replicas_and_the_leader():
+    """Version 2 has no calls for this but the election, and neither version has one that adds a voter."""
+    moved = TopicPartition("moved", 0)
+    with OwnCluster(4, "auto.leader.rebalance.enable=false") as cluster:
+        admin = KafkaAdminClient(bootstrap_servers=cluster.address)
+        admin.create_topics([NewTopic("moved", replica_assignments={0: [1, 2, 3]})])
+
+        def has(leader, replicas):
+            (found,) = admin.describe_topics(["moved"])[0]["partitions"]
+            return (found["leader_id"], found["replica_nodes"]) == (leader, replicas)
+
+        (quorum,) = admin.describe_metadata_quorum()["topics"][0]["partitions"]
+        equal([[it["replica_id"] for it in quorum[role]] for role in ("current_voters", "observers")], [[1, 2, 3], [4]])
+        equal(admin.alter_partition_reassignments({moved: [1, 9]})[moved].__name__, "InvalidReplicationAssignmentError")
+
+        # The move waits for the broker that is away.
+        cluster.kill(4)
+        equal(admin.alter_partition_reassignments({moved: [4, 1, 2]}), {moved: None})
+        moving = {moved: {"replicas": [4, 1, 2, 3], "adding_replicas": [4], "removing_replicas": [3]}}
+        eventually(lambda: admin.list_partition_reassignments() == moving, "the move is listed")
+        cluster.start_again()
+        eventually(lambda: has(1, [4, 1, 2]) and not admin.list_partition_reassignments(), "the move is complete")
+        admin.elect_leaders(0, {"moved": [0]})
+        eventually(lambda: has(4, [4, 1, 2]), "the first replica leads")
+        admin.close()
+
+
 kafka_interface.client = Version3() if kafka.__version__.startswith("3.") else Version2()
+if BROKERS >= 3 and kafka.__version__.startswith("3."):
+    check(moves_replicas_and_the_leader)
 check_transactions(OfKafkaInterface(kafka_interface.client, guards_offsets=hasattr(KafkaConsumer, "group_metadata")))
 run(kafka.__version__)

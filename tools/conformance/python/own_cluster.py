@@ -11,13 +11,15 @@ import tempfile
 class OwnCluster:
     """Use it as a context: at the end it is gone, with its data."""
 
-    def __init__(self, brokers):
+    def __init__(self, brokers, *settings):
         self.folder = tempfile.mkdtemp(prefix="own-cluster-")
         command = [
             os.environ["CORELOG"], "cluster", "start", "--brokers", str(brokers), "--data-dir", self.folder, "--free-ports",
             "--cores", "1", "--program", os.environ["BROKER"], "--format", "json", "--set", "journal.file.bytes=4MiB",
             "--set", "offsets.topic.num.partitions=3",
         ]
+        for setting in settings:
+            command += ["--set", setting]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def __enter__(self):

@@ -41,12 +41,18 @@ type outcome struct {
 	err    error
 }
 
+// Replicas of each partition that a check makes.
+var Replicas = 1
+
 // Begin takes the name of the client and the bootstrap address from the program's arguments, and the client's version
 // from the module that it is.
 func Begin(module string) {
 	Name, Bootstrap = os.Args[1], os.Args[2]
 	if text := os.Getenv("NODES"); text != "" {
 		nodes, _ = strconv.Atoi(text)
+	}
+	if text := os.Getenv("REPLICAS"); text != "" {
+		Replicas, _ = strconv.Atoi(text)
 	}
 	build, _ := debug.ReadBuildInfo()
 	at := slices.IndexFunc(build.Deps, func(it *debug.Module) bool { return it.Path == module })

@@ -58,7 +58,7 @@ func (it *franz) CreateTopic(topic string, partitions int, configs map[string]st
 	for name, value := range configs {
 		settings[name] = &value
 	}
-	_, err := it.admin.CreateTopic(ctx, int32(partitions), 1, settings, topic)
+	_, err := it.admin.CreateTopic(ctx, int32(partitions), int16(checks.Replicas), settings, topic)
 	return err
 }
 

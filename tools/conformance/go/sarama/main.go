@@ -56,7 +56,7 @@ func (it *client) CreateTopic(topic string, partitions int, configs map[string]s
 	for name, value := range configs {
 		settings[name] = &value
 	}
-	detail := &sarama.TopicDetail{NumPartitions: int32(partitions), ReplicationFactor: 1, ConfigEntries: settings}
+	detail := &sarama.TopicDetail{NumPartitions: int32(partitions), ReplicationFactor: int16(checks.Replicas), ConfigEntries: settings}
 	return it.admin.CreateTopic(topic, detail, false)
 }
 

@@ -34,7 +34,7 @@ func (it *client) Nodes() (int, error) {
 }
 
 func (it *client) CreateTopic(topic string, partitions int, configs map[string]string) error {
-	asked := kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1}
+	asked := kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: checks.Replicas}
 	for name, value := range configs {
 		asked.ConfigEntries = append(asked.ConfigEntries, kafka.ConfigEntry{ConfigName: name, ConfigValue: value})
 	}

@@ -109,7 +109,7 @@ fn refusal(results: Result<Vec<TopicResult>, KafkaError>) -> String {
 
 pub(crate) fn new_topic(what: &str, partitions: i32) -> Result<String, Failure> {
     let name = unique(what);
-    create(NewTopic::new(&name, partitions, TopicReplication::Fixed(1)))?;
+    create(NewTopic::new(&name, partitions, TopicReplication::Fixed(-1)))?;
     Ok(name)
 }
 
@@ -415,7 +415,7 @@ fn admin_topics() -> Outcome {
     };
     equal!(create(&topic, 1), "TopicAlreadyExists");
     equal!(create("no topic's name", 1), "InvalidTopic");
-    equal!(create(&unique("replicas"), 3), "InvalidReplicationFactor");
+    equal!(create(&unique("replicas"), 10), "InvalidReplicationFactor");
     let enlarge =
         |total| block_on(admin.create_partitions([&NewPartitions::new(&topic, total)], &options()));
     enlarge(5)?.into_iter().try_for_each(topic_result)?;
