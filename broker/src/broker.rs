@@ -41,6 +41,7 @@ mod cluster_simulation;
 #[cfg(test)]
 mod exactly_once;
 mod import;
+mod last_runs;
 mod metadata_thread;
 mod node;
 mod pulses;

@@ -9,9 +9,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelog_protocol::ShardId;
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
 use super::import::Import;
+use super::last_runs::LastRuns;
 use super::pulses::Pulses;
 use super::{ShardError, StartError};
 use crate::config::ConfigError;
@@ -32,6 +34,8 @@ pub(super) struct MetadataSetup {
     pub(super) door: Door,
     /// Dropped when the start is given up.
     pub(super) go_on: remote::ReplyReceiver<()>,
+    /// Sent before the last step of the stop, if every shard has flushed and closed its logs.
+    pub(super) logs_closed: remote::ReplyReceiver<()>,
     pub(super) started: remote::ReplySender<Result<(), StartError>>,
 }
 
@@ -62,6 +66,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
         sockets,
         door,
         go_on,
+        logs_closed,
         started,
     } = setup;
     let accepting = sockets.into_iter().map(|socket| {
@@ -75,19 +80,30 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
     });
     let _accepting: Vec<_> = accepting.collect();
     let node = Node::new(own);
-    let _starting = spawn({
-        let (node, mesh) = (Rc::clone(&node), mesh.sender());
+    let storage = storage.map(|it| (Rc::new(LastRuns::new(it.clone())), it));
+    let last_runs = storage.as_ref().ok().map(|(runs, _)| Rc::clone(runs));
+    let starting = spawn({
+        let (node, mesh, last_runs) = (Rc::clone(&node), mesh.sender(), last_runs.clone());
         async move {
             let begun = async {
-                let storage = storage.map_err(|error| at_start(ShardError::Storage(error)))?;
-                begin(&node, storage, start, mesh).await
+                let (runs, storage) =
+                    storage.map_err(|error| at_start(ShardError::Storage(error)))?;
+                begin(&node, storage, &runs, start, mesh).await
             };
             if let Either::Left((result, _)) = select(pin!(begun), go_on).await {
+                let serves = result.is_ok();
                 let _ = started.send(result);
+                if let Some(runs) = last_runs.filter(|_| serves) {
+                    note_run_once_joined(&node, &runs).await;
+                }
             }
         }
     });
     let done = answer_shards(&node, &mesh).await;
+    drop(starting);
+    if let Some((runs, Ok(()))) = last_runs.zip(logs_closed.now_or_never()) {
+        runs.note_stop().await;
+    }
     let closed = match node.controller() {
         Some(controller) => controller.close().await,
         None => Ok(()),
@@ -99,6 +115,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
 async fn begin(
     node: &Rc<Node>,
     storage: Storage,
+    last_runs: &LastRuns,
     start: Start,
     mesh: MeshSender<ShardMessage>,
 ) -> Result<(), StartError> {
@@ -136,7 +153,13 @@ async fn begin(
     let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
     controller.send_heartbeats(deletions_finished, move || pulses.feel());
     if !is_alone {
-        controller.register(registration, None).await?;
+        let registered = controller
+            .image()
+            .brokers
+            .get(&registration.id)
+            .map(|it| it.incarnation);
+        let earlier = last_runs.begin(own.incarnation, registered).await;
+        controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
     let overruled = controller.image().overruled_defaults();
@@ -148,6 +171,18 @@ async fn begin(
         );
     }
     Ok(())
+}
+
+/// A broker that has started alone has nobody to tell how it ends, until a second one registers.
+async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
+    let own = node.own();
+    if let Some(controller) = node
+        .controller()
+        .filter(|_| own.shards > 0 && !last_runs.has_begun())
+    {
+        controller.until(|image| image.brokers.len() > 1).await;
+        last_runs.begin(own.incarnation, None).await;
+    }
 }
 
 /// Until the last step of the stop, whose answer is left to the caller. The shards' forwarders bound the tasks.

@@ -68,6 +68,8 @@ pub(super) struct Conductor {
     /// The shards that have started, and so must be stopped.
     ready: Vec<ShardId>,
     start: Option<Start>,
+    /// Tells the metadata thread that the stop was clean.
+    logs_closed: Option<remote::ReplySender<()>>,
 }
 
 struct Start {
@@ -158,6 +160,7 @@ impl Parts {
         let (setups, starts) = setups.unzip();
 
         let (go_on, goes_on) = remote::channel();
+        let (tell_closed, logs_closed) = remote::channel();
         let (started, metadata_start) = remote::channel();
         Ok(Assembled {
             metadata: MetadataSetup {
@@ -181,6 +184,7 @@ impl Parts {
                 sockets,
                 door,
                 go_on: goes_on,
+                logs_closed,
                 started,
             },
             shards: setups,
@@ -188,6 +192,7 @@ impl Parts {
                 mesh,
                 metadata_seat: metadata_seat(shards),
                 ready: Vec::new(),
+                logs_closed: Some(tell_closed),
                 start: Some(Start {
                     shards: starts,
                     metadata: metadata_start,
@@ -258,7 +263,7 @@ impl Conductor {
 
     /// Takes all threads through every step of the stop; they end with the last. Returns what went wrong.
     /// `begins` is told each step.
-    pub(super) async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
+    pub(super) async fn stop(mut self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
         let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
         let steps = [
@@ -271,6 +276,12 @@ impl Conductor {
         let mut errors = Vec::new();
         for (phase, seats) in steps {
             begins(phase);
+            if let Some(closed) = self
+                .logs_closed
+                .take_if(|_| phase == StopPhase::Exit && errors.is_empty())
+            {
+                let _ = closed.send(());
+            }
             let done = join_all(seats.iter().map(|seat| self.step(*seat, phase))).await;
             errors.extend(done.into_iter().flatten());
         }

@@ -231,7 +231,7 @@ impl Controller {
     pub(crate) async fn register(
         &self,
         broker: BrokerRegistration,
-        last_run: Option<LastRun>,
+        last_runs: &[LastRun],
     ) -> Result<(), EnterError> {
         let (id, incarnation) = (broker.id, broker.incarnation);
         let mut waiting = Waiting::new(&self.own);
@@ -243,11 +243,15 @@ impl Controller {
             own.is_some_and(|it| it.incarnation == incarnation && !it.fenced)
         };
         loop {
+            let replaces = self.image().brokers.get(&id).map(|it| it.incarnation);
             let call = Register {
                 node: self.quorum.node(),
                 registration: broker.clone(),
-                last_run,
-                replaces: self.image().brokers.get(&id).map(|it| it.incarnation),
+                last_run: last_runs
+                    .iter()
+                    .copied()
+                    .find(|it| Some(it.incarnation) == replaces),
+                replaces,
             };
             let answer = self.ask(&call, || self.enrol(call.clone())).await;
             if let Some(error) = self.quorum.failed().now_or_never() {
@@ -353,7 +357,7 @@ impl Controller {
         answer.await.map_err(|_| ControllerError::Stopping)?
     }
 
-    async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
+    pub(crate) async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
         let mut watch = self.quorum.watch();
         while !holds(&self.image()) {
             watch.changed().await;

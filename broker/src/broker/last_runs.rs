@@ -1,0 +1,202 @@
+//! The file `last_runs`, by which a start tells the controller how the one before it ended. That decides whether
+//! replicas below `sync` still hold all that they had acknowledged. `broker/docs/on_disk_format.md` shows it.
+//!
+//! A run is noted before it registers, and the controller believes only a report on the start that is registered.
+//! So whatever goes wrong with the file, a run passes for one that lost power, and never for a better one. A broker
+//! that is the only one of its cluster keeps no such file.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::path::Path;
+
+use crate::metadata::{Incarnation, LastRun, RunEnd};
+use crate::runtime::Storage;
+
+const FILE: &str = "last_runs";
+const FILE_BYTES_MAX: u64 = 4096;
+
+pub(super) struct LastRuns {
+    storage: Storage,
+    /// What the file holds, this run first. Empty until that is noted.
+    runs: RefCell<Vec<Run>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct Run {
+    incarnation: Incarnation,
+    /// [`Storage::boot`]
+    boot: Option<u32>,
+    has_stopped: bool,
+}
+
+impl LastRuns {
+    pub(super) fn new(storage: Storage) -> Self {
+        let runs = RefCell::default();
+        Self { storage, runs }
+    }
+
+    /// Notes this run, and returns how earlier ones ended: the last, which may have registered unbeknown to this
+    /// folder's metadata, and the one that is `registered` there.
+    pub(super) async fn begin(
+        &self,
+        own: Incarnation,
+        registered: Option<Incarnation>,
+    ) -> Vec<LastRun> {
+        let bytes = self
+            .storage
+            .read_file(Path::new(FILE), FILE_BYTES_MAX)
+            .await;
+        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
+        let mut noted = text.lines().filter_map(Run::parse);
+        let last = noted.next();
+        let earlier = last
+            .into_iter()
+            .chain(noted.find(|it| Some(it.incarnation) == registered));
+        let this = Run {
+            incarnation: own,
+            boot: self.storage.boot(),
+            has_stopped: false,
+        };
+        self.runs
+            .replace([this].into_iter().chain(earlier.clone()).collect());
+        self.write().await;
+        earlier.map(|it| it.seen_from(this.boot)).collect()
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        !self.runs.borrow().is_empty()
+    }
+
+    /// All logs are flushed and closed.
+    pub(super) async fn note_stop(&self) {
+        match self.runs.borrow_mut().first_mut() {
+            Some(this) => this.has_stopped = true,
+            None => return,
+        }
+        self.write().await;
+    }
+
+    async fn write(&self) {
+        let text: String = self.runs.borrow().iter().map(Run::to_string).collect();
+        if let Err(error) = self
+            .storage
+            .replace_if_room(Path::new(FILE), text.as_bytes())
+            .await
+        {
+            tracing::warn!(
+                "{error}: the next start cannot tell how this run ended, so its replicas of topics below `sync` \
+                 will lead only after they have caught up, or if no other can"
+            );
+        }
+    }
+}
+
+impl Run {
+    fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split(' ');
+        let incarnation = Incarnation::new(u64::from_str_radix(words.next()?, 16).ok()?);
+        let boot = u32::from_str_radix(words.next()?, 16).ok();
+        Some(Self {
+            incarnation,
+            boot,
+            has_stopped: words.next()? == "stopped",
+        })
+    }
+
+    fn seen_from(self, boot: Option<u32>) -> LastRun {
+        let end = match self.has_stopped {
+            true => RunEnd::Stopped,
+            false if boot.is_some() && boot == self.boot => RunEnd::Killed,
+            false => RunEnd::PowerLost,
+        };
+        let incarnation = self.incarnation;
+        LastRun { incarnation, end }
+    }
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let boot = self
+            .boot
+            .map_or("-".to_owned(), |boot| format!("{boot:08x}"));
+        let state = if self.has_stopped {
+            "stopped"
+        } else {
+            "running"
+        };
+        writeln!(f, "{} {boot} {state}", self.incarnation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+    use crate::runtime::{SimulatedDisk, Simulator};
+
+    /// The `own`th start, and what it reports.
+    fn start(disk: &SimulatedDisk, own: u64, registered: u64, stops: bool) -> Vec<(u64, RunEnd)> {
+        let runs = LastRuns::new(Storage::simulated(disk.clone()));
+        Simulator::new(0).run(async move {
+            let registered = Some(Incarnation::new(registered));
+            let earlier = runs.begin(Incarnation::new(own), registered).await;
+            if stops {
+                runs.note_stop().await;
+            }
+            earlier
+                .iter()
+                .map(|it| (it.incarnation.get(), it.end))
+                .collect()
+        })
+    }
+
+    #[test]
+    fn a_start_tells_a_stop_from_a_kill_and_from_a_power_cut() {
+        let disk = SimulatedDisk::new(0);
+        assert_eq!(start(&disk, 1, 0, true), []);
+        disk.power_cut();
+        assert_eq!(start(&disk, 2, 1, false), [(1, RunEnd::Stopped)]);
+        disk.process_death();
+        assert_eq!(start(&disk, 3, 2, false), [(2, RunEnd::Killed)]);
+        disk.power_cut();
+        assert_eq!(start(&disk, 4, 3, false), [(3, RunEnd::PowerLost)]);
+    }
+
+    /// What the killed run had not flushed goes with the power, also while later starts come to nothing.
+    #[test]
+    fn the_registered_run_is_remembered_over_starts_that_never_register() {
+        let disk = SimulatedDisk::new(0);
+        start(&disk, 1, 0, false);
+        start(&disk, 2, 1, true);
+        assert_eq!(
+            start(&disk, 3, 1, false),
+            [(2, RunEnd::Stopped), (1, RunEnd::Killed)]
+        );
+        disk.power_cut();
+        assert_eq!(
+            start(&disk, 4, 1, false),
+            [(3, RunEnd::PowerLost), (1, RunEnd::PowerLost)]
+        );
+    }
+
+    #[test]
+    fn the_file_is_read_as_it_was_written_and_damage_is_no_report() {
+        let disk = SimulatedDisk::new(0);
+        let text = "00000000000000ab 00000001 running\n000000000000000c - stopped\n";
+        disk.put(Path::new(FILE), text.as_bytes()).unwrap();
+        assert_eq!(
+            start(&disk, 1, 12, false),
+            [(0xab, RunEnd::Killed), (12, RunEnd::Stopped)]
+        );
+        let written = disk.contents(Path::new(FILE)).unwrap();
+        assert_eq!(
+            written,
+            format!("0000000000000001 00000001 running\n{text}").as_bytes()
+        );
+
+        let disk = SimulatedDisk::new(0);
+        disk.put(Path::new(FILE), b"\xff\x00 1 stopped").unwrap();
+        assert_eq!(start(&disk, 2, 1, false), []);
+    }
+}
