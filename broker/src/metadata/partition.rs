@@ -137,6 +137,7 @@ impl PartitionImage {
 
 impl PartitionChange {
     /// It only raises the partition epoch.
+    #[cfg(test)]
     pub(crate) fn of(partition: PartitionIndex) -> Self {
         Self {
             partition,

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
+mod replication;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -575,7 +576,7 @@ proptest! {
 
     /// A body that passes its checksum and lies about its counts costs no more memory than it has.
     #[test]
-    fn a_sealed_body_of_noise_is_read_or_refused(kind in 0u8..19, version in 1u8..3, body in vec(any::<u8>(), 0..200)) {
+    fn a_sealed_body_of_noise_is_read_or_refused(kind in 0u8..21, version in 1u8..4, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = (body.len() as u32).to_le_bytes().to_vec();
         let mut checked = vec![kind, version];
         checked.extend(&body);

@@ -1,7 +1,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod brokers;
+mod elections;
+mod features;
+mod moves;
 mod placement;
+mod random;
+mod rig;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -54,6 +54,25 @@ fn why_fenced(verdicts: Vec<Verdict>) -> String {
 }
 
 #[test]
+fn preferred_leaders_are_looked_for_once_an_interval_and_never_by_a_broker_alone() {
+    let (sessions, start) = begun();
+    let mut sessions = sessions.rebalancing(&BrokerConfig::default());
+    let level = MetadataRecord::FeatureLevelRaised { level: 2 };
+    let alone = image(&[level, registered(ONE, false)]);
+    let two = alone.apply(&[registered(TWO, false)]).unwrap();
+    let after = |seconds| start + Duration::from_secs(seconds);
+    assert!(!sessions.is_rebalance_due(&two, after(29)));
+    assert!(sessions.is_rebalance_due(&two, after(30)));
+    assert!(!sessions.is_rebalance_due(&alone, after(30)));
+    sessions.note_rebalanced(after(30));
+    assert!(!sessions.is_rebalance_due(&two, after(59)));
+    assert!(
+        !begun().0.is_rebalance_due(&two, after(3600)),
+        "switched off"
+    );
+}
+
+#[test]
 fn a_broker_is_unfenced_once_it_has_applied_its_registration() {
     let ((mut sessions, now), image) = (begun(), image(&[registered(ONE, true)]));
     let behind = Heartbeat {

@@ -1,8 +1,10 @@
 use std::collections::BTreeSet;
 
 use super::brokers::{cluster_of, fenced, started};
+use super::rig::Rig;
 use super::*;
-use crate::metadata::shard_of;
+use crate::config::ConfigLayers;
+use crate::metadata::{shard_of, topic_defaults_of};
 
 fn of(name: &str, partitions: i32) -> NewTopic {
     NewTopic {
@@ -97,4 +99,117 @@ fn partitions_go_where_they_are_assigned() {
     assert_eq!(grow(4, &[&[3], &[1]]), [3, 3, 3, 1]);
     assert_eq!(grow(4, &[&[3]]), [3, 3], "one of two is not assigned");
     assert_eq!(homes(&more(&image, &[("a", 4)]).0, "a"), [3, 3, 1, 1]);
+}
+
+fn replicas(rig: &Rig, name: &str) -> Vec<Vec<i32>> {
+    let partitions = rig.image.topic(name).unwrap().partitions.iter();
+    partitions
+        .map(|it| it.replicas.iter().map(|it| it.get()).collect())
+        .collect()
+}
+
+#[test]
+fn a_topic_gets_three_replicas_or_as_many_as_there_are_brokers_and_from_three_on_needs_two() {
+    for (brokers, factor, minimum) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (5, 3, 2)] {
+        let mut rig = Rig::of(brokers);
+        let created = rig.create(topic("t")).unwrap();
+        let described = created
+            .configs
+            .iter()
+            .find(|it| it.name == "min.insync.replicas");
+        assert_eq!(created.replication_factor, factor);
+        assert_eq!(described.unwrap().value, minimum.to_string());
+        assert_eq!(
+            rig.image.topic("t").unwrap().config.min_insync_replicas,
+            minimum
+        );
+    }
+}
+
+#[test]
+fn what_somebody_has_set_counts_also_where_it_is_the_built_in_value() {
+    let mut layers = ConfigLayers::new();
+    layers.flag("min.insync.replicas", "1").unwrap();
+    layers.flag("default.replication.factor", "3").unwrap();
+    let config = layers.build().unwrap();
+    let mut rig = Rig::of(0);
+    for broker in 1..=3 {
+        let factor = Rules::from(&config).replication_factor_in(&rig.image, "t");
+        assert_eq!(factor, 3, "and refused until there are three");
+        rig.add(BrokerRegistration {
+            topic_defaults: topic_defaults_of(&config),
+            ..started(broker, 1)
+        });
+    }
+    rig.create(topic("t")).unwrap();
+    assert_eq!(rig.image.topic("t").unwrap().config.min_insync_replicas, 1);
+}
+
+#[test]
+fn replicas_and_the_load_of_a_failed_broker_spread_evenly() {
+    for (brokers, factor) in [(3, 2), (3, 3), (4, 3), (5, 3), (7, 2)] {
+        let mut rig = Rig::of(brokers);
+        let created = rig.create(NewTopic {
+            replication_factor: Some(factor),
+            ..of("t", brokers * 12)
+        });
+        created.unwrap();
+        let placed = replicas(&rig, "t");
+        let spread = |count: &dyn Fn(i32) -> usize| {
+            let counts = (2..=brokers).map(count);
+            counts.clone().max().unwrap() - counts.min().unwrap()
+        };
+        let held = spread(&|broker| placed.iter().filter(|it| it.contains(&broker)).count());
+        let inherited = spread(&|broker| placed.iter().filter(|it| it[..2] == [1, broker]).count());
+        assert!(
+            held <= 2 && inherited <= 3,
+            "{held}, {inherited}: {placed:?}"
+        );
+        let is_distinct = |it: &Vec<i32>| BTreeSet::from_iter(it).len() == factor as usize;
+        assert!(placed.iter().all(is_distinct), "{placed:?}");
+    }
+}
+
+#[test]
+fn the_replicas_of_a_partition_are_in_different_racks() {
+    let racks = ["x", "x", "x", "y", "y", "z"];
+    let mut rig = Rig::of(0);
+    for (broker, rack) in (1..).zip(racks) {
+        rig.add(BrokerRegistration {
+            rack: Some(rack.to_owned()),
+            ..started(broker, 1)
+        });
+    }
+    rig.create(of("t", 12)).unwrap();
+    for brokers in replicas(&rig, "t") {
+        let its_racks = brokers.iter().map(|it| racks[*it as usize - 1]);
+        assert_eq!(its_racks.collect::<BTreeSet<_>>().len(), 3, "{brokers:?}");
+    }
+}
+
+#[test]
+fn a_broker_that_is_away_or_drained_gets_replicas_only_where_the_others_are_too_few() {
+    let mut rig = Rig::of(4);
+    rig.fence(1);
+    rig.create(of("a", 3)).unwrap();
+    assert!(!replicas(&rig, "a").concat().contains(&1));
+    rig.drain(2, Drain::Leaders).unwrap();
+    let created = rig.create(NewTopic {
+        replication_factor: Some(4),
+        ..of("t", 1)
+    });
+    created.unwrap();
+    assert_eq!(rig.state(), "3 leads [3,4,2,1] sync [3,4,2]");
+}
+
+#[test]
+fn all_partitions_of_a_topic_get_the_same_number_of_replicas() {
+    let mut rig = Rig::on(&[1, 2], &[]);
+    rig.image = more(&rig.image, &[("t", 3)]).0;
+    assert_eq!(replicas(&rig, "t").concat().len(), 6);
+    let uneven = rig.create(NewTopic {
+        assignment: assigned(&[&[1, 2], &[3]]),
+        ..topic("a")
+    });
+    assert!(refusal(&uneven).1.contains("give all the same number"));
 }

@@ -1,0 +1,137 @@
+use super::brokers::{cluster_of, fenced, started};
+use super::rig::{Rig, id, ids, t0};
+use super::*;
+use crate::controller::command::Reassignment;
+use crate::controller::decide::brokers::{RegistrationError, fence, register, unfence};
+use crate::metadata::encode_record;
+
+const FINALIZE: Command = Command::Finalize {
+    level: None,
+    validate_only: false,
+};
+
+fn upgraded(id: i32, start: u64) -> BrokerRegistration {
+    BrokerRegistration {
+        features: FeatureLevels::OWN,
+        ..started(id, start)
+    }
+}
+
+fn refused(outcome: Outcome) -> String {
+    match outcome {
+        Outcome::Finalize(Err(error)) | Outcome::Drain(Err(error)) => error.message,
+        Outcome::Reassign(mut outcomes) => outcomes.remove(0).unwrap_err().message,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The build before reads the kinds up to 17 in version 1, and a registration in version 2 as well.
+#[test]
+fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
+    let image = cluster_of([upgraded(1, 1), upgraded(2, 1), started(3, 1)]);
+    let (mut image, _) = create(&image, &[topic("t"), topic(OFFSETS_TOPIC)]);
+    let abandon = Command::UnregisterBroker {
+        id: id(1),
+        abandon_partitions: true,
+    };
+    let steps: [&dyn Fn(&MetadataImage) -> Vec<MetadataRecord>; 7] = [
+        &|image| fence(image, id(2)),
+        &|image| register(image, upgraded(2, 2), None).unwrap(),
+        &|image| unfence(image, id(2)),
+        &|image| grow_internal_topics(&rules(), image),
+        &|image| fence(image, id(1)),
+        &|image| decide(&rules(), image, &[], &abandon, &mut || TopicId::ZERO).records,
+        &|image| rebalance(image),
+    ];
+    for step in steps {
+        let records = step(&image);
+        image = image.apply(&records).unwrap();
+        for record in records.iter().chain(&image.to_records()) {
+            let mut bytes = Vec::new();
+            encode_record(record, &mut bytes);
+            assert!(matches!(bytes[8..10], [..=17, 1] | [3, 2]), "{record:?}");
+        }
+    }
+    assert_eq!(image.brokers.len(), 2);
+}
+
+#[test]
+fn at_level_1_moves_are_refused_with_the_remedy_where_they_are_asked_for() {
+    let (image, _) = create(&cluster_of([upgraded(1, 1), upgraded(2, 1)]), &[topic("t")]);
+    let answer = |command| answer_below_level(&BrokerConfig::default(), &image, command);
+    let reassign = Command::Reassign {
+        partitions: vec![Reassignment {
+            partition: t0(),
+            replicas: Some(ids(&[2])),
+        }],
+        may_change_factor: true,
+        validate_only: false,
+    };
+    let drain = Command::Drain {
+        broker: id(1),
+        drain: Drain::Leaders,
+        validate_only: false,
+    };
+    for command in [&reassign, &drain] {
+        let words = refused(answer(command).unwrap());
+        assert!(
+            words.contains("`corelog cluster upgrade --finalize`"),
+            "{words}"
+        );
+    }
+    assert_eq!(
+        answer(&FINALIZE),
+        None,
+        "only the controller raises the level"
+    );
+}
+
+#[test]
+fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
+    let image = fenced(&cluster_of([upgraded(1, 1), started(2, 1)]), 2);
+    assert!(refused(run(&image, &FINALIZE).1).starts_with("node 2 runs a version"));
+
+    let (image, _) = create(
+        &cluster_of([upgraded(1, 1), upgraded(2, 1)]),
+        &[topic(OFFSETS_TOPIC)],
+    );
+    for dedicated in [None, Some(FeatureLevels::default())] {
+        let members = [(id(1), None), (id(9), dedicated)];
+        let decision = decide(&rules(), &image, &members, &FINALIZE, &mut || TopicId::ZERO);
+        assert!(refused(decision.outcome).starts_with("node 9"));
+    }
+    let (image, outcome) = run(&image, &FINALIZE);
+    assert_eq!(
+        (outcome, image.feature_level),
+        (Outcome::Finalize(Ok(2)), 2)
+    );
+    assert_eq!(
+        image.topic(OFFSETS_TOPIC).unwrap().partitions[0]
+            .adding
+            .len(),
+        1
+    );
+    assert_eq!(run(&image, &FINALIZE).0, image);
+    for (level, words) in [(1, "cannot go back"), (3, "there is no feature level 3")] {
+        let (level, validate_only) = (Some(level), false);
+        assert!(
+            refused(
+                run(
+                    &image,
+                    &Command::Finalize {
+                        level,
+                        validate_only
+                    }
+                )
+                .1
+            )
+            .contains(words)
+        );
+    }
+}
+
+#[test]
+fn a_broker_of_the_build_before_does_not_register_at_level_2() {
+    let refused = register(&Rig::of(1).image, started(2, 1), None);
+    assert_eq!(refused, Err(RegistrationError::LevelUnknown { level: 2 }));
+}

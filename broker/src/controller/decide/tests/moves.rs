@@ -1,0 +1,298 @@
+//! Hand-overs, reassignments, drains and removals.
+
+use super::brokers::started;
+use super::rig::{Rig, id, ids, t0};
+use super::*;
+use crate::controller::command::{NamedPartition, Reassignment};
+use crate::metadata::{Incarnation, RunEnd};
+
+/// 2 leads, and 1 is back in sync.
+fn after_a_failover() -> Rig {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.fence(1);
+    rig.unfence(1);
+    rig.join(1);
+    rig
+}
+
+#[test]
+fn the_preferred_leader_leads_only_when_the_present_one_has_handed_over() {
+    let mut rig = after_a_failover();
+    let mut by_itself = rig.clone();
+    by_itself.apply(&rebalance(&rig.image));
+    assert_eq!(
+        rig.hand_over_as(rig.seen()),
+        Err(ErrorCode::ElectionNotNeeded)
+    );
+    assert_eq!(rig.elect(false, None).unwrap().leader, id(1));
+    assert_eq!(rig.state(), "2 leads [1,2,3] sync [2,3,1] successor [1]");
+    assert_eq!(rig.partition(), by_itself.partition());
+
+    rig.hand_over();
+    assert_eq!(rig.state(), "1 leads [1,2,3] sync [2,3,1]");
+    assert!(rig.partition().is_handed_over);
+    assert_eq!(
+        refusal(&rig.elect(false, None)).0,
+        ErrorCode::ElectionNotNeeded
+    );
+    assert_eq!(rebalance(&rig.image), []);
+    rig.fence(1);
+    assert!(!rig.partition().is_handed_over);
+}
+
+/// The leader has seen the wish go, and has taken produces again.
+#[test]
+fn a_wish_ends_with_its_successor_and_a_late_hand_over_is_void() {
+    let mut rig = after_a_failover();
+    rig.elect(false, None).unwrap();
+    let late = rig.seen();
+    rig.leave(1);
+    assert_eq!(rig.state(), "2 leads [1,2,3] sync [2,3]");
+    let refused = rig.elect(false, None);
+    assert_eq!(refusal(&refused).0, ErrorCode::PreferredLeaderNotAvailable);
+    rig.join(1);
+    rig.elect(false, None).unwrap();
+    assert_eq!(rig.hand_over_as(late), Err(ErrorCode::InvalidUpdateVersion));
+}
+
+#[test]
+fn a_reassignment_adds_waits_hands_over_and_removes() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    let planned = rig.reassign(Some(&[4, 2, 3])).unwrap();
+    assert_eq!((planned.adding, planned.removing), (ids(&[4]), ids(&[1])));
+    assert!(planned.warnings.is_empty());
+    assert_eq!(
+        rig.state(),
+        "1 leads [4,2,3,1] sync [1,2,3] adding [4] removing [1]"
+    );
+    rig.join(4);
+    assert_eq!(
+        rig.state(),
+        "1 leads [4,2,3,1] sync [1,2,3,4] adding [4] removing [1] successor [4]"
+    );
+    rig.hand_over();
+    assert_eq!(rig.state(), "4 leads [4,2,3] sync [2,3,4]");
+    assert!(rig.partition().is_handed_over);
+}
+
+#[test]
+fn a_replica_goes_in_a_new_leader_epoch_and_not_while_the_minimum_needs_it() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.leave(2);
+    let planned = rig.reassign(Some(&[1, 2])).unwrap();
+    assert!(planned.warnings[0].contains("from 3 replicas to 2"));
+    assert_eq!(rig.state(), "1 leads [1,2,3] sync [1,3] removing [3]");
+    rig.join(2);
+    assert_eq!(rig.state(), "1 leads [1,2] sync [1,2]");
+    assert_eq!(rig.partition().leader_epoch.get(), 1);
+}
+
+#[test]
+fn the_only_replica_moves_and_the_minimum_rises_only_when_three_are_there() {
+    let minimum = |rig: &Rig| rig.image.topic("t").unwrap().min_in_sync(rig.partition());
+    let mut rig = Rig::on(&[1], &[]);
+    rig.reassign(Some(&[2])).unwrap();
+    rig.join(2);
+    rig.hand_over();
+    assert_eq!(rig.state(), "2 leads [2] sync [2]");
+    rig.reassign(Some(&[2, 3, 4])).unwrap();
+    rig.join(3);
+    assert_eq!(minimum(&rig), 1);
+    rig.join(4);
+    assert_eq!(
+        (&*rig.state(), minimum(&rig)),
+        ("2 leads [2,3,4] sync [2,3,4]", 2)
+    );
+}
+
+#[test]
+fn a_cancelled_reassignment_keeps_a_new_replica_while_only_that_holds_all() {
+    let mut rig = Rig::on(&[1], &[]);
+    assert_eq!(
+        refusal(&rig.reassign(None)).0,
+        ErrorCode::NoReassignmentInProgress
+    );
+    rig.reassign(Some(&[2, 3])).unwrap();
+    let mut at_once = rig.clone();
+    at_once.reassign(None).unwrap();
+    assert_eq!(at_once.state(), "1 leads [1] sync [1]");
+
+    rig.join(2);
+    rig.fence(1);
+    rig.reassign(None).unwrap();
+    assert_eq!(
+        rig.state(),
+        "2 leads [1,2] sync [2] adding [2] removing [2]"
+    );
+    rig.unfence(1);
+    rig.join(1);
+    rig.hand_over();
+    assert_eq!(rig.state(), "1 leads [1] sync [1]");
+}
+
+#[test]
+fn a_reassignment_that_cannot_be_is_refused_and_one_that_must_wait_says_so() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.fence(4);
+    let before = rig.image.clone();
+    let cases: [(&[i32], &str); 3] = [
+        (&[], "to no broker"),
+        (
+            &[1, 2, 9],
+            "broker 9, which is not registered: choose among brokers 1, 2, 3, 4",
+        ),
+        (&[1, 2, 1], "broker 1 twice"),
+    ];
+    for (replicas, words) in cases {
+        let refused = rig.reassign(Some(replicas));
+        assert_eq!(refusal(&refused).0, ErrorCode::InvalidReplicaAssignment);
+        assert!(refusal(&refused).1.contains(words), "{refused:?}");
+    }
+    let to = |partition, replicas: &[i32]| Reassignment {
+        partition,
+        replicas: Some(ids(replicas)),
+    };
+    let t1 = NamedPartition {
+        partition: corelog_protocol::PartitionIndex::new(1),
+        ..t0()
+    };
+    let Outcome::Reassign(outcomes) = rig.run(&Command::Reassign {
+        partitions: vec![to(t0(), &[1, 2]), to(t0(), &[3, 2, 1]), to(t1, &[1])],
+        may_change_factor: false,
+        validate_only: false,
+    }) else {
+        panic!("another outcome");
+    };
+    let codes: Vec<_> = outcomes.iter().map(|it| refusal(it).0).collect();
+    assert_eq!(
+        codes,
+        [
+            ErrorCode::InvalidReplicationFactor,
+            ErrorCode::InvalidRequest,
+            ErrorCode::UnknownTopicOrPartition
+        ]
+    );
+    let Outcome::Reassign(outcomes) = rig.run(&Command::Reassign {
+        partitions: vec![to(t0(), &[1, 2, 4])],
+        may_change_factor: false,
+        validate_only: true,
+    }) else {
+        panic!("another outcome");
+    };
+    let warnings = &outcomes[0].as_ref().unwrap().warnings;
+    assert_eq!(
+        warnings,
+        &["the move of t-0 waits for broker 4 to be started"]
+    );
+    assert_eq!(rig.image, before);
+}
+
+#[test]
+fn a_drain_outlasts_a_restart_and_leads_only_where_nobody_else_can() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.drain(2, Drain::Leaders).unwrap();
+    assert_eq!(rig.drain(1, Drain::Leaders).unwrap().leaders, 1);
+    assert_eq!(rig.state(), "1 leads [1,2,3] sync [1,2,3] successor [3]");
+    let mut undone = rig.clone();
+    undone.drain(1, Drain::Undo).unwrap();
+    assert_eq!(undone.state(), "1 leads [1,2,3] sync [1,2,3]");
+
+    rig.hand_over();
+    rig.restart(1, RunEnd::Stopped);
+    rig.join(1);
+    assert_eq!(rebalance(&rig.image), []);
+    rig.fence(3);
+    assert_eq!(rig.state(), "1 leads [1,2,3] sync [2,1]");
+    rig.unfence(3);
+    rig.join(3);
+    assert_eq!(rig.partition().successor, Some(id(3)));
+}
+
+#[test]
+fn a_broker_that_stops_hands_over_leaves_the_set_and_comes_back_undrained() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.drain_for_stop(1);
+    rig.hand_over();
+    assert_eq!(rig.state(), "2 leads [1,2,3] sync [2,3]");
+    assert_eq!(
+        rig.propose(rig.proposal(&[1], &[])),
+        Err(ErrorCode::IneligibleReplica)
+    );
+    assert_eq!(rig.clone().drain_for_stop(3).below_minimum, [t0()]);
+
+    rig.restart(1, RunEnd::Stopped);
+    let late = rig.drain(1, Drain::ForStop(Incarnation::new(1)));
+    assert_eq!(refusal(&late).0, ErrorCode::StaleBrokerEpoch);
+    rig.join(1);
+    assert_eq!(rebalance(&rig.image).len(), 1);
+}
+
+#[test]
+fn a_drain_names_what_nobody_else_can_lead_and_moves_replicas_only_where_all_fit() {
+    let mut rig = Rig::on(&[1], &[]);
+    let drained = rig.drain(1, Drain::Leaders).unwrap();
+    assert_eq!((drained.leaders, drained.stranded), (0, vec![t0()]));
+    assert_eq!(rig.drain(1, Drain::Replicas).unwrap().replicas, 1);
+    assert_eq!(
+        rig.state(),
+        "1 leads [2,1] sync [1] adding [2] removing [1]"
+    );
+
+    let mut rig = Rig::on(&[1, 2, 3, 4], &[]);
+    let before = rig.image.clone();
+    let refused = rig.drain(1, Drain::Replicas);
+    assert!(
+        refusal(&refused)
+            .1
+            .contains("a partition of `t`: add a broker")
+    );
+    assert_eq!(rig.image, before);
+}
+
+#[test]
+fn a_removed_broker_is_replaced_or_else_fewer_replicas_must_be_accepted() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.fence(1);
+    assert_eq!(rig.remove(1, false), Ok(0));
+    assert_eq!(rig.state(), "2 leads [4,2,3] sync [2,3]");
+    rig.fence(4);
+    assert!(
+        refusal(&rig.remove(4, false))
+            .1
+            .contains("To go on with fewer replicas")
+    );
+    assert_eq!(rig.remove(4, true), Ok(0));
+    assert_eq!(rig.state(), "2 leads [2,3] sync [2,3]");
+}
+
+#[test]
+fn a_partition_whose_last_complete_replica_is_abandoned_goes_on_with_what_another_has() {
+    let mut rig = Rig::on(&[1, 2], &[]);
+    rig.leave(2);
+    rig.fence(1);
+    assert!(
+        refusal(&rig.remove(1, false))
+            .1
+            .contains("the only complete replica")
+    );
+    assert_eq!(rig.remove(1, true), Ok(1));
+    assert_eq!(rig.state(), "2 leads [3,2] sync [2] recovering");
+}
+
+#[test]
+fn the_clusters_own_topics_grow_with_the_cluster() {
+    let replicas = |rig: &Rig| {
+        let partitions = rig.image.topic(OFFSETS_TOPIC).unwrap().partitions.iter();
+        partitions
+            .map(|it| (it.replicas.len(), it.adding.len()))
+            .collect::<Vec<_>>()
+    };
+    let mut rig = Rig::of(1);
+    rig.create(topic(OFFSETS_TOPIC)).unwrap();
+    rig.create(topic("t")).unwrap();
+    for (broker, expected) in [(2, (2, 1)), (3, (3, 2)), (4, (3, 2))] {
+        rig.add(started(broker, 1));
+        assert_eq!(replicas(&rig), [expected; 3]);
+    }
+    assert_eq!(rig.state(), "1 leads [1] sync [1]");
+}

@@ -1,0 +1,236 @@
+//! Whatever happens to a partition, in any order: nothing committed is lost unless the partition says so.
+//!
+//! A replica's log is one number here, how much of the committed it has. The leader commits whenever it may.
+
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{Rng, SeedableRng};
+
+use super::brokers::started;
+use super::rig::{Rig, id};
+use super::*;
+use crate::metadata::{RunEnd, decode_record, encode_record};
+use crate::runtime::sim::seeds;
+
+const BROKERS: [i32; 4] = [1, 2, 3, 4];
+
+struct Model {
+    rig: Rig,
+    random: StdRng,
+    committed: u64,
+    has: BTreeMap<BrokerId, u64>,
+    /// The last unclean election that was seen.
+    recovered: Option<LeaderEpoch>,
+    /// No replica was known to hold all. If just one is left after that, it has no follower to tell of the loss.
+    may_lose: bool,
+}
+
+impl Model {
+    fn new(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed);
+        let durability = *["sync", "written"].choose(&mut random).unwrap();
+        Self {
+            rig: Rig::on(&some_brokers(&mut random), &[("durability", durability)]),
+            random,
+            committed: 0,
+            has: BTreeMap::new(),
+            recovered: None,
+            may_lose: false,
+        }
+    }
+
+    fn step(&mut self) {
+        let broker = *BROKERS.choose(&mut self.random).unwrap();
+        let rig = &mut self.rig;
+        let is_last = rig.partition().holders().all(|it| it == id(broker));
+        match self.random.random_range(0..24) {
+            0..=2 => rig.fence(broker),
+            3..=5 => rig.unfence(broker),
+            6 => rig.restart(broker, RunEnd::Killed),
+            7 => {
+                rig.register(broker, Some(RunEnd::PowerLost)).unwrap();
+                if rig.image.topic("t").unwrap().configs["durability"] != "sync" {
+                    self.may_lose |= is_last;
+                    self.lose(broker);
+                }
+            }
+            8 if rig.register(broker, None).is_ok() => self.lose(broker),
+            9 if rig.damage(broker).is_ok() => self.lose(broker),
+            10..=13 => self.catch_up(broker),
+            14 => _ = rig.propose(rig.proposal(&[], &[broker])),
+            15 | 16 => _ = rig.hand_over_as(rig.seen()),
+            17 => drop(rig.reassign(Some(&some_brokers(&mut self.random)))),
+            18 => drop(rig.reassign(None)),
+            19 => {
+                let start = Drain::ForStop(rig.image.brokers[&id(broker)].incarnation);
+                let drains = [
+                    Drain::Undo,
+                    Drain::Undo,
+                    Drain::Leaders,
+                    Drain::Replicas,
+                    start,
+                ];
+                drop(rig.drain(broker, *drains.choose(&mut self.random).unwrap()));
+            }
+            20 => {
+                let minimums = [None, Some("1"), Some("2"), Some("3")];
+                rig.set(
+                    "min.insync.replicas",
+                    *minimums.choose(&mut self.random).unwrap(),
+                );
+            }
+            21 if self.random.random_bool(0.3) => self.may_lose |= rig.elect(true, None).is_ok(),
+            21 => drop(rig.elect(false, None)),
+            22 => {
+                if let Ok(abandoned) = rig.remove(broker, self.random.random_bool(0.5)) {
+                    rig.add(started(broker, rig.image.offset as u64));
+                    self.may_lose |= abandoned > 0;
+                    self.lose(broker);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn lose(&mut self, broker: i32) {
+        self.has.remove(&id(broker));
+    }
+
+    fn catch_up(&mut self, broker: i32) {
+        let proposal = self.rig.proposal(&[broker], &[]);
+        if self.rig.propose(proposal).is_ok() {
+            self.has.insert(id(broker), self.committed);
+        }
+    }
+
+    fn check_and_commit(&mut self) {
+        let partition = self.rig.partition().clone();
+        self.has
+            .retain(|broker, _| partition.replicas.contains(broker));
+        let is_marked = partition.recovering_since > self.recovered;
+        assert!(
+            self.may_lose || !is_marked,
+            "an unclean election without need"
+        );
+        if is_marked || self.may_lose && partition.replicas.len() == 1 {
+            self.recovered = self.recovered.max(partition.recovering_since);
+            (self.committed, self.may_lose) = (0, false);
+            self.has.clear();
+        }
+        let state = self.rig.state();
+        for holder in partition.holders() {
+            let has = self.has.get(&holder).copied().unwrap_or(0);
+            assert_eq!(has, self.committed, "{holder} lacks records: {state}");
+        }
+        let minimum = self.rig.image.topic("t").unwrap().min_in_sync(&partition);
+        check_shape(&self.rig, minimum);
+        if partition.leader.is_some() && partition.in_sync_replicas.len() >= minimum {
+            self.committed += 1;
+            self.has.extend(
+                partition
+                    .in_sync_replicas
+                    .iter()
+                    .map(|it| (*it, self.committed)),
+            );
+        }
+    }
+
+    /// All brokers serve, and all followers catch up: nobody has to intervene.
+    fn heal(&mut self) {
+        for broker in BROKERS {
+            self.rig.restart(broker, RunEnd::Killed);
+            self.check_and_commit();
+            self.rig.drain(broker, Drain::Undo).unwrap();
+        }
+        for broker in BROKERS.into_iter().chain(BROKERS) {
+            self.catch_up(broker);
+            self.rig.apply(&rebalance(&self.rig.image));
+            let _ = self.rig.hand_over_as(self.rig.seen());
+            self.check_and_commit();
+        }
+        let (it, state) = (self.rig.partition(), self.rig.state());
+        assert_eq!(it.leader, Some(it.replicas[0]), "{state}");
+        assert_eq!(it.in_sync_replicas.len(), it.replicas.len(), "{state}");
+        assert!(
+            !it.is_reassigned() && it.recovering_since.is_none(),
+            "{state}"
+        );
+    }
+}
+
+fn some_brokers(random: &mut StdRng) -> Vec<i32> {
+    let mut brokers = BROKERS.to_vec();
+    brokers.shuffle(random);
+    brokers.truncate(*[1, 2, 3, 3, 3].choose(random).unwrap());
+    brokers
+}
+
+fn check_shape(rig: &Rig, minimum: usize) {
+    let (it, state) = (rig.partition(), rig.state());
+    let holders: Vec<_> = it.holders().collect();
+    for list in [
+        &it.replicas[..],
+        &holders,
+        &it.adding,
+        &it.removing,
+        it.last_known_leader.as_slice(),
+    ] {
+        let fits = |at: usize| it.replicas.contains(&list[at]) && !list[..at].contains(&list[at]);
+        assert!((0..list.len()).all(fits), "{state}");
+    }
+    for broker in it.leader.iter().chain(&it.successor) {
+        assert!(
+            it.in_sync_replicas.contains(broker) && rig.image.is_live(*broker),
+            "{state}"
+        );
+    }
+    assert!(
+        it.replication_factor() > 0 && it.target().next().is_some(),
+        "{state}"
+    );
+    assert!(
+        it.eligible.is_empty() || it.in_sync_replicas.len() < minimum,
+        "{state}"
+    );
+    assert!(
+        it.leader.is_some() || !holders.iter().any(|it| rig.image.is_live(*it)),
+        "{state}"
+    );
+    assert!(
+        !holders.is_empty() || it.last_known_leader.is_some(),
+        "nobody will lead: {state}"
+    );
+}
+
+/// A snapshot, read by another broker, gives the same partition.
+fn check_snapshot(rig: &Rig) {
+    let records = rig.image.to_records().into_iter().map(|record| {
+        let mut bytes = Vec::new();
+        encode_record(&record, &mut bytes);
+        decode_record(&bytes).unwrap().0
+    });
+    let (image, records) = (&rig.image, records.collect::<Vec<_>>());
+    let read = MetadataImage::from_records(
+        image.offset,
+        image.epoch,
+        &records,
+        BrokerDefaults::default(),
+    );
+    assert_eq!(read.unwrap(), *image);
+}
+
+#[test]
+fn in_sync_and_eligible_replicas_hold_all_that_is_committed() {
+    for seed in seeds(40) {
+        let mut model = Model::new(seed);
+        for step in 0..200 {
+            model.check_and_commit();
+            model.step();
+            if step % 20 == 0 {
+                check_snapshot(&model.rig);
+            }
+        }
+        model.check_and_commit();
+        model.heal();
+    }
+}
