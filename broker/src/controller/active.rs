@@ -20,6 +20,7 @@ use crate::peer::{Call, Reply, Request};
 use crate::runtime::{now, timeout};
 
 /// Whoever has made a topic may go to any broker next. One that takes longer to learn of it is not waited for.
+/// Where sessions are long because the machines are slow, it is a sixth of one.
 const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Controller {
@@ -78,7 +79,8 @@ impl Controller {
             outcome = self.expel(member, outcome).await?;
         }
         if done.has_changed && concerns_others && self.image().brokers.len() > 1 {
-            let _ = timeout(SPREAD_TIMEOUT, self.spread(offset)).await;
+            let patience = SPREAD_TIMEOUT.max(self.own.config.broker_session_timeout / 6);
+            let _ = timeout(patience, self.spread(offset)).await;
         }
         Ok(Executed { outcome, offset })
     }

@@ -116,6 +116,9 @@ impl Controller {
         let patience = self.own.config.broker_session_timeout / 2;
         let mut told = 0;
         while newest.number.reached(told + 1).await.is_ok() {
+            if self.active() == Some(to) && self.address_of(to).is_none() {
+                self.ask_the_way(to).await;
+            }
             told = newest.number.current();
             let beat = newest.beat.borrow().clone();
             let answer = self.peers.call(to, Seat::Metadata, &beat, patience).await;
@@ -131,6 +134,19 @@ impl Controller {
                 if was_member && !heard.is_member {
                     tracing::error!("{}", no_member(beat.broker));
                 }
+            }
+        }
+    }
+
+    /// A dedicated controller has no registration, and this node may not list it. Other members know where it is.
+    async fn ask_the_way(&self, controller: BrokerId) {
+        for member in self.quorum.members().nodes.values() {
+            if let Some(address) = self.peers.address(member.broker)
+                && let Ok(there) = identify(&self.peers, &address).await
+                && let Some((active, address)) = there.cluster.and_then(|it| it.controller)
+                && active == controller
+            {
+                return self.peers.learn(controller, address);
             }
         }
     }

@@ -34,6 +34,8 @@ pub(super) struct Server {
     pub(super) is_in_service: Cell<bool>,
     /// It has a reason not to start, or to end: a disk that fails, or that is not the one the cluster knows.
     pub(super) may_fail: Cell<bool>,
+    /// Its disk has failed, and the plug is yet to be pulled.
+    pub(super) will_lose_power: Cell<bool>,
     pub(super) directory: Cell<DirectoryId>,
     /// While its process runs: what asks it to stop.
     stop: RefCell<Option<Rc<Event>>>,
@@ -45,6 +47,7 @@ impl Cluster {
             machine: world.add_machine(),
             is_in_service: Cell::new(node == 0 || !plan.grows),
             may_fail: Cell::new(false),
+            will_lose_power: Cell::new(false),
             directory: Cell::new(DirectoryId::draw()),
             stop: RefCell::new(None),
         };

@@ -176,7 +176,9 @@ async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
     cluster.tell(node, format_args!("will see a {operation:?} fail"));
     cluster.model().count("failing disks");
     disk.fail_nth(operation, draw(1..6), Fault::Device);
+    server.will_lose_power.set(true);
     pause(50..800).await;
+    server.will_lose_power.set(false);
     disk.clear_faults();
     cluster.end(node, Ending::PowerCut);
     server

@@ -67,6 +67,10 @@ fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     if let Some(node) = cluster.nodes().find(|node| !model.lives.serves(*node)) {
         return Err(format!("node {} does not start", id_of(node)));
     }
+    // That may take back what was read of a topic below `sync`.
+    if cluster.servers.iter().any(|it| it.will_lose_power.get()) {
+        return Err("a power cut is still to come".to_owned());
+    }
     let image = model.metadata.newest().unwrap();
     for node in cluster.brokers() {
         if !image.is_live(id_of(node)) || model.metadata.applied_by(node) < image.offset {
