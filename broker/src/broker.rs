@@ -27,13 +27,14 @@
 //! # Stop
 //! Every shard finishes a step before any begins the next, because a connection on one shard uses
 //! partitions of another.
-//! 1. **Connections.** No more are accepted; those there are told, their requests answered,
+//! 1. **Leaders.** Other brokers take over the partitions that they can. Clients are served meanwhile.
+//! 2. **Connections.** No more are accepted; those there are told, their requests answered,
 //!    and closed. From here on no client asks for anything.
-//! 2. **Logs.** Partitions are closed, logs written out, synced, cut to their length and
-//!    checkpointed: the next start has nothing to replay.
-//! 3. **The metadata thread,** on which a shard may wait until now, **and the shards' executors.** The
-//!    controller finds this broker gone, and fences it.
-//! 4. **The control thread,** which has shown the stop in `/health` until now, `ports.json`, and
+//! 3. **Logs.** The broker asks to be fenced, so that no leader waits for its replicas. Partitions are
+//!    closed, logs written out, synced, cut to their length and checkpointed: the next start has nothing
+//!    to replay.
+//! 4. **The metadata thread,** on which a shard may wait until now, **and the shards' executors.**
+//! 5. **The control thread,** which has shown the stop in `/health` until now, `ports.json`, and
 //!    the lock on the folder.
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use corelog_protocol::native::{
     DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse, EndTransactionRequest,
     EndTransactionResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse,
     FindCoordinatorRequest, FindCoordinatorResponse, FindTransactionCoordinatorRequest,
-    FindTransactionCoordinatorResponse, HelloRequest, HelloResponse, InitProducerIdRequest,
+    FindTransactionCoordinatorResponse, HelloFromRack, HelloResponse, InitProducerIdRequest,
     InitProducerIdResponse, InitTransactionsRequest, InitTransactionsResponse, ListGroupsRequest,
     ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse, ListTransactionsRequest,
     ListTransactionsResponse, MetadataRequest, MetadataResponse, OffsetCommitRequest,
@@ -37,7 +37,7 @@ macro_rules! answered_by {
 }
 
 answered_by! {
-    HelloRequest => HelloResponse,
+    HelloFromRack => HelloResponse,
     ApiVersionsRequest => ApiVersionsResponse,
     MetadataRequest => MetadataResponse,
     CreateTopicsRequest => CreateTopicsResponse,

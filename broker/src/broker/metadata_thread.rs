@@ -150,6 +150,13 @@ async fn begin(
     let deletions_finished = start.deletions_finished.await;
     let deletions_finished = deletions_finished.map_err(|_| StartError::ShardEnded)?;
     controller.applied_by_all(opened).await;
+    let (to_shards, shards) = (mesh.clone(), usize::from(own.shards));
+    controller.pass_vouchers_on(move |at, offset| {
+        for shard in 0..shards {
+            // One that is too busy for it takes the next.
+            let _ = to_shards.try_send(shard, ShardMessage::Vouched { at, offset });
+        }
+    });
     let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
     controller.send_heartbeats(deletions_finished, move || pulses.feel());
     if !is_alone {
@@ -197,9 +204,8 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
                 },
                 _,
             ) => return done,
-            (ShardMessage::Stop { done, .. }, controller) => {
-                controller.inspect(|it| it.begin_stop());
-                let _ = done.send(Ok(()));
+            (ShardMessage::Stop { phase, done }, controller) => {
+                spawn(take_step(controller.cloned(), phase, done)).detach();
             }
             // No shard runs yet, and nobody else asks.
             (_, None) => {}
@@ -222,6 +228,16 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
             (message, Some(_)) => unreachable!("that is asked of a shard: {message:?}"),
         }
     }
+}
+
+async fn take_step(controller: Option<Controller>, phase: StopPhase, done: StopReply) {
+    match (controller, phase) {
+        (Some(controller), StopPhase::Leaders) => controller.drain_for_stop().await,
+        (Some(controller), StopPhase::Connections) => controller.begin_stop(),
+        (Some(controller), StopPhase::Logs) => controller.ask_to_be_fenced(),
+        (None, _) | (_, StopPhase::Exit) => {}
+    }
+    let _ = done.send(Ok(()));
 }
 
 fn answer<T: Send + 'static>(

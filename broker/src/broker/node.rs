@@ -70,6 +70,7 @@ pub(super) struct Conductor {
     start: Option<Start>,
     /// Tells the metadata thread that the stop was clean.
     logs_closed: Option<remote::ReplySender<()>>,
+    has_served: bool,
 }
 
 struct Start {
@@ -193,6 +194,7 @@ impl Parts {
                 metadata_seat: metadata_seat(shards),
                 ready: Vec::new(),
                 logs_closed: Some(tell_closed),
+                has_served: false,
                 start: Some(Start {
                     shards: starts,
                     metadata: metadata_start,
@@ -258,6 +260,7 @@ impl Conductor {
             Either::Right(_) => return Ok(false),
         }
         let _ = start.serve.send(());
+        self.has_served = true;
         Ok(true)
     }
 
@@ -266,9 +269,13 @@ impl Conductor {
     pub(super) async fn stop(mut self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
         let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
+        // A start that came to nothing leads nothing, whatever the metadata says of the one before.
+        let serving = &metadata[..usize::from(self.has_served)];
         let steps = [
+            (StopPhase::Leaders, serving),
             (StopPhase::Connections, &metadata[..]),
             (StopPhase::Connections, &shards),
+            (StopPhase::Logs, &metadata),
             (StopPhase::Logs, &shards),
             (StopPhase::Exit, &metadata),
             (StopPhase::Exit, &shards),

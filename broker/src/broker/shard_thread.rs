@@ -215,6 +215,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
 
     while let Some(StopRequest { phase, done }) = stops.recv().await {
         let stopped = match phase {
+            StopPhase::Leaders => Ok(()),
             StopPhase::Connections => {
                 join(listeners.native.stop(), listeners.kafka.stop()).await;
                 Ok(())

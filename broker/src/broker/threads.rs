@@ -93,8 +93,8 @@ impl Threads {
 
     /// Returns what went wrong, when all threads have ended.
     pub(super) fn stop(self) -> Vec<String> {
-        let step = Cell::new(StopPhase::Connections);
-        let report = || tracing::warn!(phase = ?step.get(), "shards are still stopping");
+        let step = Cell::new(StopPhase::Leaders);
+        let report = || tracing::warn!(phase = ?step.get(), "still stopping");
         let stopped = self.conductor.stop(|phase| step.set(phase));
         let mut errors = wait(stopped, STOP_REPORT_INTERVAL, report);
         let joined = self.threads.into_iter().map(ShardThread::join);

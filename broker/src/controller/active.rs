@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::calls::{Execute, Executed, Heartbeat, Join, Register, ViewCluster};
+use super::calls::{AskingHeartbeat, Execute, Executed, Heartbeat, Join, Register, ViewCluster};
 use super::cluster::{ControllerError, VoterChange};
 use super::command::{Command, Outcome};
 use super::decide::brokers::{check_directory, check_level};
@@ -30,6 +30,10 @@ impl Controller {
             Heartbeat::KIND => {
                 let heard = async |beat| self.hear(beat);
                 request.answer::<Heartbeat>(heard).await
+            }
+            AskingHeartbeat::KIND => {
+                let voucher = async |call: AskingHeartbeat| self.voucher(self.hear(call.beat));
+                request.answer::<AskingHeartbeat>(voucher).await
             }
             Execute::KIND => {
                 let decided = async |call: Execute| self.decide(call.command).await;

@@ -90,6 +90,21 @@ pub(super) struct Heard {
     pub offset: i64,
 }
 
+/// A heartbeat in a cluster whose partitions may have several replicas.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct AskingHeartbeat {
+    pub beat: Heartbeat,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Voucher {
+    pub heard: Option<Heard>,
+    /// Who answers.
+    pub node: NodeNumber,
+    /// Of the last entry that it holds, committed or not.
+    pub last_index: u64,
+}
+
 /// To the controller: a command that any broker was given.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Execute {
@@ -124,4 +139,5 @@ calls! {
     Execute = 24 => Result<Executed, ControllerError>,
     ViewCluster = 25 => ClusterView,
     VoterChange = 26 => Result<(), ControllerError>,
+    AskingHeartbeat = 30 => Voucher,
 }

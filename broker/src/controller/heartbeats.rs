@@ -1,5 +1,7 @@
 //! Heartbeats: how a member sends them, how a voter hears them, and how the controller acts on their absence.
 //!
+//! Where partitions can have several replicas, each voter answers with the end of its log: see `vouchers`.
+//!
 //! A broker that is the only member hears itself when something changes, and sets no timer.
 
 use std::cell::RefCell;
@@ -13,18 +15,22 @@ use corelog_protocol::BrokerId;
 use futures_util::future::select;
 
 use super::active::no_member;
-use super::calls::{Heard, Heartbeat};
+use super::calls::{AskingHeartbeat, Heard, Heartbeat, Voucher};
 use super::member::Controller;
 use super::node::identify;
 use super::quorum::Role;
 use super::sessions::Sessions;
 use super::turn::Work;
 use crate::metadata::FeatureLevels;
+use crate::partition::LEASE;
 use crate::peer::{LinkError, Seat};
 use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 
 /// Before a node that has closed its connection, and is neither there nor gone, is dialled again. It doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
+
+/// Whatever `broker.heartbeat.interval.ms` says, the voters are asked so often: leases must not run out in between.
+const ASK_INTERVAL: Duration = LEASE.checked_div(4).expect("not by zero");
 
 /// The heartbeat to be sent. A voter that is slow skips some, and holds up no other.
 struct Newest {
@@ -53,7 +59,27 @@ impl Controller {
         self.keep(self.clone().beat(first, vouch));
     }
 
-    /// Once an interval, and at once when the shards have applied more or the controller is another.
+    /// From now on `tell` is given a time, and the offset beyond which no image was committed then. It must not block.
+    pub(crate) fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
+        let this = self.clone();
+        self.keep(async move {
+            let (mut watch, mut told) = (this.quorum.watch(), None);
+            loop {
+                select(this.vouched.notified(), pin!(watch.changed())).await;
+                let Some(applied) = this.quorum.committed() else {
+                    continue;
+                };
+                let members = this.quorum.members();
+                let as_of = this.vouchers.borrow_mut().as_of(applied.index, &members);
+                if let Some(at) = as_of.filter(|_| as_of > told) {
+                    told = as_of;
+                    tell(at, this.image().offset);
+                }
+            }
+        });
+    }
+
+    /// Once an interval, and at once when the shards have applied more, the controller is another, or the broker stops.
     async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Option<String>) {
         let newest = Rc::new(Newest {
             beat: RefCell::new(first),
@@ -61,8 +87,10 @@ impl Controller {
         });
         let mut lines = BTreeMap::<BrokerId, Task<()>>::new();
         let (mut watch, mut due, mut told) = (self.quorum.watch(), now(), None);
+        let mut ask_again = None;
         loop {
             let (applied, is_at_rest) = (self.applied.lowest(), self.is_at_rest());
+            let is_leaving = self.is_leaving.is_set();
             let is_due = !is_at_rest && now() >= due;
             if is_due {
                 // With an image that stands still, it would be given partitions that it never opens.
@@ -74,9 +102,16 @@ impl Controller {
                 newest.beat.borrow_mut().trouble = trouble;
                 due = now() + self.own.config.broker_heartbeat_interval;
             }
-            let news = Some((applied, self.quorum.role()));
-            if is_due || told != news {
+            let news = Some((applied, self.quorum.role(), is_leaving));
+            if is_due || told != news || ask_again.is_some_and(|at| now() >= at) {
                 told = news;
+                ask_again = (self.asks() && !is_at_rest).then(|| now() + ASK_INTERVAL);
+                if ask_again.is_some() {
+                    self.note(self.voucher(None), now());
+                }
+                if is_leaving && ask_again.is_some() {
+                    newest.beat.borrow_mut().trouble = Some("it is stopping".to_owned());
+                }
                 newest.beat.borrow_mut().applied = applied;
                 let beat = newest.beat.borrow().clone();
                 self.hear(beat);
@@ -97,8 +132,16 @@ impl Controller {
                     _ => pending().await,
                 }
             };
-            let (changed, time) = (watch.changed(), until((!is_at_rest).then_some(due)));
-            select(pin!(more), select(pin!(changed), pin!(time))).await;
+            let leaves = async {
+                match is_leaving {
+                    true => pending().await,
+                    false => self.is_leaving.wait().await,
+                }
+            };
+            let next = (!is_at_rest).then(|| ask_again.map_or(due, |at| at.min(due)));
+            let (changed, time) = (watch.changed(), until(next));
+            let (more, leaves) = (pin!(more), pin!(leaves));
+            select(select(more, leaves), select(pin!(changed), pin!(time))).await;
         }
     }
 
@@ -115,7 +158,6 @@ impl Controller {
     }
 
     async fn tell(self, to: BrokerId, newest: Rc<Newest>) {
-        let patience = self.own.config.broker_session_timeout / 2;
         let mut told = 0;
         while newest.number.reached(told + 1).await.is_ok() {
             if self.active() == Some(to) && self.address_of(to).is_none() {
@@ -123,7 +165,7 @@ impl Controller {
             }
             told = newest.number.current();
             let beat = newest.beat.borrow().clone();
-            let answer = self.peers.call(to, Seat::Metadata, &beat, patience).await;
+            let answer = self.send(to, beat).await;
             match answer {
                 Ok(_) => self.unreached.borrow_mut().remove(&to),
                 Err(_) => self.unreached.borrow_mut().insert(to),
@@ -134,7 +176,7 @@ impl Controller {
                     .replace(Some(heard))
                     .is_none_or(|it| it.is_member);
                 if was_member && !heard.is_member {
-                    tracing::error!("{}", no_member(beat.broker));
+                    tracing::error!("{}", no_member(self.own.config.broker_id));
                 }
             }
         }
@@ -151,6 +193,36 @@ impl Controller {
                 return self.peers.learn(controller, address);
             }
         }
+    }
+
+    async fn send(&self, to: BrokerId, beat: Heartbeat) -> Result<Option<Heard>, LinkError> {
+        let (patience, asked) = (self.own.config.broker_session_timeout / 2, now());
+        if !self.asks() {
+            return self.peers.call(to, Seat::Metadata, &beat, patience).await;
+        }
+        let call = AskingHeartbeat { beat };
+        let voucher = self.peers.call(to, Seat::Metadata, &call, patience).await?;
+        self.note(voucher, asked);
+        Ok(voucher.heard)
+    }
+
+    /// Before that, some node may not know the question.
+    fn asks(&self) -> bool {
+        self.image().replicates()
+    }
+
+    pub(super) fn voucher(&self, heard: Option<Heard>) -> Voucher {
+        Voucher {
+            heard,
+            node: self.quorum.node(),
+            last_index: self.quorum.last_index(),
+        }
+    }
+
+    fn note(&self, voucher: Voucher, asked: Instant) {
+        let mut vouchers = self.vouchers.borrow_mut();
+        vouchers.note(voucher.node, asked, voucher.last_index);
+        self.vouched.notify_waiters();
     }
 
     pub(super) fn hear(&self, beat: Heartbeat) -> Option<Heard> {

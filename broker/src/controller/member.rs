@@ -24,11 +24,12 @@ use super::quorum::{Quorum, Role};
 use super::sessions::Sessions;
 use super::store::MetadataError;
 use super::turn::{Done, Job, TURN_JOBS, Turns, Work};
+use super::vouchers::Vouchers;
 use crate::config::ListenAddress;
 use crate::metadata::{BrokerRegistration, LastRun, MetadataImage};
 use crate::metrics::Decided;
 use crate::peer::{Call, Peers, Seat};
-use crate::runtime::{Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
+use crate::runtime::{Event, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
 /// How long a command looks for a controller: several elections.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -56,6 +57,11 @@ pub(crate) struct Shared {
     pub(super) answered: Cell<Option<Heard>>,
     /// Those that did not take the last heartbeat.
     pub(super) unreached: RefCell<BTreeSet<BrokerId>>,
+    pub(super) vouchers: RefCell<Vouchers>,
+    /// A voter has answered a heartbeat.
+    pub(super) vouched: Notify,
+    /// The broker stops, and its heartbeats say so.
+    pub(super) is_leaving: Event,
     /// A listed node belongs to another cluster.
     pub(super) other_cluster: RefCell<Option<String>>,
     jobs: RefCell<Option<queue::Sender<Job>>>,
@@ -96,6 +102,9 @@ impl Controller {
             heard: Notify::new(),
             answered: Cell::default(),
             unreached: RefCell::default(),
+            vouchers: RefCell::default(),
+            vouched: Notify::new(),
+            is_leaving: Event::new(),
             other_cluster: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),
             turns: RefCell::new(Some(spawn(turns.take(waiting)))),

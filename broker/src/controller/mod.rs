@@ -5,7 +5,8 @@
 //! - Pure: `decide` (what a command changes), `sessions` (who lives), `forming` (from empty folders to a cluster).
 //! - `store` is one member's log on its disk, and `quorum` keeps those of all members equal.
 //! - `node` makes this process a member. Then `member` carries what is asked here to the active controller, which
-//!   is `active` and decides in `turn`s; `heartbeats` tell it who is there.
+//!   is `active` and decides in `turn`s; `heartbeats` tell it who is there, and their answers are the
+//!   `vouchers` by which leaders are certain. `leaving` is a broker's part before its stop.
 //!
 //! A command is answered when every shard of the broker that was asked has applied the image that holds it: a
 //! client that created a topic may produce to it at once, on any core.
@@ -21,6 +22,7 @@ mod command;
 mod decide;
 mod forming;
 mod heartbeats;
+mod leaving;
 mod member;
 mod node;
 mod quorum;
@@ -30,6 +32,7 @@ mod store;
 mod tally;
 mod topic_name;
 mod turn;
+mod vouchers;
 
 pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{

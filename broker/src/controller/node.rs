@@ -8,7 +8,7 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 
-use super::calls::{Belonging, Heartbeat, Identify, Identity, Join};
+use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
 use super::cluster::ControllerError;
 use super::decide::brokers::RegistrationError;
 use super::forming::{Asked, Step, next_step, wants_vote};
@@ -293,7 +293,8 @@ impl Node {
                 // The look itself closes a connection there. Were that a reason to look, two nodes would never stop.
                 let has_beaten = Cell::new(false);
                 let answer = |request: Request| {
-                    has_beaten.set(has_beaten.get() || request.kind == Heartbeat::KIND);
+                    let beats = [Heartbeat::KIND, AskingHeartbeat::KIND].contains(&request.kind);
+                    has_beaten.set(has_beaten.get() || beats);
                     Rc::clone(&node).answer(request)
                 };
                 let whose = peer::serve(Rc::clone(&node.peers), incoming, answer).await;

@@ -17,9 +17,9 @@ use futures_util::stream::FuturesUnordered;
 
 use super::options::ListenerOptions;
 use crate::log::{Room, TopicPartition};
-use crate::partition::{self, FetchCommand, FetchOutcome};
+use crate::partition::{self, FetchCommand, FetchOutcome, Fetched};
 use crate::runtime::{self, Instant};
-use crate::shard::Router;
+use crate::shard::{Reader, Router};
 
 /// A longer wait is cut to this.
 const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
@@ -30,6 +30,7 @@ const LENDING_SHARE: usize = 4;
 
 pub(super) struct PartitionReads {
     router: Router,
+    reader: Option<Reader>,
     partitions: Vec<FetchPartition>,
     isolation: IsolationLevel,
     min_bytes: usize,
@@ -52,6 +53,7 @@ pub(super) struct Appetite {
 impl PartitionReads {
     pub(super) fn new(
         router: Router,
+        reader: Option<Reader>,
         partitions: Vec<FetchPartition>,
         isolation: IsolationLevel,
         appetite: Appetite,
@@ -63,6 +65,7 @@ impl PartitionReads {
             .min(router.lending().limit() / LENDING_SHARE);
         Self {
             router,
+            reader,
             partitions,
             isolation,
             min_bytes: appetite.min_bytes.min(max_bytes),
@@ -91,12 +94,22 @@ impl PartitionReads {
                     deadline: self.deadline,
                     ..self.command(only, max_bytes)
                 };
-                let outcomes = vec![self.router.fetch(command).await];
+                let outcomes = vec![self.fetch(command).await];
                 self.count_sent(&outcomes);
                 outcomes
             }
             _ => self.read_all().await,
         }
+    }
+
+    fn fetch(&self, command: FetchCommand) -> impl Future<Output = FetchOutcome> {
+        self.router.fetch_for(self.reader.as_ref(), command)
+    }
+
+    /// Whether waiting cannot improve the answer.
+    fn is_final(&self, outcome: &FetchOutcome) -> bool {
+        let parts = |fetched: &Fetched| fetched.diverging_epoch.is_some();
+        outcome.result.as_ref().map_or(true, parts) || self.router.nearer_replica(outcome).is_some()
     }
 
     /// Reads what a partition has within `room` and its own limit.
@@ -121,7 +134,7 @@ impl PartitionReads {
             let outcomes = self.read_present().await;
             let lengths: Vec<usize> = outcomes.iter().map(data_length).collect();
             if lengths.iter().sum::<usize>() >= self.min_bytes
-                || outcomes.iter().any(is_final)
+                || outcomes.iter().any(|it| self.is_final(it))
                 || self.has_more(&outcomes)
                 || runtime::now() >= self.deadline
                 || !has_more
@@ -181,7 +194,7 @@ impl PartitionReads {
                 },
                 ..self.command(partition, room)
             };
-            let outcome = self.router.fetch(command).await;
+            let outcome = self.fetch(command).await;
             room = room.saturating_sub(data_length(&outcome));
             is_first &= data_length(&outcome) == 0;
             outcomes.push(outcome);
@@ -203,8 +216,8 @@ impl PartitionReads {
                     deadline: self.deadline,
                     ..self.command(partition, self.max_bytes)
                 };
-                let outcome = self.router.fetch(command).await;
-                outcome.result.is_err() || data_length(&outcome) > had
+                let outcome = self.fetch(command).await;
+                self.is_final(&outcome) || data_length(&outcome) > had
             })
             .collect();
         while let Some(has_more) = waits.next().await {
@@ -221,14 +234,6 @@ fn data_length(outcome: &FetchOutcome) -> usize {
         .result
         .as_ref()
         .map_or(0, |fetched| fetched.data.len())
-}
-
-/// Whether waiting cannot improve the answer.
-fn is_final(outcome: &FetchOutcome) -> bool {
-    match &outcome.result {
-        Ok(fetched) => fetched.diverging_epoch.is_some(),
-        Err(_) => true,
-    }
 }
 
 pub(super) fn topic_partition(partition: &FetchPartition) -> TopicPartition {

@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 use super::append_rules::Writer;
 use super::batches::Batches;
@@ -27,6 +27,12 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         Origin::Coordinator => Writer::Coordinator,
         _ => Writer::Client,
     };
+    // At acks=all the followers tell whether it leads.
+    if command.acks != Acks::All
+        && let Err(refusal) = shared.certain().await
+    {
+        return shared.refuse(produce.reply, refusal);
+    }
     let time = Timestamp::new(unix_millis());
     let checked = if command.deadline <= now() {
         Err(not_appended_in_time())
@@ -53,7 +59,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         let judge = |producers: &mut Producers| judge(producers, &command.batches);
         match shared.log.with_producers(judge) {
             Ok(held) => held,
-            Err(refusal) => return shared.refuse(reply, refusal),
+            Err(refusal) => return shared.refuse(reply, shared.unless_in_doubt(refusal)),
         }
     } else {
         Held::Nothing
@@ -151,6 +157,10 @@ pub(super) async fn append_marker(
 ) {
     if let Some(failure) = shared.shard_log.failure() {
         return shared.refuse(reply, refuse_failed(&failure));
+    }
+    let checked = shared.replica.borrow().check_marker(command.leader_epoch);
+    if let Err(refusal) = checked {
+        return shared.refuse(reply, refusal);
     }
     let mut answers = PartitionAnswers::default();
     if shared.marker_passes(marker) {

@@ -25,4 +25,10 @@ canaries! {
     WaitersNotRefused,
     /// A retry is acknowledged because the log holds it.
     RetryNotAwaited,
+    /// A leader takes itself for one until it is told otherwise.
+    LeaderNeverDoubts,
+    /// An elected leader tells offsets and coordinates at once.
+    NewLeaderNotQuiet,
+    /// The lead is offered to a successor wherever its log ends.
+    SuccessorNotAwaited,
 }

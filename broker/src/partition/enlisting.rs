@@ -158,19 +158,23 @@ impl Shared {
         }
     }
 
-    /// A marker has come to the head of the line. True if it has a transaction to end.
+    /// A marker has come to the head of the line. True if it may have a transaction to end.
     pub(super) fn marker_passes(&self, marker: &Marker) -> bool {
         let voided = self.enlistings.borrow_mut().marker_passes(marker.producer);
         for producer in voided {
             self.mailbox.bring_back(producer);
         }
-        // A log that was copied anew has not heard of a transaction whose records are deleted. Others may have.
-        let is_unknown = || {
+        if let Some(open) = self.open_transaction(marker.producer) {
+            return open == marker.producer;
+        }
+        // Other replicas may know of a transaction that this one does not: its log was copied anew, or it has been
+        // deposed. Only an append finds that out.
+        let is_past = |known: &Producer| known.epoch() > marker.producer.epoch;
+        let has_gone_on = || {
             self.log
-                .with_producers(|all| all.get(marker.producer.id).is_none())
+                .with_producers(|all| all.get(marker.producer.id).is_some_and(is_past))
         };
-        self.open_transaction(marker.producer) == Some(marker.producer)
-            || !self.replica.borrow().is_alone() && is_unknown()
+        !self.replica.borrow().is_alone() && !has_gone_on()
     }
 }
 
@@ -188,7 +192,7 @@ pub(super) fn admit(shared: &Rc<Shared>, produce: QueuedProduce) -> Option<Queue
     match awaited {
         Ok(None) => return Some(produce),
         Ok(Some(producer)) => shared.mailbox.put_aside(producer, produce),
-        Err(refusal) => shared.refuse(produce.reply, refusal),
+        Err(refusal) => shared.refuse(produce.reply, shared.unless_in_doubt(refusal)),
     }
     None
 }

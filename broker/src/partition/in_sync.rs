@@ -191,6 +191,11 @@ impl InSync {
         self.followers.iter().find(|it| it.broker == broker)
     }
 
+    pub(super) fn joining(&self) -> impl Iterator<Item = BrokerId> {
+        let joining = self.followers.iter().filter(|it| it.is_joining);
+        joining.map(|it| it.broker)
+    }
+
     pub(super) fn agreed(&self, broker: BrokerId) -> Option<&Agreed> {
         self.followers
             .iter()

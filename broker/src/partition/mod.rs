@@ -12,6 +12,9 @@
 //! by the rules of `follower`. Whoever carries these messages (`replication`) is outside. What
 //! it calls is hidden from the crate's documentation: that is the broker's own, and may change.
 //!
+//! A leader that has followers may have been replaced without knowing it (`certainty`), and makes way for a
+//! successor without a loss (`hand_over`).
+//!
 //! A partition that nobody uses is a parked task: no buffer, no timer, an empty mailbox.
 //!
 //! No borrow of the replica is held across an `.await`.
@@ -22,11 +25,14 @@ mod assignment;
 mod batch_end;
 mod batches;
 pub(crate) mod canary;
+mod certainty;
 mod delete_records;
 mod enlisting;
 mod feeding;
 mod follower;
 mod following;
+mod freshness;
+mod hand_over;
 mod in_sync;
 mod leader_epochs;
 mod mailbox;
@@ -54,12 +60,15 @@ pub(crate) use assignment::not_leader;
 pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::{batch_end, batch_end_of, next_offset};
 pub(crate) use batches::Batches;
+pub(crate) use certainty::{Beginning, LEASE, Terms};
 pub(crate) use enlisting::{Claim, Question, Questions};
 pub(crate) use following::StepAnswer;
+pub(crate) use freshness::Freshness;
+pub(crate) use hand_over::{Hold, Offer};
 pub(crate) use in_sync::Echo;
 pub(crate) use mailbox::Origin;
 pub(crate) use news::{Changed, Watch};
-pub(crate) use reading::has_more;
+pub(crate) use reading::{Source, has_more};
 #[doc(hidden)]
 pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
 pub(crate) use reply::ProduceReply;
@@ -78,12 +87,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::record::EndMarker;
-use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex, Timestamp};
+use corelog_protocol::{
+    Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex, RouteHint, Timestamp,
+};
 
 use crate::config::TopicConfig;
 use crate::log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
 use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
 use crate::runtime::{Event, Task, now, oneshot, spawn, unix_millis};
+use certainty::Certainty;
 use leader_epochs::LeaderEpochs;
 use mailbox::{Mailbox, QueuedProduce};
 use news::News;
@@ -115,6 +127,10 @@ struct Shared {
     is_writing: Cell<bool>,
     /// A leader's epoch begins when the task is done with that.
     epoch_waits: Cell<bool>,
+    /// Absent where the partition has no other replica.
+    certainty: RefCell<Option<Box<Certainty>>>,
+    /// Hand-overs for which produces wait.
+    holds: Cell<u8>,
     /// The log, a mark or the role has changed.
     news: News,
     waker: TaskWaker,
@@ -183,6 +199,8 @@ impl Partition {
             is_writing: Cell::new(false),
             epoch_waits: Cell::new(false),
             news: News::default(),
+            certainty: RefCell::default(),
+            holds: Cell::new(0),
             waker: TaskWaker::default(),
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
@@ -219,7 +237,7 @@ impl Partition {
         };
         let command = ProduceCommand {
             topic_partition: self.shared.log.id(),
-            leader_epoch: None,
+            leader_epoch: marker.leader_epoch,
             acks: Acks::All,
             batches: record.batch(Timestamp::new(unix_millis())).into(),
             // One that was given up on could come after the next transaction has begun.
@@ -334,13 +352,17 @@ impl Partition {
     /// Takes nothing new, and returns when everything taken before is answered.
     pub(crate) async fn close(&self) {
         self.shared.closing.set(true);
-        if !self.shared.replica.borrow().is_alone() {
-            // The others may never answer.
-            self.shared.refuse_everything(stopping());
-        }
+        self.stop_waiting_for_others();
         self.shared.waker.wake();
         self.shared.finished.wait().await;
         self.shared.refuse_everything(stopping());
+    }
+
+    /// The broker stops, and the other replicas may never answer: if there are any, it serves nothing more.
+    pub(crate) fn stop_waiting_for_others(&self) {
+        if !self.shared.replica.borrow().is_alone() {
+            self.shared.refuse_everything(stopping());
+        }
     }
 
     /// Refuses what waits and what comes: the topic was deleted.
@@ -350,6 +372,14 @@ impl Partition {
             ErrorCode::UnknownTopicOrPartition,
             "the topic was deleted",
         ));
+        self.shared.waker.wake();
+    }
+
+    /// Refuses what waits and what comes: this broker is no replica any more.
+    pub(crate) fn forget_moved(&self, leader: Option<RouteHint>) {
+        self.shared.closing.set(true);
+        self.shared.replica.borrow_mut().step_down(leader);
+        self.shared.refuse_everything(not_leader(leader));
         self.shared.waker.wake();
     }
 

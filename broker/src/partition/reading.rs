@@ -4,6 +4,7 @@
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 
+use super::certainty::Confidence;
 use super::replica::{ReadDecision, ReadRequest};
 use super::request::{
     FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
@@ -13,9 +14,20 @@ use super::{Partition, Shared, next_offset, waiting_fetch};
 use crate::log::{Portion, ReadBatches, ReadError};
 use crate::runtime::now;
 
+/// Who may answer a fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Leader,
+    AnyReplica,
+}
+
 impl Partition {
     /// Reads whole batches, waiting for `min_bytes` until the deadline.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
+        self.fetch_from(Source::Leader, command).await
+    }
+
+    pub(crate) async fn fetch_from(&self, source: Source, command: FetchCommand) -> FetchOutcome {
         let shared = &self.shared;
         shared.metrics.fetch_requests.add(1);
         let mut waited = false;
@@ -28,12 +40,14 @@ impl Partition {
                     fetch_offset: command.fetch_offset,
                     isolation: command.isolation,
                 };
-                let decision = replica.check_read(request, |epoch| {
-                    shared.with_leader_epochs(|epochs| epochs.end_of(epoch))
-                });
+                let end_of = |epoch| shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
+                let decision = match source {
+                    Source::Leader => replica.check_read(request, end_of),
+                    Source::AnyReplica => replica.check_near_read(request, end_of),
+                };
                 (decision, replica.marks(), replica.tenure())
             };
-            let (until, more) = match decision {
+            let (until, more) = match shared.weigh(decision, command.fetch_offset) {
                 Err(refusal) => return shared.refused(refusal),
                 Ok(ReadDecision::Diverged { epoch, end }) => {
                     let fetched = Fetched {
@@ -79,11 +93,16 @@ impl Partition {
         let until = {
             let replica = shared.replica.borrow();
             let until = replica.check_query(command.leader_epoch, command.isolation);
-            until.and_then(|until| match command.query {
-                OffsetQuestion::Listed(OffsetQuery::Earliest) | OffsetQuestion::EpochEnd(_) => {
-                    Ok(until)
+            until.and_then(|until| {
+                shared.check_certain()?;
+                if !matches!(
+                    command.query,
+                    OffsetQuestion::Listed(OffsetQuery::Earliest) | OffsetQuestion::EpochEnd(_)
+                ) {
+                    replica.check_end_is_known()?;
+                    shared.check_not_quiet()?;
                 }
-                _ => replica.check_end_is_known().map(|()| until),
+                Ok(until)
             })
         };
         let until = match until {
@@ -130,6 +149,25 @@ impl Partition {
 }
 
 impl Shared {
+    /// A replica in doubt gives the records that it has. But it takes no reader's position for wrong, and does not
+    /// keep one waiting for ever while the log goes on elsewhere.
+    fn weigh(
+        &self,
+        decision: Result<ReadDecision, Refusal>,
+        from: Offset,
+    ) -> Result<ReadDecision, Refusal> {
+        match decision {
+            Ok(ReadDecision::Read { until, .. })
+                if until == from && self.confidence() == Confidence::InDoubt =>
+            {
+                Err(self.in_doubt())
+            }
+            Ok(read @ ReadDecision::Read { .. }) => Ok(read),
+            Ok(diverged) => self.check_certain().map(|()| diverged),
+            Err(refusal) => Err(self.unless_in_doubt(refusal)),
+        }
+    }
+
     /// What a search in the log found.
     fn found(
         &self,
@@ -171,7 +209,10 @@ impl Shared {
         match read {
             Ok((read, aborted)) => Ok((Some(read), aborted)),
             // The log start moved while the read was on its way.
-            Err(ReadError::OutOfRange { .. }) => Err(self.replica.borrow().out_of_range(from)),
+            Err(ReadError::OutOfRange { .. }) => {
+                let replica = self.replica.borrow();
+                Err((replica.not_leading()).unwrap_or_else(|| replica.out_of_range(from)))
+            }
             Err(error) => Err(refuse_read(&error)),
         }
     }

@@ -92,7 +92,8 @@ enum Work {
 
 fn next_work(shared: &Shared) -> impl Future<Output = Option<Work>> + '_ {
     poll_fn(|context| {
-        if !shared.replica.borrow().waits_for_followers()
+        if shared.holds.get() == 0
+            && !shared.replica.borrow().waits_for_followers()
             && let Some(produce) = shared.mailbox.pop()
         {
             return Poll::Ready(Some(Work::Produce(produce)));

@@ -26,6 +26,7 @@ use crate::runtime::{
 };
 
 mod following;
+mod leading;
 mod retries;
 mod roles;
 mod transactions;

@@ -88,4 +88,7 @@ pub(crate) struct Marker {
     pub outcome: TransactionOutcome,
     /// Absent where no coordinator has decided: the transaction was hanging.
     pub coordinator_epoch: Option<LeaderEpoch>,
+    /// Of its partition, when it was sent. A later leader may have had its repetition, and the next transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<LeaderEpoch>,
 }

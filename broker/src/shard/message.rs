@@ -9,7 +9,7 @@ use corelog_protocol::TopicId;
 
 use super::connection_limit::ConnectionPermit;
 use super::replica_logs::ReplicaLogs;
-use super::transactions::Listing;
+use super::transactions::{Listing, Round};
 use crate::controller::{self, ControllerError};
 use crate::group::{self, GroupId};
 use crate::log::TopicPartition;
@@ -17,9 +17,9 @@ use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
 use crate::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
     FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Marker, Outcome, ProduceCommand,
-    ProduceOutcome, Refusal, Sender, TransactionalId,
+    ProduceOutcome, Refusal, Sender, Source, TransactionalId,
 };
-use crate::runtime::{AcceptedSocket, remote};
+use crate::runtime::{AcceptedSocket, Instant, remote};
 use crate::transaction;
 
 /// A fetch's answer on the mesh: a copy, because the log's buffers never leave their core.
@@ -33,6 +33,7 @@ pub(crate) enum ShardMessage {
         reply: remote::ReplySender<ProduceOutcome>,
     },
     Fetch {
+        source: Source,
         command: FetchCommand,
         reply: remote::ReplySender<CopiedFetchOutcome>,
     },
@@ -54,6 +55,8 @@ pub(crate) enum ShardMessage {
     },
     /// Markers for partitions of the receiver; the answers come in their order.
     EndTransactions {
+        /// Their coordinator's ledger and round, if it can move.
+        round: Option<(TopicPartition, Round)>,
         markers: Vec<(TopicPartition, Marker)>,
         reply: remote::ReplySender<Vec<Result<(), Refusal>>>,
     },
@@ -106,6 +109,11 @@ pub(crate) enum ShardMessage {
         patience: Duration,
         reply: remote::ReplySender<Option<String>>,
     },
+    /// From the metadata thread: at that time no image beyond `offset` was committed.
+    Vouched {
+        at: Instant,
+        offset: i64,
+    },
     HandOff(HandedOff),
     /// From the control thread to the metadata thread, for `/metrics` and `/health`.
     ClusterSnapshot {
@@ -151,9 +159,11 @@ pub(crate) struct HandedOff {
 /// The steps of a clean stop. Every shard finishes a step before any shard begins the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StopPhase {
+    /// The metadata thread has other brokers take over what this one leads.
+    Leaders,
     /// Accept nothing more, tell the connections, answer what they asked, close them.
     Connections,
-    /// Close the partitions, write the logs out and checkpoint them.
+    /// Close the partitions, write the logs out and checkpoint them. The metadata thread has the broker fenced.
     Logs,
     /// End the thread. The metadata thread closes its log before.
     Exit,

@@ -24,12 +24,15 @@ mod forwarder;
 mod forwarder_tests;
 mod groups;
 mod hand_offs;
+mod hand_overs;
 mod housekeeping;
 #[cfg(test)]
 mod image_tests;
 mod in_sync_changes;
+mod leadership;
 mod ledger;
 mod message;
+mod near_reads;
 #[cfg(test)]
 pub(crate) mod one_topic;
 mod ownership;
@@ -54,6 +57,7 @@ pub(crate) use cluster::metadata_seat;
 pub(crate) use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use groups::OffsetsTopicOptions;
 pub(crate) use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReply};
+pub(crate) use near_reads::Reader;
 pub(crate) use pending_produce::{Crowded, PendingProduce};
 pub(crate) use replica_logs::ReplicaLogs;
 pub(crate) use router::Router;
@@ -127,6 +131,7 @@ impl Shard {
         let (stops, stop_requests) = queue::bounded(1);
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
         spawn(transactions::answer_questions(self.router())).detach();
+        spawn(hand_overs::make_hand_overs(Rc::clone(&self.0))).detach();
         stop_requests
     }
 

@@ -33,6 +33,7 @@ impl ShardState {
             Rc::clone(&self.metrics),
             self.mailbox_commands,
         );
+        self.give_terms(owned, &partition, None);
         #[cfg(test)]
         show(Sight::Role(owned.id, partition.leads_in()));
         self.foreign_epochs.note(owned.id, &partition);
@@ -52,6 +53,7 @@ impl ShardState {
             let led_in = partition.leads_in();
             partition.assign(&self.owner().assignment(image, &owned), &owned.topic.config);
             self.give_duty(image, &owned, &partition);
+            self.give_terms(&owned, &partition, led_in);
             if partition.leads_in() == led_in {
                 continue;
             }

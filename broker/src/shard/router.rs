@@ -19,7 +19,7 @@ use crate::partition::{
     Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
     ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
-    not_leader,
+    Source, not_leader,
 };
 use crate::runtime::{FreeSpace, now};
 
@@ -124,7 +124,7 @@ impl Router {
     pub(crate) async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
         match self.find(command.topic_partition) {
             Place::Here(partition) => partition.fetch(command).await,
-            Place::Elsewhere(owner) => self.fetch_elsewhere(command, owner).await,
+            Place::Elsewhere(owner) => self.fetch_elsewhere(Source::Leader, command, owner).await,
             Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
@@ -132,11 +132,16 @@ impl Router {
 
     /// Fetches from another shard. The copy counts as held by this shard's readers: when they hold
     /// all they may, it is given up and asked for again once there is room.
-    async fn fetch_elsewhere(&self, mut command: FetchCommand, owner: ShardId) -> FetchOutcome {
+    pub(super) async fn fetch_elsewhere(
+        &self,
+        source: Source,
+        mut command: FetchCommand,
+        owner: ShardId,
+    ) -> FetchOutcome {
         let log = &self.shard.log;
         let mut loan = Loan::default();
         loop {
-            let outcome = self.fetch_copy(command.clone(), owner).await;
+            let outcome = self.fetch_copy(source, command.clone(), owner).await;
             let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
             if let Some(loan) = log.lending().fit(loan, bytes) {
                 let charge = match bytes {
@@ -156,13 +161,22 @@ impl Router {
         }
     }
 
-    async fn fetch_copy(&self, command: FetchCommand, owner: ShardId) -> CopiedFetchOutcome {
+    async fn fetch_copy(
+        &self,
+        source: Source,
+        command: FetchCommand,
+        owner: ShardId,
+    ) -> CopiedFetchOutcome {
         // Fetches wait long, so they have a forwarder of their own: they must not keep produces from
         // their places.
         let forwarder = self.shard.fetch_forwarder(owner);
         forwarder.room().await;
         let answer = self
-            .forward(forwarder, |reply| ShardMessage::Fetch { command, reply })
+            .forward(forwarder, |reply| ShardMessage::Fetch {
+                source,
+                command,
+                reply,
+            })
             .await;
         hinted(answer, self.hint(owner))
     }

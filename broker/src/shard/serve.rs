@@ -10,7 +10,9 @@ use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
 use super::partitions::Slot;
 use super::state::ShardState;
 use crate::log::TopicPartition;
-use crate::partition::{FetchCommand, FetchedData, Outcome, Partition, ProduceReply, Refusal};
+use crate::partition::{
+    FetchCommand, FetchedData, Outcome, Partition, ProduceReply, Refusal, Source,
+};
 use crate::runtime::{queue, spawn};
 
 /// The most one forwarded fetch copies, whatever it asks for: the copy is memory outside of both
@@ -40,9 +42,14 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                     Err(refusal) => reply.send(Outcome::refused(refusal, None)),
                 }
             }
-            ShardMessage::Fetch { command, reply } => {
+            ShardMessage::Fetch {
+                source,
+                command,
+                reply,
+            } => {
                 let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(fetch_copy(&shard, command).await)) }).detach();
+                spawn(async move { drop(reply.send(fetch_copy(&shard, source, command).await)) })
+                    .detach();
             }
             ShardMessage::ListOffsets { command, reply } => {
                 let partition = local(&shard, command.topic_partition);
@@ -81,9 +88,16 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 })
                 .detach();
             }
-            ShardMessage::EndTransactions { markers, reply } => {
+            ShardMessage::EndTransactions {
+                round,
+                markers,
+                reply,
+            } => {
                 let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(shard.write_markers(markers).await)) }).detach();
+                spawn(
+                    async move { drop(reply.send(shard.write_markers_in(round, markers).await)) },
+                )
+                .detach();
             }
             ShardMessage::ListGroups { reply } => {
                 let shard = Rc::clone(&shard);
@@ -138,6 +152,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 unreachable!("that is for the metadata thread")
             }
             ShardMessage::Pulse { patience, reply } => drop(reply.send(shard.trouble(patience))),
+            ShardMessage::Vouched { at, offset } => shard.leadership.vouch(at, offset),
             ShardMessage::HandOff(connection) => {
                 // At the bound the connection is closed: its client tries again.
                 if shard.hand_offs.push(connection).is_err() {
@@ -173,11 +188,15 @@ pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partiti
     }
 }
 
-async fn fetch_copy(shard: &ShardState, mut command: FetchCommand) -> CopiedFetchOutcome {
+async fn fetch_copy(
+    shard: &ShardState,
+    source: Source,
+    mut command: FetchCommand,
+) -> CopiedFetchOutcome {
     command.max_bytes = command.max_bytes.min(MAX_COPIED_FETCH_BYTES);
     match local(shard, command.topic_partition) {
         Ok(partition) => partition
-            .fetch(command)
+            .fetch_from(source, command)
             .await
             .map(|fetched| fetched.map(|data| copy(&data))),
         Err(refusal) => Outcome::refused(refusal, None),

@@ -252,6 +252,11 @@ impl ShardState {
              ones come from the disk.",
             self.log.flush_times(),
         ));
+        snapshot.histograms.push((
+            "handover_seconds",
+            "How long the produces of a partition waited while it was handed over to another broker.",
+            self.leadership.hand_overs.times.snapshot(),
+        ));
         snapshot.cpu_time = thread_cpu_time();
         let unusable = self.partitions.unusable() as u64;
         snapshot.gauges.push((

@@ -16,6 +16,7 @@ use super::forwarder::Forwarder;
 use super::groups::{Groups, OffsetsTopicOptions};
 use super::hand_offs::HandOffs;
 use super::housekeeping::keep_house;
+use super::leadership::Leadership;
 use super::message::ShardMessage;
 use super::ownership::{OwnedPartition, Owner};
 use super::partitions::{Partitions, Slot};
@@ -71,6 +72,7 @@ pub(crate) struct ShardState {
     pub(super) foreign_epochs: ForeignEpochs,
     /// Held by who opens partitions, or deletes them.
     pub(super) changing: Semaphore,
+    pub(super) leadership: Leadership,
     pub(super) groups: Groups,
     pub(super) transactions: Transactions,
     image: RefCell<Arc<MetadataImage>>,
@@ -141,6 +143,7 @@ impl ShardState {
             postponed: Postponed::default(),
             foreign_epochs: ForeignEpochs::default(),
             changing: Semaphore::new(1),
+            leadership: Leadership::default(),
             groups: Groups::new(parts.coordinators, parts.offsets_topic),
             transactions: Transactions::new(parts.transactions),
             image: RefCell::new(Arc::new(MetadataImage::empty(parts.defaults))),
@@ -214,6 +217,8 @@ impl ShardState {
         crate::witness::show(crate::witness::Sight::Applied(Arc::clone(&new)));
         let changes = self.owner().changes(&self.image(), &new);
         self.tell_replication(&new);
+        self.leadership.go_by(&new);
+        self.send_away(&new, &changes.deleted);
         self.change_roles(&new, changes.updated).await;
         stream::iter(changes.deleted)
             .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(&new, id))
@@ -386,7 +391,7 @@ impl ShardState {
         ))
     }
 
-    /// From the first line on nobody finds the partition any more, and those who wait are told.
+    /// From the first line on nobody finds the partition any more. Those who waited were sent away.
     async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
         self.replication.remove(id);
         self.damaged.take(id);
@@ -394,9 +399,6 @@ impl ShardState {
             return;
         };
         self.end_coordinator(id).await;
-        if let Slot::Open(partition) = &slot {
-            partition.forget_deleted();
-        }
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
             (Some(topic), _) => {
                 let folder = topic.partition_folder(id.partition);
@@ -435,6 +437,9 @@ impl ShardState {
         if let Some(housekeeping) = housekeeping {
             housekeeping.await;
         }
+        // Before the coordinators, which wait for their appends.
+        let open = self.partitions.open();
+        open.iter().for_each(|it| it.stop_waiting_for_others());
         self.transactions.close().await;
         self.groups.close().await;
         stream::iter(self.partitions.open())

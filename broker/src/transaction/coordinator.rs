@@ -389,6 +389,7 @@ fn ending(id: &TransactionalId, entry: &Entry, epoch: LeaderEpoch) -> Option<End
             epoch_after: entry.named().epoch,
             outcome,
             coordinator_epoch: Some(epoch),
+            leader_epoch: None,
         },
         partitions: entry.partitions.iter().collect(),
     })

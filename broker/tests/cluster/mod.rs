@@ -1,5 +1,6 @@
 //! Clusters of real broker processes. A cluster is dear, so each test goes through several checks with one.
 
+mod changing_leaders;
 mod coordinators;
 mod dead_brokers;
 mod forming;

@@ -35,7 +35,7 @@ impl GroupSettings {
         // Programs of Kafka's clients choose this one by name. There is no other here.
         keys.choice("group.protocol", (), &[("consumer", ())])?;
         let assignor = name(keys, "group.remote.assignor")?;
-        let rack = name(keys, "client.rack")?;
+        let rack = consumer.connection.rack.clone();
         let automatic = keys.choice(
             "enable.auto.commit",
             true,
@@ -55,7 +55,7 @@ impl GroupSettings {
 }
 
 /// A name, which is not empty where it is given.
-fn name(keys: &mut Keys<'_>, key: &'static str) -> Result<Option<String>, ConfigError> {
+pub(super) fn name(keys: &mut Keys<'_>, key: &'static str) -> Result<Option<String>, ConfigError> {
     match keys.text(key) {
         Some("") => Err(ConfigError::InvalidValue {
             name: key,

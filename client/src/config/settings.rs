@@ -64,6 +64,8 @@ pub(crate) struct BackoffSettings {
 pub(crate) struct ConnectionSettings {
     pub(crate) bootstrap_servers: Vec<String>,
     pub(crate) client_id: String,
+    /// `client.rack`, of a consumer.
+    pub(crate) rack: Option<String>,
     pub(crate) request_timeout: Duration,
     pub(crate) setup_timeout: Duration,
     pub(crate) metadata_max_age: Duration,
@@ -91,6 +93,7 @@ impl ConnectionSettings {
         Ok(Self {
             bootstrap_servers,
             client_id: keys.text("client.id").unwrap_or("corelog").to_owned(),
+            rack: None,
             request_timeout: keys.millis("request.timeout.ms", 30_000, 1..=MAX_MS)?,
             setup_timeout: keys.millis("socket.connection.setup.timeout.ms", 10_000, 1..=MAX_MS)?,
             metadata_max_age: keys.millis("metadata.max.age.ms", 300_000, 100..=MAX_MS)?,
@@ -273,8 +276,10 @@ impl ConsumerSettings {
 
     /// The settings of every consumer, in a group or alone.
     pub(super) fn read_keys(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+        let mut connection = ConnectionSettings::read(keys)?;
+        connection.rack = super::group::name(keys, "client.rack")?;
         Ok(Self {
-            connection: ConnectionSettings::read(keys)?,
+            connection,
             api_timeout: keys.millis("default.api.timeout.ms", 60_000, 1..=MAX_MS)?,
             fetch_min_bytes: keys.number("fetch.min.bytes", 1, 0..=MAX_BYTES)?,
             fetch_max_bytes: keys.number("fetch.max.bytes", 50 << 20, 1024..=MAX_BYTES)?,

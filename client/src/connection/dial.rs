@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use corelog_protocol::native::{FrameLimits, HelloRequest, HelloResponse};
+use corelog_protocol::native::{FrameLimits, HelloFromRack, HelloRequest, HelloResponse};
 use corelog_protocol::{BrokerId, ShardId};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
@@ -60,7 +60,8 @@ async fn open(
         auth_mechanism: None,
         auth_token: Vec::new(),
     };
-    let answer = match connection.call(&hello).await {
+    let rack = settings.rack.clone();
+    let answer = match connection.call(&HelloFromRack { hello, rack }).await {
         Ok(answer) => answer,
         // A broker that was one before restarts, or a network fails.
         Err(RequestError::Connection(error)) if dial.cluster_id.is_some() => return Err(error),

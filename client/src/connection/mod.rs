@@ -251,6 +251,13 @@ impl Connection {
             .set_limits(limits);
     }
 
+    /// Ends the connection for all who wait on it: the other brokers have given this one up.
+    pub(crate) fn abandon(&self) {
+        let broker = self.broker();
+        self.shared()
+            .fail(ConnectionError::UnknownBroker { broker });
+    }
+
     /// Gives the connection up: the broker's message does not fit itself.
     pub(crate) fn malformed(&self, what: ApiKey, reason: impl ToString) -> ConnectionError {
         self.shared().malformed(name_of(what), reason)

@@ -122,6 +122,24 @@ pub(super) struct Route {
     pub(super) node: Node,
     pub(super) topic_id: TopicId,
     pub(super) leader_epoch: Option<LeaderEpoch>,
+    /// Another broker has named this one, and not the metadata.
+    pub(super) is_hearsay: bool,
+}
+
+impl Route {
+    /// Where a hint leads: to another shard, to a replica in the client's rack, or with a refusal to the new leader.
+    /// `None`: brokers that disagree would send the client round in circles, so the metadata has to say.
+    pub(super) fn by_hint(self, node: Node, is_refused: bool) -> Option<Self> {
+        if node.broker == self.node.broker {
+            return Some(Self { node, ..self });
+        }
+        (!(is_refused && self.is_hearsay)).then_some(Self {
+            node,
+            leader_epoch: self.leader_epoch.filter(|_| !is_refused),
+            is_hearsay: true,
+            ..self
+        })
+    }
 }
 
 /// One partition for a fetcher.
@@ -432,6 +450,7 @@ impl Assignment {
                     node: known.leader?,
                     topic_id: topic.id,
                     leader_epoch: known.leader_epoch,
+                    is_hearsay: false,
                 })
             });
             state.route = route;
@@ -457,12 +476,12 @@ impl Assignment {
         version > self.distrusted_version
     }
 
-    /// Follows a broker's hint that another shard owns the partition.
-    pub(super) fn reroute(&mut self, partition: &TopicPartition, from: &Route, node: Node) {
+    /// Follows a broker's hint.
+    pub(super) fn reroute(&mut self, partition: &TopicPartition, from: &Route, to: Route) {
         if let Some(state) = self.partitions.get_mut(partition)
             && state.route.as_ref() == Some(from)
         {
-            state.route = Some(Route { node, ..*from });
+            state.route = Some(to);
         }
     }
 

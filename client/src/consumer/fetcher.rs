@@ -19,7 +19,7 @@ use super::assignment::FetchTarget;
 use super::buffer::{Content, Portion, Window};
 use super::coordinator::fail;
 use super::shared::Shared;
-use crate::cluster::Node;
+use crate::cluster::{Node, SILENCE};
 use crate::config::FetchMode;
 use crate::connection::Connection;
 use crate::error::{ConsumeError, RequestError, words};
@@ -57,12 +57,13 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
             window: Arc::clone(&window),
         };
         let version = shared.cluster.image().version;
-        let stop = match shared.cluster.node(node).await {
+        let connecting = async { Ok(shared.cluster.node(node).await?) };
+        let stop = match work.while_live(connecting).await {
             Ok(connection) => match shared.settings.fetch_mode {
                 FetchMode::Fetch => work.fetch(&connection, &mut changes).await,
                 FetchMode::Subscribe => work.subscribe(&connection, &mut changes).await,
             },
-            Err(error) => Stop::Failed(error.into()),
+            Err(error) => Stop::Failed(error),
         };
         if let Stop::Failed(error) = stop {
             debug!(%node, %error, "fetching stopped");
@@ -86,6 +87,15 @@ struct Work<'a> {
 impl Work<'_> {
     fn window_bytes(&self) -> u64 {
         u64::from(WINDOW_BYTES.min(self.shared.settings.fetch_max_bytes))
+    }
+
+    /// A leader that falls silent is replaced long before a request times out.
+    async fn while_live<T>(
+        &self,
+        answer: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let cluster = &self.shared.cluster;
+        cluster.while_live(self.node.broker, answer).await
     }
 
     /// True if the assignment still wants exactly this.
@@ -143,7 +153,7 @@ impl Work<'_> {
                 Err(error) => return Stop::Failed(error.into()),
             };
             let reply = tokio::select! {
-                reply = pending.wait() => reply,
+                reply = self.while_live(pending.wait()) => reply,
                 () = self.changed(changes) => return Stop::Changed,
             };
             let taken = match reply {
@@ -186,13 +196,16 @@ impl Work<'_> {
             partitions: self.partitions(),
         };
         let mut subscription = match connection.subscribe(&request) {
-            Ok((subscription, accepted)) => match accepted.wait().await {
+            Ok((subscription, accepted)) => match self.while_live(accepted.wait()).await {
                 Ok(_) => subscription,
                 Err(error) => return Stop::Failed(error),
             },
             Err(error) => return Stop::Failed(error.into()),
         };
-        let quiet = settings.connection.request_timeout;
+        let quiet = match self.shared.cluster.image().has_others(self.node.broker) {
+            true => settings.connection.request_timeout.min(SILENCE),
+            false => settings.connection.request_timeout,
+        };
         loop {
             let pushed = tokio::select! {
                 pushed = tokio::time::timeout(quiet, subscription.next()) => pushed,
@@ -207,7 +220,7 @@ impl Work<'_> {
                     continue;
                 }
                 () = self.changed(changes) => {
-                    return match subscription.end().await {
+                    return match self.while_live(subscription.end()).await {
                         Ok(()) => Stop::Changed,
                         Err(error) => Stop::Failed(error),
                     };
@@ -221,7 +234,10 @@ impl Work<'_> {
                 }
                 Ok(Err(error)) => Err(error.into()),
                 // Silence may be an idle partition or a broker that is gone without a word: ask.
-                Err(_elapsed) => connection.call(&ApiVersionsRequest {}).await.map(drop),
+                Err(_elapsed) => {
+                    let answer = connection.call(&ApiVersionsRequest {});
+                    self.while_live(answer).await.map(drop)
+                }
             };
             if let Err(error) = result {
                 return Stop::Failed(error);
@@ -260,10 +276,11 @@ impl Work<'_> {
                 broker: hint.broker,
                 shard: hint.shard,
             };
-            shared
-                .assignment()
-                .reroute(&target.partition, &target.route, node);
-            shared.changed();
+            let from = &target.route;
+            if let Some(to) = from.by_hint(node, answer.error != ErrorCode::None) {
+                shared.assignment().reroute(&target.partition, from, to);
+                shared.changed();
+            }
         }
         if answer.error != ErrorCode::None {
             refuse(shared, target, answer);

@@ -63,6 +63,7 @@ use shared::Shared;
 /// |---|---|---|
 /// | `auto.offset.reset` | `latest` | where a partition begins that has no position, or one that its log does not hold: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which is an error of `poll` |
 /// | `fetch.mode` | `subscribe` | how records come: `subscribe`, the broker sends them as they are written; `fetch`, they are asked for |
+/// | `client.rack` | none | where the consumer is: a replica in sync whose broker has this `broker.rack` serves it |
 /// | `fetch.max.bytes` | 52428800 | bytes fetched ahead from one core of a broker |
 /// | `max.partition.fetch.bytes` | 1048576 | bytes of one partition in an answer |
 /// | `fetch.min.bytes` | 1 | an answer waits for so many |

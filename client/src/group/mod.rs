@@ -92,7 +92,6 @@ use shared::Shared;
 /// | `group.instance.id` | none | makes a static member: it leaves for now only, and its next incarnation of the same name goes on with its partitions as long as the broker's session time-out is not over |
 /// | `group.remote.assignor` | the group's | who shares the partitions out: `uniform` or `range` |
 /// | `group.protocol` | `consumer` | nothing else is spoken |
-/// | `client.rack` | none | where the member is |
 /// | `enable.auto.commit` | `true` | whether positions are committed by themselves |
 /// | `auto.commit.interval.ms` | 5000 | how often |
 /// | `auto.offset.reset` | `latest` | where a partition begins of which nothing is committed: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which is an error of `poll` |

@@ -30,6 +30,9 @@ const ID_METADATA_BYTES: usize = 16;
 /// Most bytes of metadata that one partition adds.
 const PARTITION_METADATA_BYTES: u32 = 48;
 
+/// From this count of the clock's looks on, a node that owes an answer is asked about.
+const SILENT: u32 = 3;
+
 /// What becomes of a batch that may be in the log behind one that was given up.
 const LOST_ORDER: &str = "a batch before it was given up, and this one may have been written";
 
@@ -40,6 +43,8 @@ pub(super) struct NodeQueue {
     wake: Notify,
     /// While an answer or a connection is waited for, one more than the clock's looks since the last one came; else 0.
     silence: AtomicU32,
+    /// Its broker is gone, and batches that are under way to it have another leader to go to.
+    pub(super) given_up: Notify,
 }
 
 impl NodeQueue {
@@ -49,6 +54,7 @@ impl NodeQueue {
             ready: Mutex::new(VecDeque::new()),
             wake: Notify::new(),
             silence: AtomicU32::new(0),
+            given_up: Notify::new(),
         }
     }
 
@@ -63,7 +69,12 @@ impl NodeQueue {
         let relaxed = Ordering::Relaxed;
         let count = |looks: u32| (looks > 0).then(|| looks.saturating_add(1));
         let before = self.silence.fetch_update(relaxed, relaxed, count);
-        before.is_ok_and(|looks| looks > 2)
+        before.is_ok_and(|looks| looks >= SILENT)
+    }
+
+    /// It is silent, or cannot be reached.
+    pub(super) fn is_missed(&self) -> bool {
+        self.silence.load(Ordering::Relaxed) >= SILENT
     }
 
     fn waits(&self) {
@@ -85,6 +96,7 @@ impl NodeQueue {
     /// in the cluster, they have.
     fn unreachable(self: &Arc<Self>, error: &ConnectionError, shared: &Arc<Shared>) {
         debug!(node = %self.node, %error, "cannot reach a partition leader");
+        self.silence.fetch_max(SILENT, Ordering::Relaxed);
         shared.want_metadata();
         if matches!(error, ConnectionError::UnknownBroker { .. }) {
             let lanes: Vec<Arc<Lane>> = self.ready().drain(..).collect();
@@ -141,7 +153,10 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
             let open = match &connection {
                 Some(open) => open,
                 None => match shared.cluster.node(queue.node).await {
-                    Ok(opened) => connection.insert(opened),
+                    Ok(opened) => {
+                        queue.waited();
+                        connection.insert(opened)
+                    }
                     Err(error) => {
                         queue.unreachable(&error, &shared);
                         continue;
@@ -164,6 +179,10 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
                 settle(answer, &queue, &shared);
             }
             () = queue.wake.notified(), if under_way.len() < shared.settings.max_in_flight => {}
+            () = queue.given_up.notified(), if !under_way.is_empty() => {
+                let is_gone = !shared.cluster.image().brokers.contains_key(&queue.node.broker);
+                connection.iter().filter(|_| is_gone).for_each(Connection::abandon);
+            }
             () = ended_among_several(connection.as_ref(), &shared), if under_way.is_empty() => {
                 connection = look_for(&queue, &shared).await;
             }

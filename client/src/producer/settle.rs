@@ -17,6 +17,12 @@ use crate::backoff::wait_after;
 use crate::cluster::Node;
 use crate::error::{ProduceError, RequestError, words};
 
+/// A new leader is known within milliseconds. So many retries that look for it come before the first wait of
+/// `retry.backoff.ms`, each after half the wait of the next.
+const QUICK_RETRIES: u32 = 5;
+/// With fewer `retries` than these, none is spent on that.
+const PLENTY_OF_RETRIES: u32 = 100;
+
 /// One batch of a request.
 struct Part {
     lane: Arc<Lane>,
@@ -301,6 +307,15 @@ fn is_about_order(code: ErrorCode) -> bool {
     )
 }
 
+fn leader_has_moved(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotLeaderOrFollower
+            | ErrorCode::FencedLeaderEpoch
+            | ErrorCode::UnknownLeaderEpoch
+    )
+}
+
 fn leader_is_elsewhere(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -339,10 +354,17 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
         "a batch goes again"
     );
     shared.metrics.retries.add(1);
-    let wait = wait_after(
-        settings.connection.retry_backoff,
-        part.batch.attempts.saturating_sub(1),
-    );
+    let mut backoff = settings.connection.retry_backoff;
+    if settings.retries >= PLENTY_OF_RETRIES
+        && code.is_none_or(leader_has_moved)
+        && shared
+            .cluster
+            .image()
+            .has_others(part.route.queue.node.broker)
+    {
+        backoff.first /= 1 << QUICK_RETRIES;
+    }
+    let wait = wait_after(backoff, part.batch.attempts.saturating_sub(1));
     part.batch.last_failure = Some(failure);
     let Part { lane, batch, .. } = part;
     match lane.take_back(batch, wait) {

@@ -251,6 +251,13 @@ impl Shared {
         }
     }
 
+    /// A broker is silent or cannot be reached, and the others have not given it up yet.
+    pub(super) fn misses_a_broker(&self, image: &ClusterImage) -> bool {
+        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut missed = nodes.values().filter(|queue| queue.is_missed());
+        image.brokers.len() > 1 && missed.any(|it| image.brokers.contains_key(&it.node.broker))
+    }
+
     pub(super) fn has_leaderless_lanes(&self) -> bool {
         !self.leaderless().is_empty()
     }
@@ -316,6 +323,12 @@ impl Shared {
                 self.learn_topic(topic, image.version);
             }
         }
+        // Batches keep their order, so none goes to a new leader before the old one has answered or is left.
+        for queue in self.lanes().iter().filter_map(|lane| lane.held_up_by()) {
+            if !image.brokers.contains_key(&queue.node.broker) {
+                queue.given_up.notify_one();
+            }
+        }
         // Not within the loop's head, where the lock would be held to the loop's end.
         let leaderless = std::mem::take(&mut *self.leaderless());
         for lane in leaderless {
@@ -340,12 +353,13 @@ impl Shared {
         }
     }
 
-    /// Follows a broker's hint that another shard owns the partition.
+    /// Follows a broker's hint that another shard, or another broker, has the partition.
     pub(super) fn reroute(self: &Arc<Self>, lane: &Arc<Lane>, node: Node, old: &Route) {
+        let is_same_leader = node.broker == old.queue.node.broker;
         lane.set_route(Some(Route {
             queue: self.node_queue(node),
             topic_id: old.topic_id,
-            leader_epoch: old.leader_epoch,
+            leader_epoch: old.leader_epoch.filter(|_| is_same_leader),
         }));
         self.want_metadata();
         self.list(lane);

@@ -120,9 +120,14 @@ impl Quorum {
     }
 
     /// The last entry that the image holds.
-    #[cfg(test)]
     pub(crate) fn committed(&self) -> Option<EntryId> {
         self.node.machine.shown().id
+    }
+
+    /// No entry beyond this index was committed with this node's help.
+    pub(crate) fn last_index(&self) -> u64 {
+        let index = |id: Option<EntryId>| id.map_or(0, |id| id.index);
+        index(self.node.log.last()).max(index(self.committed()))
     }
 
     /// As of the image; none on a node that has joined and was sent nothing yet.

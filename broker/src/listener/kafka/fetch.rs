@@ -22,12 +22,13 @@ use crate::listener::flow::InFlight;
 use crate::listener::partition_reads::{Appetite, PartitionReads};
 use crate::metadata::MetadataImage;
 use crate::partition::{FetchOutcome, FetchedData};
+use crate::shard::Reader;
 
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 13;
 
 pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<Answer, Close> {
-    let (fetch, isolation, mut appetite) = {
+    let (fetch, isolation, mut appetite, reader) = {
         let request: FetchRequest<'_> = call.decode()?;
         let isolation = isolation_level(&call, request.isolation_level)?;
         let ids = &call.server().shared.last_session;
@@ -41,7 +42,10 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
             new_id,
         );
         match begun {
-            Ok(fetch) => (fetch, isolation, appetite(&request)),
+            Ok(fetch) => {
+                let reader = Reader::of_kafka(request.rack_id);
+                (fetch, isolation, appetite(&request), reader)
+            }
             Err(code) => {
                 return Ok(call.reply(&FetchResponse {
                     error_code: call.code(code),
@@ -63,6 +67,7 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
     }
     let reads = PartitionReads::new(
         call.server().router.clone(),
+        reader,
         wanted
             .iter()
             .filter_map(|it| it.as_ref().ok().copied())
@@ -81,7 +86,12 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
         .zip(wanted)
         .map(|(asked, wanted)| {
             let outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
-            partition_data(&call, asked.from.partition, isolation, outcome)
+            let read = wanted.ok().zip(outcome.as_ref().ok());
+            let nearer = read.and_then(|(it, outcome)| nearer_node(&call, &image, &it, outcome));
+            let (mut data, records) =
+                partition_data(&call, asked.from.partition, isolation, outcome);
+            data.preferred_read_replica = nearer.unwrap_or(-1);
+            (data, records)
         })
         .collect();
     let told = answered
@@ -132,6 +142,20 @@ fn wanted(image: &MetadataImage, asked: &Asked) -> Result<FetchPartition, ErrorC
             .map_err(|_| ErrorCode::OffsetOutOfRange)?,
         max_bytes: u32::try_from(from.partition_max_bytes).unwrap_or(0).max(1),
     })
+}
+
+/// The node in the reader's rack to which the leader sends it (KIP-392).
+fn nearer_node(
+    call: &Call,
+    image: &MetadataImage,
+    read: &FetchPartition,
+    outcome: &FetchOutcome,
+) -> Option<i32> {
+    let broker = call.server().router.nearer_replica(outcome)?;
+    Some(
+        call.nodes(image)
+            .of_replica(read.topic_id, read.partition, broker),
+    )
 }
 
 /// One partition's part of the answer, and its records.
@@ -206,6 +230,7 @@ fn reply(
     for (asked, (data, _)) in fetch.partitions.iter().zip(answered) {
         let has_news = matches!(data.records, Records::Apart(_))
             || data.diverging_epoch != EpochEndOffset::default()
+            || data.preferred_read_replica >= 0
             || told(&data).is_none()
             || told(&data) != asked.told;
         if fetch.is_incremental && !has_news {
@@ -224,7 +249,7 @@ fn reply(
     }
     let records = records.into_iter().filter(|records| !records.is_empty());
     if new_leaders::is_due_in_fetch(call, &response) {
-        let image = call.server().router.image();
+        let image = call.server().router.image_of_roles();
         let response = new_leaders::in_fetch(call, &image, response);
         return call.reply_with(&response, records.collect());
     }

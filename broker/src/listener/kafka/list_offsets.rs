@@ -33,6 +33,9 @@ const FIRST_WITH_EARLIEST_LOCAL: i16 = 8;
 const FIRST_WITH_LATEST_TIERED: i16 = 9;
 const FIRST_WITH_PENDING_UPLOAD: i16 = 11;
 
+/// Earlier ones do not know that error, and take it for final (KIP-207).
+const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
+
 pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ListOffsetsRequest<'_> = call.decode()?;
     let isolation = isolation_level(call, request.isolation_level)?;
@@ -77,7 +80,13 @@ async fn list(
         Ok(None) => return nothing(asked, ErrorCode::None.code()),
         Err(refusal) => ListOffsetsOutcome::refused(refusal, None),
     };
-    let mut response = nothing(asked, call.code(outcome.error_code()));
+    let error = match outcome.error_code() {
+        ErrorCode::OffsetNotAvailable if call.version < FIRST_WITH_OFFSET_NOT_AVAILABLE => {
+            ErrorCode::LeaderNotAvailable
+        }
+        error => error,
+    };
+    let mut response = nothing(asked, call.code(error));
     if let Ok(listed) = outcome.result
         && let Some(offset) = listed.offset
     {

@@ -189,7 +189,7 @@ async fn answer(call: Call, topics: Vec<Topic>) -> Answer {
         ..Default::default()
     };
     if new_leaders::is_due_in_produce(&call, &response) {
-        let image = call.server().router.image();
+        let image = call.server().router.image_of_roles();
         return call.reply(&new_leaders::in_produce(&call, &image, response));
     }
     call.reply(&response)

@@ -35,7 +35,7 @@ use crate::listener::receiver::{Receiver, discard_input};
 use crate::listener::server::{LAST_WORDS_TIMEOUT, Origin, Served};
 use crate::peer::Door;
 use crate::runtime::{self, AcceptedSocket, Connection as Socket, Instant, WriteHalf};
-use crate::shard::{ConnectionPermit, HandedOff, Listening};
+use crate::shard::{ConnectionPermit, HandedOff, Listening, Reader};
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
@@ -46,6 +46,8 @@ pub(super) struct Connection {
     pub(super) reached_by: ReachedBy,
     /// As Hello said.
     client_id: OnceCell<String>,
+    /// If the Hello has named a rack.
+    reader: OnceCell<Reader>,
     pub(super) outbox: Outbox,
     pub(super) produce_order: RefCell<ReplyOrder<Outgoing>>,
     pub(super) fetch_order: RefCell<ReplyOrder<Outgoing>>,
@@ -62,6 +64,7 @@ impl Served for Connection {
             reached_by: ReachedBy::default(),
             flow: server.new_flow(),
             client_id: OnceCell::new(),
+            reader: OnceCell::new(),
             outbox: Outbox::new(server.router.lending().limit()),
             produce_order: RefCell::default(),
             fetch_order: RefCell::default(),
@@ -171,6 +174,16 @@ impl Connection {
     }
 
     /// What the client called itself in its Hello.
+    pub(super) fn set_rack(&self, rack: Option<&str>) {
+        if let Some(reader) = rack.and_then(Reader::native) {
+            self.reader.get_or_init(|| reader);
+        }
+    }
+
+    pub(super) fn reader(&self) -> Option<&Reader> {
+        self.reader.get()
+    }
+
     pub(super) fn set_client_id(&self, client_id: String) {
         // A connection is greeted once.
         let _ = self.client_id.set(client_id);

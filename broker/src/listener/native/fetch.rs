@@ -16,6 +16,7 @@ use super::request::{Answer, Order, decode};
 use crate::listener::partition_reads::{Appetite, PartitionReads, topic_partition};
 use crate::log::TopicPartition;
 use crate::partition::{FetchOutcome, FetchedData, Refusal};
+use crate::shard::Router;
 
 pub(super) fn start(
     connection: &Rc<Connection>,
@@ -33,6 +34,7 @@ pub(super) fn start(
     let router = server.router.clone();
     let reads = PartitionReads::new(
         router,
+        connection.reader().cloned(),
         fetch.partitions,
         fetch.isolation,
         appetite,
@@ -47,17 +49,21 @@ pub(super) fn start(
             server.note_error(outcome.error_code());
         }
         drop(under_way);
-        Answer::Ordered(Order::Fetch, ticket, reply(reads.partitions(), outcomes))
+        Answer::Ordered(
+            Order::Fetch,
+            ticket,
+            reply(&server.router, reads.partitions(), outcomes),
+        )
     })
 }
 
-fn reply(partitions: &[FetchPartition], outcomes: Vec<FetchOutcome>) -> Reply {
+fn reply(router: &Router, partitions: &[FetchPartition], outcomes: Vec<FetchOutcome>) -> Reply {
     let mut payload = Payload::with_capacity(outcomes.len());
     let partitions = partitions
         .iter()
         .zip(outcomes)
         .map(|(partition, outcome)| {
-            let (response, data) = partition_response(topic_partition(partition), outcome);
+            let (response, data) = partition_response(router, topic_partition(partition), outcome);
             payload.push(data);
             response
         })
@@ -67,10 +73,11 @@ fn reply(partitions: &[FetchPartition], outcomes: Vec<FetchOutcome>) -> Reply {
 
 /// One partition's part of a reply or a push.
 pub(super) fn partition_response(
+    router: &Router,
     topic_partition: TopicPartition,
     outcome: FetchOutcome,
 ) -> (FetchPartitionResponse, FetchedData) {
-    let error = outcome.error_code();
+    let (error, nearer) = (outcome.error_code(), router.nearer_replica(&outcome));
     let (message, fetched) = match outcome.result {
         Ok(fetched) => (None, fetched),
         Err(refusal) => (Some(refusal.message.into_owned()), Default::default()),
@@ -90,6 +97,7 @@ pub(super) fn partition_response(
     response.diverging_epoch = fetched.diverging_epoch;
     response.aborted = fetched.aborted;
     response.length = u32::try_from(fetched.data.len()).expect("max_bytes is a u32");
+    response.preferred_replica = nearer;
     response.hint = outcome.hint;
     (response, fetched.data)
 }

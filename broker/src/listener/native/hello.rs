@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::ShardId;
-use corelog_protocol::native::messages::{HelloRequest, HelloResponse};
+use corelog_protocol::native::messages::{HelloFromRack, HelloRequest, HelloResponse};
 use corelog_protocol::native::{ApiKey, FrameKind, Message};
 
 use super::api_versions::MESSAGE_VERSION;
@@ -44,10 +44,9 @@ pub(super) fn greet(
         return Err(Close::HelloExpected { api: header.api });
     }
     let server = &connection.server;
-    let hello = HelloRequest::decode(&frame.metadata)
-        .map_err(refuse)
-        .and_then(|hello| check(server, hello))
-        .map_err(Close::HelloRefused)?;
+    let decoded = HelloFromRack::decode(&frame.metadata).map_err(refuse);
+    let HelloFromRack { hello, rack } = decoded.map_err(Close::HelloRefused)?;
+    let hello = check(server, hello).map_err(Close::HelloRefused)?;
     let serving = match origin {
         Origin::HandedOff => server.router.shard_id(),
         Origin::Accepted => server.place(hello.shard),
@@ -56,6 +55,7 @@ pub(super) fn greet(
         return Ok(Greeting::HandOff(serving));
     }
     connection.set_client_id(hello.client_id);
+    connection.set_rack(rack.as_deref());
     let limits = server.options.frame_limits;
     let response = HelloResponse {
         version: MESSAGE_VERSION,

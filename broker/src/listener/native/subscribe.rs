@@ -8,7 +8,8 @@
 //! - bytes waiting in the connection's outbox, so that a reader that grants credit and does not
 //!   read holds a bounded part of the broker's memory.
 //!
-//! An error of a partition is pushed once and ends that partition's part of the subscription.
+//! An error of a partition, or the name of a nearer replica, is pushed once and ends that partition's part of the
+//! subscription.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -34,12 +35,14 @@ use crate::log::Room;
 use crate::metrics::ShardMetrics;
 use crate::partition::{FetchCommand, FetchOutcome, Refusal, batch_end};
 use crate::runtime::{self, Instant, Notify, Task};
-use crate::shard::Router;
+use crate::shard::{Reader, Router};
 
 /// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
 const MAX_PARTITIONS: usize = 16 * 1024;
 /// How long a fetch waits for records before it is asked anew.
 const FETCH_WAIT: Duration = Duration::from_secs(30);
+/// The same for a reader that may be at a follower, which has to be left when it falls out of sync.
+const NEAR_FETCH_WAIT: Duration = Duration::from_secs(3);
 /// The pause before a fetch is asked anew that came back early and empty: its partition has as
 /// many waiting readers as it takes.
 const CROWDED_PAUSE: Duration = Duration::from_millis(50);
@@ -150,6 +153,7 @@ pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Resul
     let pusher = Pusher {
         id,
         router: connection.server.router.clone(),
+        reader: connection.reader().cloned(),
         credit: Rc::clone(&credit),
         max_push_bytes: (subscribe.max_push_bytes as usize)
             .min(options.max_fetch_bytes)
@@ -201,6 +205,7 @@ pub(super) fn unsubscribe(connection: &Connection, request: &Request) -> Result<
 struct Pusher {
     id: u32,
     router: Router,
+    reader: Option<Reader>,
     credit: Rc<Credit>,
     max_push_bytes: usize,
     isolation: IsolationLevel,
@@ -234,13 +239,14 @@ impl Pusher {
                 .await
                 .min(self.max_push_bytes)
                 .min(partition.max_bytes.max(1) as usize);
-            let deadline = runtime::now() + FETCH_WAIT;
+            let deadline =
+                runtime::now() + self.reader.as_ref().map_or(FETCH_WAIT, |_| NEAR_FETCH_WAIT);
             let outcome = self.fetch(&partition, max_bytes, deadline).await;
             let is_empty = match &outcome.result {
                 Ok(fetched) => fetched.data.is_empty() && fetched.diverging_epoch.is_none(),
                 Err(_) => false,
             };
-            if !is_empty {
+            if !is_empty || self.router.nearer_replica(&outcome).is_some() {
                 return Arrival {
                     partition,
                     max_bytes,
@@ -271,7 +277,7 @@ impl Pusher {
             isolation: self.isolation,
             room: Room::Awaited,
         };
-        self.router.fetch(command).await
+        self.router.fetch_for(self.reader.as_ref(), command).await
     }
 
     /// Pushes what came; returns the partition with its next offset if it goes on.
@@ -302,7 +308,8 @@ impl Pusher {
             goes_on = true;
         }
         self.credit.take(bytes);
-        let (response, data) = partition_response(topic_partition(&partition), outcome);
+        let (response, data) =
+            partition_response(&self.router, topic_partition(&partition), outcome);
         let push = FetchResponse {
             partitions: vec![response],
         };

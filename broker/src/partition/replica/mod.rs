@@ -218,10 +218,12 @@ impl<P, F> Replica<P, F> {
         self.raise_last_stable_offset(log);
         self.answer_produces(durable_end, answers);
         // Nobody has counted the bytes that the leader found in its log.
-        let shows_inherited = shown < self.high_watermark && Some(shown) < began_at;
+        let (has_risen, leads) = (shown < self.high_watermark, self.leads());
+        let shows_inherited = has_risen && Some(shown) < began_at;
         let (bytes, stable) = (self.readable_bytes, self.last_stable_offset);
-        self.wake_fetches(answers, |fetch| {
-            shows_inherited || fetch.more.has_come(bytes, stable)
+        self.wake_fetches(answers, |fetch| match leads {
+            true => shows_inherited || fetch.more.has_come(bytes, stable),
+            false => fetch.more.has_some(has_risen, stable),
         });
     }
 

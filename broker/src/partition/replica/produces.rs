@@ -75,6 +75,13 @@ impl<P, F> Replica<P, F> {
         self.config.rules.check(writer, batches, now)
     }
 
+    /// Whether a marker may be appended now. No rule of the topic applies to it.
+    pub(crate) fn check_marker(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
+        self.check_leads()?;
+        self.check_leader_epoch(leader_epoch)?;
+        self.check_enough_in_sync()
+    }
+
     /// Notes what the log appended and answers `reply` when `acks` is satisfied.
     pub(crate) fn appended(
         &mut self,
@@ -304,6 +311,29 @@ impl<P, F> Replica<P, F> {
             answers.produces.push((reply, refused.clone()));
         }
         self.answer_retries(answers, |_| Some(refused.clone()));
+    }
+
+    /// Below the minimum nothing is committed, and coordinators and markers have no deadline: who waits for the
+    /// followers is told. Who waits for this replica alone goes on.
+    pub(super) fn refuse_below_the_minimum(&mut self, answers: &mut Answers<P, F>) {
+        let Err(refusal) = self.check_enough_in_sync() else {
+            return;
+        };
+        let refused: ProduceOutcome = self.refused(Refusal {
+            code: ErrorCode::NotEnoughReplicasAfterAppend,
+            ..refusal
+        });
+        for append in self.unreached.iter_mut().filter(|it| it.acks == Acks::All) {
+            if let Some((reply, _)) = append.waiting.take() {
+                answers.produces.push((reply, refused.clone()));
+            }
+        }
+        for (_, reply) in self.unflushed.take(|_| true) {
+            answers.produces.push((reply, refused.clone()));
+        }
+        self.answer_retries(answers, |it| {
+            (it.acks == Acks::All).then(|| refused.clone())
+        });
     }
 
     /// Forgets the appends of a role that is over. Nobody waits for them any more.

@@ -2,7 +2,9 @@
 
 use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offset};
 
+use super::role::Role;
 use super::{Answers, Replica};
+use crate::partition::assignment::not_leader;
 use crate::partition::request::Refusal;
 use crate::runtime::Instant;
 
@@ -47,6 +49,11 @@ impl More {
         }
     }
 
+    /// A follower counts no bytes: whatever a reader may have beyond what it had is enough.
+    pub(super) fn has_some(self, has_risen: bool, last_stable_offset: Offset) -> bool {
+        (self.stable_beyond).map_or(has_risen, |it| it < last_stable_offset)
+    }
+
     pub(super) fn has_come(self, readable_bytes: u64, last_stable_offset: Offset) -> bool {
         self.readable_bytes.is_none_or(|it| it <= readable_bytes)
             && self.stable_beyond.is_none_or(|it| it < last_stable_offset)
@@ -76,6 +83,32 @@ impl<P, F> Replica<P, F> {
     ) -> Result<ReadDecision, Refusal> {
         self.check_leads()?;
         self.check_leader_epoch(request.leader_epoch)?;
+        self.bound_read(request, end_of_epoch)
+    }
+
+    /// As [`Replica::check_read`], where a follower will do (KIP-392). It shows what it knows to be committed. Only
+    /// the leader tells a reader that its position is wrong: a follower's log may be shorter at both ends.
+    pub(crate) fn check_near_read(
+        &self,
+        request: ReadRequest,
+        end_of_epoch: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
+    ) -> Result<ReadDecision, Refusal> {
+        let follower = match &self.role {
+            Role::Follower(follower) if self.closed.is_none() && follower.agrees() => follower,
+            _ => return self.check_read(request, end_of_epoch),
+        };
+        self.check_leader_epoch(request.leader_epoch)?;
+        match self.bound_read(request, end_of_epoch) {
+            Ok(read @ ReadDecision::Read { .. }) => Ok(read),
+            Ok(ReadDecision::Diverged { .. }) | Err(_) => Err(not_leader(follower.leader())),
+        }
+    }
+
+    fn bound_read(
+        &self,
+        request: ReadRequest,
+        end_of_epoch: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
+    ) -> Result<ReadDecision, Refusal> {
         if let Some(last_fetched) = request.last_fetched_epoch
             && request.fetch_offset >= self.log_start_offset
         {

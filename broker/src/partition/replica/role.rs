@@ -5,7 +5,7 @@
 //! a new epoch has changed its role too: others may have led in between. That cannot be where there are no
 //! others, so a partition's only replica just goes on.
 
-use corelog_protocol::{ErrorCode, Offset};
+use corelog_protocol::{ErrorCode, Offset, RouteHint};
 
 use super::{Answers, LogMarks, Replica, ReplicaConfig};
 use crate::partition::assignment::{Assignment, Leader, not_leader};
@@ -83,6 +83,7 @@ impl<P, F> Replica<P, F> {
         match &mut self.role {
             Role::Leader(leadership) if is_to_lead && is_same_epoch => {
                 leadership.update(assignment, &self.config);
+                self.refuse_below_the_minimum(answers);
                 Change::None
             }
             Role::Leader(_) if is_to_lead && stays_alone => Change::Epoch,
@@ -101,6 +102,15 @@ impl<P, F> Replica<P, F> {
                 Change::Role(refusal)
             }
         }
+    }
+
+    /// Its broker is no replica any more. Whoever is refused from now on is told of that leader.
+    pub(crate) fn step_down(&mut self, leader: Option<RouteHint>) {
+        self.role = Role::Follower(Follower::new(&Assignment {
+            leader: leader.map_or(Leader::Nobody, Leader::Other),
+            ..Assignment::alone(self.leader_epoch)
+        }));
+        self.tenure.0 += 1;
     }
 
     /// Nothing of an earlier role is on its way into the log any more: a leader takes it over as it is.

@@ -78,6 +78,7 @@ impl Asking {
             epoch_after: ProducerEpoch::new(producer.epoch.get() + 1),
             outcome,
             coordinator_epoch: Some(LeaderEpoch::ZERO),
+            leader_epoch: None,
         })
     }
 

@@ -32,7 +32,7 @@ use corelog_protocol::LeaderEpoch;
 
 pub(super) use counts::Present;
 
-use super::ledger::Line;
+use super::ledger::{Line, not_certain};
 use super::state::ShardState;
 use crate::group::GroupId;
 use crate::group::coordinator::{AllCommitted, Answer, Command, CoordinatorConfig, ListedGroup};
@@ -45,6 +45,7 @@ use request::Request;
 /// A coordinator, for those who ask it.
 pub(super) struct GroupCoordinator {
     line: Line<Request>,
+    partition: Rc<Partition>,
     present: Rc<Present>,
 }
 
@@ -76,7 +77,7 @@ impl GroupCoordinator {
             shard: Rc::downgrade(shard),
             id,
             epoch,
-            partition,
+            partition: Rc::clone(&partition),
             connections: RefCell::new(NewestConnections::new(config.connections_max_idle)),
             config,
             metrics: Rc::clone(&shard.metrics),
@@ -84,6 +85,7 @@ impl GroupCoordinator {
         };
         Self {
             line: Line::start(|requests| serve::run(environment, requests)),
+            partition,
             present,
         }
     }
@@ -96,6 +98,7 @@ impl GroupCoordinator {
         command: Command,
         patience: Duration,
     ) -> Result<Answer, Refusal> {
+        self.partition.certain().await.map_err(not_certain)?;
         self.line
             .ask(|reply| Request::Command {
                 group_id,

@@ -2,8 +2,8 @@
 //!
 //! These are decided last in a turn, and go to the log behind the turn's batch, each in a batch of its own. So
 //! the log has the records of one key in the order in which they were decided, and however many producers there
-//! are, they wait for one flush. A marker takes effect when it is durable: one that is refused has changed
-//! nothing.
+//! are, they wait for one flush. A marker takes effect when it is committed. One that is refused has changed
+//! nothing, unless replicas went missing after its append.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -151,8 +151,12 @@ impl UnderWay {
                     let _ = reply.send(answer.map_err(not_recorded));
                 }
                 Step::Marker(marker, reply) => {
-                    if appended.is_ok() {
-                        machine.end_transaction(&marker);
+                    match &appended {
+                        Ok(()) => machine.end_transaction(&marker),
+                        Err(it) if it.code == ErrorCode::NotEnoughReplicasAfterAppend => {
+                            recorded = recorded.and(Err(it.clone()));
+                        }
+                        Err(_) => {}
                     }
                     let _ = reply.send(appended);
                 }

@@ -8,7 +8,8 @@
 //! When a batch could not be appended, the machine knows more than the log. Then everybody who waits is sent
 //! away to try again, and the machine is built anew from the log.
 //!
-//! A coordinator belongs to one leader epoch of its partition, and writes in no other.
+//! A coordinator belongs to one leader epoch of its partition, and writes in no other. Many of its answers rest on no
+//! batch, so it takes requests only while its partition is certain to lead.
 //!
 //! Nothing here knows what the records mean.
 //!
@@ -111,11 +112,13 @@ impl<H: HeldAnswer> Ledger<H> {
     /// Sends away those whose answers are held: what they were to hear may never become true. What comes out
     /// is for all others who wait.
     pub(super) fn give_up(self, cause: &Refusal) -> Refusal {
-        tracing::warn!(
-            partition = %self.id,
-            "the coordinator is loaded again: a change was not recorded: {}",
-            cause.message
-        );
+        if self.partition.leads_in() == Some(self.epoch) {
+            tracing::warn!(
+                partition = %self.id,
+                "the coordinator is loaded again: a change was not recorded: {}",
+                cause.message
+            );
+        }
         let refusal = not_recorded(cause);
         refuse_all(self.held, &refusal);
         refusal
@@ -147,6 +150,14 @@ fn refuse_all(waiting: Vec<impl Refusable>, refusal: &Refusal) {
 
 pub(super) fn not_recorded(cause: &Refusal) -> Refusal {
     unavailable(&format!("the change was not recorded: {}", cause.message))
+}
+
+/// For a coordinator whose partition may be led elsewhere.
+pub(super) fn not_certain(cause: Refusal) -> Refusal {
+    Refusal {
+        code: ErrorCode::NotCoordinator,
+        ..cause
+    }
 }
 
 /// Clients look the coordinator up again and retry.

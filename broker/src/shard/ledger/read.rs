@@ -53,7 +53,8 @@ pub(in crate::shard) enum LoadError {
     Foreign { offset: Offset, reason: String },
 }
 
-/// Gives `apply` every entry, also those behind a transaction that is open. How many there were comes out.
+/// Gives `apply` every entry, also those behind a transaction that is open. How many there were comes out, when the
+/// coordinator before this one answers nobody any more.
 pub(in crate::shard) async fn read_back<E: Display>(
     id: TopicPartition,
     partition: &Partition,
@@ -63,13 +64,13 @@ pub(in crate::shard) async fn read_back<E: Display>(
     committed
         .map_err(|Elapsed| LoadError::Uncommitted)?
         .map_err(LoadError::Read)?;
-    let mut offset = partition.marks().log_start_offset;
-    let mut entries = 0;
-    loop {
+    let marks = partition.marks();
+    let (mut offset, mut entries) = (marks.log_start_offset, 0);
+    while offset < marks.high_watermark {
         let outcome = partition.fetch(command(id, offset)).await;
         let fetched = outcome.result.map_err(LoadError::Read)?;
         if fetched.data.is_empty() {
-            return Ok(entries);
+            break;
         }
         let bytes = contiguous(&fetched.data);
         drop(fetched);
@@ -80,6 +81,8 @@ pub(in crate::shard) async fn read_back<E: Display>(
             yield_now().await;
         }
     }
+    partition.quiet_is_over().await;
+    Ok(entries)
 }
 
 fn command(id: TopicPartition, fetch_offset: Offset) -> FetchCommand {

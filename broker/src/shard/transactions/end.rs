@@ -6,6 +6,7 @@ use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use futures_util::future::join_all;
 
 use super::calls::{CALL_TIMEOUT, WriteMarkers};
+use super::rounds::Round;
 use crate::log::TopicPartition;
 use crate::partition::{Marker, Refusal};
 use crate::peer::LinkError;
@@ -22,13 +23,27 @@ impl Router {
         shard: ShardId,
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), Refusal>> {
+        self.end_transactions_in(None, shard, markers).await
+    }
+
+    /// As [`Router::end_transactions`]. Markers whose coordinator can move to another broker come in one of its rounds.
+    pub(super) async fn end_transactions_in(
+        &self,
+        round: Option<(TopicPartition, Round)>,
+        shard: ShardId,
+        markers: Vec<(TopicPartition, Marker)>,
+    ) -> Vec<Result<(), Refusal>> {
         if shard == self.shard_id() {
-            return self.shard.write_markers(markers).await;
+            return self.shard.write_markers_in(round, markers).await;
         }
         let count = markers.len();
         // The places of other requests may all be held by produces that wait for these markers.
         let forwarder = self.shard.waiting_forwarder(shard);
-        let answer = forwarder.send(|reply| ShardMessage::EndTransactions { markers, reply });
+        let answer = forwarder.send(|reply| ShardMessage::EndTransactions {
+            round,
+            markers,
+            reply,
+        });
         answer.await.unwrap_or_else(|| {
             let gone = "the shard that owns the partition is stopping";
             vec![Err(Refusal::new(ErrorCode::NotLeaderOrFollower, gone)); count]
@@ -36,8 +51,8 @@ impl Router {
     }
 
     /// As [`Router::end_transactions`], for a shard of another broker, by the coordinator of a ledger in one of its
-    /// epochs. There a marker
-    /// may still be written after its refusal, but not after one that is sent later: see [`rounds`](super::rounds).
+    /// epochs. There a marker may still be written after its refusal, but not after one that is sent later: see
+    /// [`rounds`](super::rounds).
     pub(super) async fn end_transactions_at(
         &self,
         to: RouteHint,
@@ -69,8 +84,20 @@ impl Router {
 }
 
 impl ShardState {
+    pub(in crate::shard) async fn write_markers_in(
+        &self,
+        round: Option<(TopicPartition, Round)>,
+        markers: Vec<(TopicPartition, Marker)>,
+    ) -> Vec<Result<(), Refusal>> {
+        let admit = |(ledger, round)| self.transactions.rounds.admit(ledger, round, &self.image());
+        match round.map(admit).transpose() {
+            Ok(_writing) => self.write_markers(markers).await,
+            Err(refusal) => vec![Err(refusal); markers.len()],
+        }
+    }
+
     /// All are in line before the first is waited for, so they share a flush.
-    pub(in crate::shard) async fn write_markers(
+    pub(super) async fn write_markers(
         &self,
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), Refusal>> {

@@ -84,6 +84,7 @@ impl Router {
             epoch_after: producer.epoch,
             outcome: TransactionOutcome::Abort,
             coordinator_epoch: None,
+            leader_epoch: None,
         };
         let shard = shard_of(partition.topic_id, partition.partition, self.shards());
         let written = self.end_transactions(shard, vec![(partition, marker)]);

@@ -12,7 +12,7 @@ use crate::log::TopicPartition;
 use crate::metadata::TRANSACTIONS_TOPIC;
 use crate::partition::Refusal;
 use crate::runtime::yield_now;
-use crate::shard::ledger::unavailable;
+use crate::shard::ledger::{not_certain, unavailable};
 use crate::shard::message::ShardMessage;
 use crate::shard::router::Router;
 use crate::shard::state::ShardState;
@@ -37,11 +37,12 @@ impl ShardState {
         let mut listing = Listing::default();
         for ledger in self.transaction_ledgers(&self.image()) {
             let request = |reply| Request::List(scope, reply);
-            let listed = match self.transaction_coordinator(ledger) {
-                Ok(coordinator) => coordinator.line.ask(request).await,
-                Err(refusal) => Err(refusal),
+            let listed = async {
+                let coordinator = self.transaction_coordinator(ledger)?;
+                coordinator.partition.check_certain().map_err(not_certain)?;
+                coordinator.line.ask(request).await
             };
-            match listed {
+            match listed.await {
                 Ok(ids) => {
                     listing.ids.extend(ids);
                     listing.ledgers.push(ledger);

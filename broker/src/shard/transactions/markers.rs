@@ -2,8 +2,8 @@
 //!
 //! All that one turn has for a core, of this broker or another, goes there in one message, and shares a flush. No
 //! marker may be written once its transaction is complete: it could end the next one, which by the first protocol has
-//! the same epoch. On this broker a marker is sent again only after it was refused; for others see
-//! [`rounds`](super::rounds).
+//! the same epoch. On this broker a marker is sent again only after it was refused; for other brokers, and for
+//! coordinators that move, see [`rounds`](super::rounds).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
@@ -13,6 +13,7 @@ use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use super::rounds::state_of;
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::{Marker, Refusal, TransactionalId};
@@ -24,6 +25,8 @@ use crate::transaction::Ending;
 /// The pause after a first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// While a leader moves: producers wait, and it is soon over.
+const LONGEST_PAUSE_OF_A_MOVE: Duration = Duration::from_millis(400);
 /// Keeps a call at about a megabyte, whatever a load has found.
 const MARKERS_PER_CALL: usize = 8192;
 
@@ -74,7 +77,10 @@ impl Markers {
     pub(super) fn send(&mut self, endings: Vec<Ending>, router: &Router) {
         let image = router.image();
         let mut together = BTreeMap::<Destination, Vec<Errand>>::new();
-        let mut add = |errand: Errand| {
+        let mut add = |mut errand: Errand| {
+            let state = state_of(errand.partition, &image);
+            let can_move = state.filter(|it| it.replicas.len() > 1);
+            errand.marker.leader_epoch = can_move.map(|it| it.leader_epoch);
             let to = destination(errand.partition, &image, &router.shard);
             together.entry(to).or_default().push(errand);
         };
@@ -147,6 +153,13 @@ impl Markers {
                 refusal.message
             );
         }
+        let pause = match refusal.code {
+            ErrorCode::NotLeaderOrFollower
+            | ErrorCode::FencedLeaderEpoch
+            | ErrorCode::UnknownLeaderEpoch
+            | ErrorCode::NetworkException => pause.min(LONGEST_PAUSE_OF_A_MOVE),
+            _ => pause,
+        };
         self.refused.entry(now + pause).or_default().push(errand);
     }
 }
@@ -169,7 +182,12 @@ async fn attempt(
 ) -> Vec<Attempt> {
     let markers = errands.iter().map(|it| (it.partition, it.marker)).collect();
     let results = match to {
-        Destination::Here(shard) => Ok(router.end_transactions(shard, markers).await),
+        Destination::Here(shard) => {
+            let (id, epoch) = ledger;
+            let can_move = state_of(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
+            let round = can_move.then(|| (id, router.shard.transactions.rounds.present(epoch)));
+            Ok(router.end_transactions_in(round, shard, markers).await)
+        }
         Destination::There(broker, shard) => {
             let to = RouteHint { broker, shard };
             // Apart, or every attempt would carry the memory of this future.

@@ -37,8 +37,9 @@ use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
 pub(super) use calls::answer_call;
 pub(super) use enlist::answer_questions;
 pub(super) use list::Listing;
+pub(super) use rounds::Round;
 
-use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, unavailable};
+use super::ledger::{CoordinatorPlace, Line, Spread, compacted_topic, not_certain, unavailable};
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
@@ -83,6 +84,7 @@ pub(super) struct Present {
 /// A coordinator, for those who ask it.
 struct TransactionCoordinator {
     line: Line<Request>,
+    partition: Rc<Partition>,
     present: Rc<Cell<Present>>,
 }
 
@@ -172,11 +174,15 @@ impl ShardState {
                     id,
                     epoch,
                     follows_another: self.transactions.has_ended_one.get(),
-                    partition,
+                    partition: Rc::clone(&partition),
                     present: Rc::clone(&present),
                 };
                 let line = Line::start(|requests| serve::run(environment, requests));
-                Rc::new(TransactionCoordinator { line, present })
+                Rc::new(TransactionCoordinator {
+                    line,
+                    partition,
+                    present,
+                })
             });
         }
     }
@@ -189,6 +195,7 @@ impl ShardState {
         command: Command,
     ) -> Result<Answer, Refusal> {
         let coordinator = self.transaction_coordinator(ledger)?;
+        coordinator.partition.certain().await.map_err(not_certain)?;
         let request = |reply| Request::Command(id, command, reply);
         coordinator.line.ask(request).await
     }

@@ -8,8 +8,8 @@
 //! none of the later one while it still writes the earlier. When the repetition is acknowledged, which a transaction
 //! needs to be complete, the first attempt has therefore had its effect, or will never have one.
 //!
-//! None of it is on disk. A call does not outlive the process that it was sent to, and a sender's next process has a
-//! higher epoch. Decision 24 has the reasons.
+//! None of it is on disk, or on other replicas. A marker names the leader epoch of its partition, and so dies with the
+//! leader that it was sent to; the next coordinator has a higher epoch of its own. Decisions 24 and 26 have the reasons.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -19,13 +19,13 @@ use corelog_protocol::{ErrorCode, LeaderEpoch};
 use serde::{Deserialize, Serialize};
 
 use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Refusal;
 use crate::transaction::canary::{Canary, is_planted};
 
 /// Ordered by its epoch first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Round {
+pub(crate) struct Round {
     /// Of the coordinator's ledger.
     epoch: LeaderEpoch,
     number: u64,
@@ -67,7 +67,7 @@ impl Rounds {
     ) -> Result<Rc<Round>, Refusal> {
         let refuse = |code, words| Err(Refusal::new(code, words));
         // An image that lags does no harm: it is never behind a coordinator that an earlier process has heard of.
-        match epoch_of(ledger, image) {
+        match state_of(ledger, image).map(|it| it.leader_epoch) {
             Some(epoch) if epoch <= round.epoch => self.admit_in_order(ledger, round),
             Some(_) => refuse(
                 ErrorCode::TransactionCoordinatorFenced,
@@ -102,9 +102,8 @@ impl Rounds {
     }
 }
 
-fn epoch_of(ledger: TopicPartition, image: &MetadataImage) -> Option<LeaderEpoch> {
-    let topic = image.topic_by_id(ledger.topic_id)?;
-    Some(topic.partition(ledger.partition)?.leader_epoch)
+pub(super) fn state_of(id: TopicPartition, image: &MetadataImage) -> Option<&PartitionImage> {
+    image.topic_by_id(id.topic_id)?.partition(id.partition)
 }
 
 #[cfg(test)]

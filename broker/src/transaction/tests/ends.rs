@@ -65,6 +65,7 @@ fn an_end_is_answered_before_its_markers_and_again_whenever_it_is_repeated() {
                     epoch_after: after.epoch,
                     outcome,
                     coordinator_epoch: Some(COORDINATOR_EPOCH),
+                    leader_epoch: None,
                 },
                 partitions: vec![A0],
             };

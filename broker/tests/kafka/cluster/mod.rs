@@ -3,6 +3,7 @@
 mod clients;
 mod moves;
 mod operators;
+mod racks;
 
 use std::net::SocketAddr;
 

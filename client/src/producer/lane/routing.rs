@@ -41,6 +41,14 @@ impl Lane {
             .is_some_and(|route| Arc::ptr_eq(&route.queue, queue))
     }
 
+    /// The node from which answers are awaited although another broker leads by now.
+    pub(in crate::producer) fn held_up_by(&self) -> Option<Arc<NodeQueue>> {
+        let state = self.state();
+        let leader = state.route.as_ref()?.queue.node.broker;
+        let awaited = state.under_way_at.upgrade();
+        awaited.filter(|it| it.node.broker != leader && !state.under_way.is_empty())
+    }
+
     /// Sets where the leader is; `None` until it is known again. The caller lists the lane after it.
     pub(in crate::producer) fn set_route(&self, route: Option<Route>) {
         let mut guard = self.state();

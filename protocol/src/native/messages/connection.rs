@@ -1,4 +1,4 @@
-//! Messages about the connection itself: Hello, ApiVersions, Goodbye and the error reply.
+//! Messages about the connection itself: the answer to Hello, ApiVersions, Goodbye and the error reply.
 
 use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
 
@@ -13,31 +13,6 @@ fields! {
         pub code: ErrorCode,
         /// The particulars, for a person.
         pub message: String,
-    }
-
-    /// The first frame of a connection.
-    #[derive(Default)]
-    pub struct HelloRequest: HelloRequestArgs {
-        /// The lowest version of the messages that the client speaks.
-        pub min_version: u16,
-        /// The highest version of the messages that the client speaks.
-        pub max_version: u16,
-        /// Optional features that the client knows, one bit each.
-        pub features: u64,
-        /// The client's own name, for logs and quotas.
-        pub client_id: String,
-        /// Name and version of the client's software.
-        pub client_software: String,
-        /// The cluster that the client believes to reach.
-        pub cluster_id: Option<String>,
-        /// The broker that the client believes to reach.
-        pub broker_id: Option<BrokerId>,
-        /// The shard that should serve the connection; none: any.
-        pub shard: Option<ShardId>,
-        /// How the client authenticates itself.
-        pub auth_mechanism: Option<String>,
-        /// The first token of that mechanism.
-        pub auth_token: Vec<u8>,
     }
 
     /// What the connection has come to.

@@ -26,6 +26,7 @@ mod fetch;
 mod find_coordinator;
 mod find_transaction_coordinator;
 mod group_parts;
+mod hello;
 mod init_producer_id;
 mod init_transactions;
 mod list_groups;
@@ -63,6 +64,7 @@ pub use fetch::*;
 pub use find_coordinator::*;
 pub use find_transaction_coordinator::*;
 pub use group_parts::{GroupKind, GroupState, MemberEpoch, OffsetPartitionError, TopicPartitions};
+pub use hello::*;
 pub use init_producer_id::*;
 pub use init_transactions::*;
 pub use list_groups::*;
@@ -86,7 +88,7 @@ use super::table::messages;
 // Produce's request is read in place, and Fetch's response is also pushed to subscribers: their files
 // say how.
 messages! {
-    Hello: HelloRequest, HelloResponse;
+    Hello: HelloRequest, HelloFromRack, HelloResponse;
     ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
     Metadata: MetadataRequest, MetadataResponse;
     CreateTopics: CreateTopicsRequest, CreateTopicsResponse;

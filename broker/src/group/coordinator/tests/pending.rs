@@ -134,6 +134,7 @@ fn marker(producer: Identity, outcome: TransactionOutcome) -> Marker {
         epoch_after: producer.epoch,
         outcome,
         coordinator_epoch: None,
+        leader_epoch: None,
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) async fn produce_in_transactions(cluster: &Cluster) {
             epoch_after: stamp.epoch,
             outcome,
             coordinator_epoch: None,
+            leader_epoch: None,
         };
         let end = move |life: Rc<Life>| life.partition.end_transaction(marker);
         while ask(cluster, end).await.is_none_or(|it| it.result.is_err()) && !cluster.has_failed() {

@@ -67,6 +67,7 @@ async fn end(router: &Router, id: usize, outcome: TransactionOutcome) {
         epoch_after: ProducerEpoch::ZERO,
         outcome,
         coordinator_epoch: None,
+        leader_epoch: None,
     };
     let partition = router.coordinator(&group(0)).await.unwrap().partition;
     let written = router.end_transactions(SHARD, vec![(partition, marker)]);

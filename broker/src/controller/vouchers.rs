@@ -1,0 +1,85 @@
+//! What the voters' answers to heartbeats say of how fresh this node's image is. Pure.
+//!
+//! The first entry beyond those that a node has applied is committed by a majority of the voters that it knows,
+//! whatever the entry does to them. So if such a majority held no more than it has applied when they were asked, nothing
+//! more was committed then. That needs no controller.
+
+use std::collections::BTreeMap;
+
+use super::store::{Members, NodeNumber};
+use crate::partition::Freshness;
+use crate::runtime::Instant;
+
+/// One for each member at most.
+#[derive(Default)]
+pub(super) struct Vouchers(BTreeMap<NodeNumber, Freshness>);
+
+impl Vouchers {
+    /// A node was asked at that time, and its log ended at that index.
+    pub(super) fn note(&mut self, node: NodeNumber, asked: Instant, last_index: u64) {
+        self.0
+            .entry(node)
+            .or_default()
+            .vouch(asked, point(last_index));
+    }
+
+    /// The latest time at which nothing beyond the entry `applied` was committed. The members are those at that entry.
+    pub(super) fn as_of(&mut self, applied: u64, members: &Members) -> Option<Instant> {
+        self.0.retain(|node, _| members.nodes.contains_key(node));
+        self.0.values_mut().for_each(|it| it.reach(point(applied)));
+        let of_each_set = members.voters.iter().map(|voters| {
+            let times = voters.iter().map(|voter| self.0.get(voter)?.as_of());
+            let mut times: Vec<_> = times.collect();
+            times.sort_unstable_by(|one, other| other.cmp(one));
+            *times.get(voters.len() / 2)?
+        });
+        of_each_set.min()?
+    }
+}
+
+fn point(index: u64) -> i64 {
+    i64::try_from(index).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use corelog_protocol::BrokerId;
+
+    use super::*;
+    use crate::controller::Member;
+    use crate::metadata::DirectoryId;
+    use crate::runtime::now;
+
+    fn members(sets: &[&[u64]]) -> Members {
+        let member = Member {
+            broker: BrokerId::new(1),
+            directory: DirectoryId::UNKNOWN,
+            wants_vote: true,
+        };
+        let numbers = |set: &&[u64]| set.iter().copied().map(NodeNumber).collect();
+        Members {
+            voters: sets.iter().map(numbers).collect(),
+            nodes: (1..=5).map(|it| (NodeNumber(it), member)).collect(),
+            next_number: NodeNumber(6),
+        }
+    }
+
+    #[test]
+    fn a_majority_of_each_set_must_hold_no_more_than_is_applied() {
+        let (mut vouchers, start) = (Vouchers::default(), now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let three = members(&[&[1, 2, 3]]);
+        vouchers.note(NodeNumber(1), at(3), 7);
+        vouchers.note(NodeNumber(4), at(1), 7);
+        assert_eq!(vouchers.as_of(7, &three), None, "a learner has no say");
+        vouchers.note(NodeNumber(2), at(2), 8);
+        assert_eq!(vouchers.as_of(7, &three), None, "it may be committed");
+        assert_eq!(vouchers.as_of(8, &three), Some(at(2)));
+
+        let changing = members(&[&[1, 2, 3], &[1, 4, 5]]);
+        assert_eq!(vouchers.as_of(8, &changing), Some(at(1)));
+        assert_eq!(vouchers.as_of(8, &members(&[])), None);
+    }
+}

@@ -1,0 +1,215 @@
+//! Whether a leader is one still, and whether the one before may take itself for one.
+//!
+//! A leader is *certain* for [`LEASE`] from when it asked, if one of these answered:
+//!
+//! - A majority of the voters, and its shard has applied all that their logs held. Another leader would be an entry on
+//!   a majority, and two majorities share a voter.
+//! - Every *rival*, which is a replica that could be elected, on the stream and in this epoch. The next leader is one
+//!   of them, and stops confirming before it leads.
+//!
+//! So the next leader begins after that question, and keeps *quiet* until the lease has run out by any clock. Neither
+//! matters to acks=all, which only the true set can complete, or to committed records, which are never wrong. Both matter
+//! to what is answered from this replica's word alone. Decision 26 has the reasons and a model.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{BrokerId, ErrorCode};
+
+use super::canary::{Canary, is_planted};
+use super::freshness::Freshness;
+use super::in_sync::InSync;
+use super::request::Refusal;
+use super::{Partition, Shared};
+use crate::runtime::{Instant, now, sleep, sleep_until};
+
+pub(crate) const LEASE: Duration = Duration::from_secs(1);
+/// Outlasts a lease where one clock runs 5 % slow and the other 5 % fast.
+const QUIET: Duration = Duration::from_millis(1110);
+const _: () = assert!(QUIET.as_millis() * 95 >= LEASE.as_millis() * 105);
+
+/// Most doubts are a heartbeat that is late. For so long after one was noticed, clients are not sent away for it.
+const GRACE: Duration = Duration::from_millis(500);
+/// Confirmations wake nobody: they come for all partitions at once, and hardly ever does one wait.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// What the metadata says of the leadership of a partition that has several replicas.
+pub(crate) struct Terms<'a> {
+    /// The shard's.
+    pub(crate) freshness: &'a Rc<RefCell<Freshness>>,
+    pub(crate) partition_epoch: i32,
+    /// The other replicas that could be elected.
+    pub(crate) rivals: Vec<BrokerId>,
+    pub(crate) beginning: Beginning,
+}
+
+/// How the replica has come to its role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Beginning {
+    /// It has led without a break.
+    Earlier,
+    /// Just now, and no leader before it can be certain: it was handed the lead, or there was none.
+    Undisputed,
+    Elected,
+}
+
+/// Kept by a replica that is one of several.
+pub(super) struct Certainty {
+    freshness: Rc<RefCell<Freshness>>,
+    pub(super) partition_epoch: i32,
+    rivals: Vec<BrokerId>,
+    quiet_until: Option<Instant>,
+    /// Hand-overs at this partition epoch that the controller may have made, or may yet make.
+    pub(super) offers: u32,
+    /// The end of a lease, and when it was first found to be over.
+    doubt: Option<(Option<Instant>, Instant)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Confidence {
+    Certain,
+    /// In doubt, and within the [`GRACE`].
+    Wavering,
+    InDoubt,
+}
+
+impl Certainty {
+    fn confidence(&mut self, followers: Option<&InSync>, now: Instant) -> Confidence {
+        let until = self.confirmed_at(followers, now).map(|at| at + LEASE);
+        if until > Some(now) {
+            self.doubt = None;
+            return Confidence::Certain;
+        }
+        self.doubt.take_if(|(ended, _)| *ended != until);
+        let (_, noticed) = *self.doubt.get_or_insert((until, now));
+        match now < noticed + GRACE {
+            true => Confidence::Wavering,
+            false => Confidence::InDoubt,
+        }
+    }
+
+    /// No later leader had begun at that time.
+    fn confirmed_at(&self, followers: Option<&InSync>, now: Instant) -> Option<Instant> {
+        if self.offers > 0 {
+            return None;
+        }
+        let by_rivals = followers.and_then(|followers| {
+            // One that is joining may be in the set by now.
+            let rivals = self.rivals.iter().copied().chain(followers.joining());
+            let confirmed = rivals.map(|rival| followers.confirmed_at(rival));
+            confirmed.fold(Some(now), Option::min)
+        });
+        by_rivals.max(self.freshness.borrow().as_of())
+    }
+}
+
+impl Partition {
+    /// To be called with every [assignment](Partition::assign), before anything else runs. `None`: it has no other
+    /// replica, and so no doubts.
+    pub(crate) fn take_terms(&self, terms: Option<Terms<'_>>) {
+        let mut certainty = self.shared.certainty.borrow_mut();
+        let before = certainty.take();
+        *certainty = terms.map(|terms| {
+            let before = before.filter(|_| terms.beginning == Beginning::Earlier);
+            let quiet_until = match terms.beginning {
+                Beginning::Elected if !is_planted(Canary::NewLeaderNotQuiet) => Some(now() + QUIET),
+                _ => before.as_ref().and_then(|it| it.quiet_until),
+            };
+            let same = before.filter(|it| it.partition_epoch == terms.partition_epoch);
+            Box::new(Certainty {
+                freshness: Rc::clone(terms.freshness),
+                partition_epoch: terms.partition_epoch,
+                rivals: terms.rivals,
+                quiet_until,
+                offers: same.as_ref().map_or(0, |it| it.offers),
+                doubt: same.and_then(|it| it.doubt),
+            })
+        });
+    }
+
+    /// Refuses if another broker may lead by now.
+    pub(crate) fn check_certain(&self) -> Result<(), Refusal> {
+        self.shared.check_certain()
+    }
+
+    /// As [`Partition::check_certain`], but it waits for a young doubt to pass.
+    pub(crate) async fn certain(&self) -> Result<(), Refusal> {
+        self.shared.certain().await
+    }
+
+    /// Returns when no earlier leader is certain any more.
+    pub(crate) async fn quiet_is_over(&self) {
+        if let Some(until) = self.shared.quiet_until() {
+            sleep_until(until).await;
+        }
+    }
+}
+
+impl Shared {
+    /// A follower has only the voters to tell it that its role is still its own.
+    pub(super) fn confidence(&self) -> Confidence {
+        match &mut *self.certainty.borrow_mut() {
+            Some(certainty) if !is_planted(Canary::LeaderNeverDoubts) => {
+                certainty.confidence(self.replica.borrow().in_sync(), now())
+            }
+            _ => Confidence::Certain,
+        }
+    }
+
+    pub(super) fn check_certain(&self) -> Result<(), Refusal> {
+        match self.confidence() {
+            Confidence::Certain => Ok(()),
+            Confidence::Wavering | Confidence::InDoubt => Err(self.in_doubt()),
+        }
+    }
+
+    pub(super) async fn certain(&self) -> Result<(), Refusal> {
+        let tenure = self.replica.borrow().tenure();
+        while self.confidence() == Confidence::Wavering {
+            self.replica.borrow().check_leads()?;
+            // Apart, or every produce would carry the memory of this future.
+            Box::pin(sleep(LOOK_AGAIN)).await;
+            self.replica.borrow().check_tenure(tenure)?;
+        }
+        self.check_certain()
+    }
+
+    /// A refusal that rests on what this log lacks is final to the client, and the next leader may have that.
+    pub(super) fn unless_in_doubt(&self, refusal: Refusal) -> Refusal {
+        match refusal.code.is_retriable() {
+            true => refusal,
+            false => self.check_certain().err().unwrap_or(refusal),
+        }
+    }
+
+    /// For who is told where the log ends: the leader before may still name an earlier end.
+    pub(super) fn check_not_quiet(&self) -> Result<(), Refusal> {
+        match self.quiet_until() {
+            None => Ok(()),
+            Some(_) => Err(Refusal::new(
+                ErrorCode::OffsetNotAvailable,
+                "the leader is new, and the one before may not know of it yet: try again",
+            )),
+        }
+    }
+
+    fn quiet_until(&self) -> Option<Instant> {
+        let until = self.certainty.borrow().as_ref()?.quiet_until;
+        until.filter(|until| now() < *until)
+    }
+
+    pub(super) fn in_doubt(&self) -> Refusal {
+        let is_offered = (self.certainty.borrow().as_ref()).is_some_and(|it| it.offers > 0);
+        let words = match is_offered {
+            true => "the partition is being handed over to another broker: try again",
+            false => {
+                "another broker may lead the partition by now: this one hears neither from most \
+                 voters nor from all replicas that could be elected. `corelog cluster describe` \
+                 shows who is missing"
+            }
+        };
+        let not_leading = self.replica.borrow().check_leads().err();
+        not_leading.unwrap_or_else(|| Refusal::new(ErrorCode::NotLeaderOrFollower, words))
+    }
+}

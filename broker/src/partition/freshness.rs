@@ -1,0 +1,81 @@
+//! How recent a node's knowledge of the metadata is. No I/O.
+//!
+//! Somebody vouches: "at that time nothing beyond this point of the metadata log was committed". That is of use once
+//! the node has come so far itself, and from then on its knowledge is as fresh as that time.
+
+use std::collections::VecDeque;
+
+use crate::runtime::Instant;
+
+/// Vouchers that wait for the node to catch up. Beyond that the oldest is dropped, which only costs freshness.
+const WAITING_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct Freshness {
+    reached: Option<i64>,
+    as_of: Option<Instant>,
+    waiting: VecDeque<(Instant, i64)>,
+}
+
+impl Freshness {
+    /// At that time nothing beyond `end` was committed.
+    pub(crate) fn vouch(&mut self, at: Instant, end: i64) {
+        if Some(end) <= self.reached {
+            self.as_of = self.as_of.max(Some(at));
+            return;
+        }
+        if self.waiting.len() == WAITING_MAX {
+            self.waiting.pop_front();
+        }
+        self.waiting.push_back((at, end));
+    }
+
+    /// The node knows all up to here.
+    pub(crate) fn reach(&mut self, point: i64) {
+        self.reached = Some(point);
+        let met = self.waiting.iter().filter(|(_, end)| *end <= point);
+        self.as_of = self.as_of.max(met.map(|(at, _)| *at).max());
+        self.waiting.retain(|(_, end)| *end > point);
+    }
+
+    /// The node knows all that was committed before this time.
+    pub(crate) fn as_of(&self) -> Option<Instant> {
+        self.as_of
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::runtime::now;
+
+    #[test]
+    fn a_voucher_counts_once_the_node_has_come_so_far() {
+        let (mut freshness, start) = (Freshness::default(), now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        freshness.reach(5);
+        freshness.vouch(at(1), 5);
+        // The second names an entry that is never committed.
+        for (seconds, end) in [(2, 6), (3, 9), (4, 7)] {
+            freshness.vouch(at(seconds), end);
+        }
+        assert_eq!(freshness.as_of(), Some(at(1)));
+        freshness.reach(6);
+        assert_eq!(freshness.as_of(), Some(at(2)));
+        freshness.reach(7);
+        assert_eq!(freshness.as_of(), Some(at(4)));
+        freshness.reach(9);
+        assert_eq!(freshness.as_of(), Some(at(4)), "it never goes back");
+    }
+
+    #[test]
+    fn a_node_that_stands_still_keeps_only_the_newest_vouchers() {
+        let (mut freshness, at) = (Freshness::default(), now());
+        (0..100).for_each(|end| freshness.vouch(at, end));
+        assert_eq!(freshness.waiting.len(), WAITING_MAX);
+        freshness.reach(99);
+        assert_eq!(freshness.as_of(), Some(at));
+    }
+}

@@ -1,0 +1,365 @@
+//! A leader with two followers, whose parts the tests play: doubt, quiet, hand-overs and markers. And a follower that
+//! is read.
+
+use std::cell::RefCell;
+
+use corelog_protocol::record::ProducerStamp;
+use corelog_protocol::{
+    BrokerId, OffsetQuery, ProducerEpoch, ProducerId, RouteHint, Sequence, TransactionOutcome,
+};
+
+use super::*;
+use crate::partition::{
+    Beginning, Echo, Finding, Freshness, Identity, LEASE, Leader, ListOffsetsCommand, Marker,
+    OffsetQuestion, Position, Reached, Share, Source, Step, SubmittedProduce, Terms, Verdict,
+};
+
+const ALL: [BrokerId; 3] = [BrokerId::new(0), BrokerId::new(1), BrokerId::new(2)];
+const FIRST: BrokerId = ALL[1];
+const SECOND: BrokerId = ALL[2];
+const EPOCH: LeaderEpoch = LeaderEpoch::new(4);
+const NOT_LEADER: ErrorCode = ErrorCode::NotLeaderOrFollower;
+const MOMENT: Duration = Duration::from_millis(100);
+
+struct Led {
+    rig: Rig,
+    freshness: Rc<RefCell<Freshness>>,
+    echoes: [Echo; 2],
+}
+
+impl Led {
+    /// Its followers agree with its empty log, and have confirmed nothing.
+    fn new(rig: Rig, beginning: Beginning) -> Self {
+        let led = Self {
+            rig,
+            freshness: Rc::default(),
+            echoes: Default::default(),
+        };
+        led.freshness.borrow_mut().reach(0);
+        led.assign(Leader::This, &ALL, 1, beginning);
+        for (follower, echo) in [FIRST, SECOND].into_iter().zip(&led.echoes) {
+            let position = Position {
+                reached: reached(0),
+                last_epoch: None,
+                dropped_tombstones_end: Offset::ZERO,
+            };
+            led.partition().judge(follower, 0, &position).unwrap();
+            led.partition().follower_listens(follower, EPOCH, echo);
+        }
+        led
+    }
+
+    fn partition(&self) -> &Rc<Partition> {
+        &self.rig.partition
+    }
+
+    fn assign(&self, leader: Leader, in_sync: &[BrokerId], epoch: i32, beginning: Beginning) {
+        let mut config = config("sync");
+        config.min_insync_replicas = 2;
+        let assignment = Assignment {
+            leader,
+            partition_epoch: epoch,
+            replicas: &ALL,
+            in_sync_replicas: in_sync,
+            replication_factor: 3,
+            ..Assignment::alone(EPOCH)
+        };
+        self.partition().assign(&assignment, &config);
+        self.partition().take_terms(Some(Terms {
+            freshness: &self.freshness,
+            partition_epoch: epoch,
+            rivals: vec![FIRST, SECOND],
+            beginning,
+        }));
+    }
+
+    fn voters_vouch(&self) {
+        self.freshness.borrow_mut().vouch(now(), 0);
+    }
+
+    fn followers_confirm(&self) {
+        self.echoes.iter().for_each(|it| it.set(Some(now())));
+    }
+
+    fn has(&self, follower: BrokerId, end: i64) {
+        let reached = self.partition().follower_reached(follower, reached(end));
+        reached.unwrap();
+    }
+
+    fn send(&self, acks: Acks) -> SubmittedProduce {
+        self.partition()
+            .produce(ProduceCommand { acks, ..produce(1) })
+    }
+
+    async fn list(&self, query: OffsetQuery) -> ErrorCode {
+        let command = ListOffsetsCommand {
+            topic_partition: ID,
+            leader_epoch: None,
+            isolation: IsolationLevel::ReadUncommitted,
+            query: OffsetQuestion::Listed(query),
+        };
+        self.partition().list_offsets(command).await.error_code()
+    }
+
+    async fn read(&self, offset: i64) -> ErrorCode {
+        let fetched = self.partition().fetch(fetch(offset, Duration::ZERO));
+        fetched.await.error_code()
+    }
+
+    fn log_end(&self) -> i64 {
+        self.partition().log_end_offset().get()
+    }
+
+    /// One record is committed.
+    async fn commit(&self, command: ProduceCommand) {
+        let sent = self.partition().produce(command);
+        sleep(MOMENT).await;
+        self.has(FIRST, self.log_end());
+        self.has(SECOND, self.log_end());
+        sent.await.result.unwrap();
+    }
+
+    fn mark(&self, leader_epoch: LeaderEpoch) -> SubmittedProduce {
+        let (id, epoch) = (ProducerId::new(1), ProducerEpoch::ZERO);
+        self.partition().end_transaction(Marker {
+            producer: Identity { id, epoch },
+            epoch_after: epoch,
+            outcome: TransactionOutcome::Commit,
+            coordinator_epoch: Some(LeaderEpoch::ZERO),
+            leader_epoch: Some(leader_epoch),
+        })
+    }
+}
+
+fn reached(end: i64) -> Reached {
+    Reached {
+        leader_epoch: EPOCH,
+        log_start_offset: Offset::ZERO,
+        log_end_offset: Offset::new(end),
+        durable_end_offset: Offset::new(end),
+        flushed_end_offset: Offset::new(end),
+    }
+}
+
+fn numbered(sequence: i32) -> ProduceCommand {
+    let mut builder = BatchBuilder::new(Compression::None, 128);
+    let timestamp = Timestamp::new(crate::runtime::unix_millis());
+    builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
+    produce_bytes(builder.finish(Some(ProducerStamp {
+        id: ProducerId::new(1),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Sequence::new(sequence),
+        transactional: false,
+    })))
+}
+
+fn lead<Fut: Future<Output = ()>>(beginning: Beginning, test: impl Fn(Led) -> Fut) {
+    simulate("sync", |rig| test(Led::new(rig, beginning)));
+}
+
+#[test]
+fn the_voters_or_all_rivals_make_a_leader_certain_for_a_lease() {
+    lead(Beginning::Undisputed, |led| async move {
+        let is_certain = || led.partition().check_certain().is_ok();
+        led.echoes[0].set(Some(now()));
+        led.freshness.borrow_mut().vouch(now(), 1);
+        assert!(!is_certain(), "one rival, and an image that it lacks");
+        for confirm in [Led::followers_confirm, Led::voters_vouch] {
+            confirm(&led);
+            sleep(LEASE - MOMENT).await;
+            assert!(is_certain());
+            sleep(MOMENT).await;
+            assert!(!is_certain());
+        }
+    });
+}
+
+#[test]
+fn a_leader_in_doubt_says_nothing_on_its_own_word() {
+    lead(Beginning::Undisputed, |led| async move {
+        led.commit(numbered(0)).await;
+        let out_of_order = || async { led.partition().produce(numbered(7)).await.error_code() };
+        assert_eq!(out_of_order().await, NOT_LEADER);
+        assert_eq!(led.list(OffsetQuery::Latest).await, NOT_LEADER);
+        assert_eq!(led.read(9).await, NOT_LEADER);
+        assert_eq!(led.read(1).await, ErrorCode::None, "the doubt is young");
+        assert_eq!(led.send(Acks::Leader).await.error_code(), NOT_LEADER);
+        assert_eq!(led.read(1).await, NOT_LEADER);
+        assert_eq!(led.read(0).await, ErrorCode::None);
+        assert_eq!(led.log_end(), 1);
+
+        led.voters_vouch();
+        assert_eq!(out_of_order().await, ErrorCode::OutOfOrderSequenceNumber);
+        assert_eq!(led.read(9).await, ErrorCode::OffsetOutOfRange);
+        assert_eq!(led.list(OffsetQuery::Latest).await, ErrorCode::None);
+    });
+}
+
+#[test]
+fn a_produce_waits_for_a_late_heartbeat() {
+    lead(Beginning::Undisputed, |led| async move {
+        let sent = led.send(Acks::Leader);
+        sleep(3 * MOMENT).await;
+        assert_eq!(led.log_end(), 0);
+        led.voters_vouch();
+        sent.await.result.unwrap();
+    });
+}
+
+#[test]
+fn an_elected_leader_takes_records_at_once_and_neither_tells_its_end_nor_hands_over() {
+    lead(Beginning::Elected, |led| async move {
+        led.followers_confirm();
+        led.commit(produce(1)).await;
+        led.assign(Leader::This, &ALL, 2, Beginning::Earlier);
+        let latest = led.list(OffsetQuery::Latest).await;
+        assert_eq!(latest, ErrorCode::OffsetNotAvailable);
+        assert_eq!(led.list(OffsetQuery::Earliest).await, ErrorCode::None);
+        assert!(led.partition().hold_for(FIRST).await.is_none());
+
+        let began = now();
+        led.partition().quiet_is_over().await;
+        assert!(began.elapsed() >= LEASE);
+        led.followers_confirm();
+        assert_eq!(led.list(OffsetQuery::Latest).await, ErrorCode::None);
+        assert!(led.partition().hold_for(FIRST).await.is_some());
+    });
+}
+
+#[test]
+fn the_lead_is_offered_only_to_a_successor_that_has_all() {
+    lead(Beginning::Undisputed, |led| async move {
+        led.followers_confirm();
+        led.send(Acks::Leader).await.result.unwrap();
+        let hold = led.partition().hold_for(FIRST).await.unwrap();
+        let held = led.send(Acks::Leader);
+        sleep(MOMENT).await;
+        assert_eq!((hold.offer(), led.log_end()), (None, 1));
+        drop(hold);
+        held.await.result.unwrap();
+
+        led.followers_confirm();
+        led.has(FIRST, 2);
+        let hold = led.partition().hold_for(FIRST).await.unwrap();
+        let held = led.send(Acks::All);
+        assert_eq!(hold.offer().unwrap().leader_epoch, EPOCH);
+        assert_eq!(led.list(OffsetQuery::Latest).await, NOT_LEADER);
+        let next = RouteHint {
+            broker: FIRST,
+            shard: ShardId::new(0),
+        };
+        led.assign(Leader::Other(next), &ALL, 2, Beginning::Undisputed);
+        assert_eq!((held.await.hint, led.log_end()), (Some(next), 2));
+    });
+}
+
+/// The first offer is not answered, and the second is refused. The first may still be taken.
+#[test]
+fn an_unanswered_offer_leaves_doubt_until_the_partition_has_changed() {
+    lead(Beginning::Undisputed, |led| async move {
+        let is_certain = || {
+            led.followers_confirm();
+            led.partition().check_certain().is_ok()
+        };
+        let offer = async || {
+            led.followers_confirm();
+            led.partition().hold_for(FIRST).await?.offer()
+        };
+        led.partition().offer_refused(offer().await.unwrap());
+        assert!(is_certain());
+        offer().await.unwrap();
+        led.partition().offer_refused(offer().await.unwrap());
+        led.assign(Leader::This, &ALL, 1, Beginning::Earlier);
+        assert!(!is_certain());
+        led.commit(produce(1)).await;
+        led.assign(Leader::This, &ALL, 2, Beginning::Earlier);
+        assert!(is_certain());
+    });
+}
+
+/// The leader may be deposed, and its successor have the transaction open.
+#[test]
+fn a_marker_with_nothing_to_end_is_confirmed_by_the_followers_and_only_in_its_epoch() {
+    lead(Beginning::Undisputed, |led| async move {
+        led.commit(numbered(0)).await;
+        let late = led.mark(LeaderEpoch::new(3)).await;
+        assert_eq!(late.error_code(), ErrorCode::FencedLeaderEpoch);
+        let mut marker = led.mark(EPOCH);
+        assert!(timeout(LEASE, &mut marker).await.is_err());
+        led.has(FIRST, 2);
+        led.has(SECOND, 2);
+        marker.await.result.unwrap();
+    });
+}
+
+#[test]
+fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
+    lead(Beginning::Undisputed, |led| async move {
+        let waiting = [led.send(Acks::All), led.mark(EPOCH)];
+        sleep(MOMENT).await;
+        led.assign(Leader::This, &ALL[..1], 2, Beginning::Earlier);
+        for one in waiting {
+            let code = one.await.error_code();
+            assert_eq!(code, ErrorCode::NotEnoughReplicasAfterAppend);
+        }
+        let marker = led.mark(EPOCH).await;
+        assert_eq!(marker.error_code(), ErrorCode::NotEnoughReplicas);
+    });
+}
+
+#[test]
+fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
+    lead(Beginning::Undisputed, |led| async move {
+        let leader = RouteHint {
+            broker: FIRST,
+            shard: ShardId::new(0),
+        };
+        led.assign(Leader::Other(leader), &ALL, 2, Beginning::Undisputed);
+        led.voters_vouch();
+        let read = |offset, wait| {
+            let partition = Rc::clone(led.partition());
+            spawn(async move {
+                partition
+                    .fetch_from(Source::AnyReplica, fetch(offset, wait))
+                    .await
+            })
+        };
+        let unagreed = read(0, Duration::ZERO).await;
+        assert_eq!(unagreed.error_code(), NOT_LEADER);
+        let agreed = Step::Obey(Verdict {
+            leader_epoch: EPOCH,
+            asked_end_offset: Offset::ZERO,
+            log_start_offset: Offset::ZERO,
+            finding: Finding::Agreed,
+        });
+        let share = |from, batches, high_watermark| {
+            Step::Take(Share {
+                leader_epoch: EPOCH,
+                from: Offset::new(from),
+                batches,
+                high_watermark: Offset::new(high_watermark),
+                epoch_start_offset: Offset::ZERO,
+                log_start_offset: Offset::ZERO,
+                dropped_tombstones_end: Offset::ZERO,
+            })
+        };
+        for step in [agreed, share(0, batch(3, 10), 0)] {
+            led.partition().follow(step).await.unwrap();
+        }
+        let mut waiting = read(0, Duration::from_secs(60));
+        assert!(timeout(MOMENT, &mut waiting).await.is_err());
+        led.partition()
+            .follow(share(3, Bytes::new(), 3))
+            .await
+            .unwrap();
+        let fetched = timeout(MOMENT, waiting).await.unwrap();
+        assert!(!fetched.result.unwrap().data.is_empty());
+
+        let beyond = read(4, Duration::ZERO).await;
+        assert_eq!(
+            (beyond.error_code(), beyond.hint),
+            (NOT_LEADER, Some(leader))
+        );
+        assert_eq!(led.read(0).await, NOT_LEADER, "it has named no rack");
+    });
+}

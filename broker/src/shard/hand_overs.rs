@@ -1,0 +1,166 @@
+//! Planned moves of leaders. The controller names a successor in the image; for as long as it does, the leader tries
+//! again and again to [hand over](crate::partition::Hold) to it.
+//!
+//! Each such partition has a task. The offers of those that get ready together travel in one command.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+
+use super::state::ShardState;
+use crate::controller::{Command, ControllerError, Outcome, SeenPartition};
+use crate::log::TopicPartition;
+use crate::metrics::Histogram;
+use crate::partition::{Hold, LEASE, Offer, Partition};
+use crate::runtime::{Event, Notify, now, sleep, spawn, timeout};
+
+/// Before another look at a partition whose produces did not have to wait.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Produces go on for so long before they have to wait again.
+const PAUSE_AFTER_A_HOLD: Duration = Duration::from_millis(250);
+/// So long produces wait for the controller. Then those at acks=all go on, and the others are sent to look for the leader.
+const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+/// Partitions whose followers report together get ready within this time.
+const GATHER: Duration = Duration::from_millis(1);
+
+/// Nothing here has more than one entry for each partition.
+#[derive(Default)]
+pub(super) struct HandOvers {
+    wished: RefCell<Vec<TopicPartition>>,
+    /// Those that are wished or have their task.
+    under_way: RefCell<BTreeSet<TopicPartition>>,
+    ready: RefCell<Vec<Rc<Attempt>>>,
+    stirred: Notify,
+    /// For how long produces had to wait, where it came about.
+    pub(super) times: Histogram,
+}
+
+struct Attempt {
+    id: TopicPartition,
+    partition: Rc<Partition>,
+    hold: RefCell<Option<Hold>>,
+    is_taken: Cell<bool>,
+    answered: Event,
+}
+
+impl HandOvers {
+    /// The image names a successor for a partition that is led here.
+    pub(super) fn wish(&self, id: TopicPartition) {
+        if self.under_way.borrow_mut().insert(id) {
+            self.wished.borrow_mut().push(id);
+            self.stirred.notify_waiters();
+        }
+    }
+}
+
+/// Runs for ever, and sets no timer while nothing is wished.
+pub(super) async fn make_hand_overs(shard: Rc<ShardState>) {
+    let hand_overs = &shard.leadership.hand_overs;
+    loop {
+        for id in hand_overs.wished.take() {
+            spawn(hand_over(Rc::clone(&shard), id)).detach();
+        }
+        if hand_overs.ready.borrow().is_empty() {
+            hand_overs.stirred.notified().await;
+            continue;
+        }
+        sleep(GATHER).await;
+        spawn(offer(Rc::clone(&shard), hand_overs.ready.take())).detach();
+    }
+}
+
+async fn hand_over(shard: Rc<ShardState>, id: TopicPartition) {
+    while let Some((partition, successor)) = shard.wished_hand_over(id) {
+        // Without the voters an offer would not be answered, and leave the partition in doubt.
+        let as_of = shard.leadership.freshness.borrow().as_of();
+        let hold = match as_of.is_some_and(|at| at.elapsed() < LEASE) {
+            true => partition.hold_for(successor).await,
+            false => None,
+        };
+        let Some(hold) = hold else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        if !attempt(&shard, id, partition, hold).await {
+            sleep(PAUSE_AFTER_A_HOLD).await;
+        }
+    }
+    let hand_overs = &shard.leadership.hand_overs;
+    hand_overs.under_way.borrow_mut().remove(&id);
+}
+
+/// True if the successor leads.
+async fn attempt(
+    shard: &ShardState,
+    id: TopicPartition,
+    partition: Rc<Partition>,
+    hold: Hold,
+) -> bool {
+    let since = hold.since();
+    let attempt = Rc::new(Attempt {
+        id,
+        partition,
+        hold: RefCell::new(Some(hold)),
+        is_taken: Cell::new(false),
+        answered: Event::new(),
+    });
+    let hand_overs = &shard.leadership.hand_overs;
+    hand_overs.ready.borrow_mut().push(Rc::clone(&attempt));
+    hand_overs.stirred.notify_waiters();
+    let _ = timeout(ANSWER_PATIENCE, attempt.answered.wait()).await;
+    attempt.hold.take();
+    let held = now() - since;
+    attempt.answered.wait().await;
+    if attempt.is_taken.get() {
+        hand_overs.times.observe(held);
+    }
+    attempt.is_taken.get()
+}
+
+async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
+    let mut offered = Vec::new();
+    for attempt in attempts {
+        let offer = attempt.hold.borrow().as_ref().and_then(Hold::offer);
+        match offer {
+            Some(offer) => offered.push((attempt, offer)),
+            None => attempt.answered.set(),
+        }
+    }
+    if offered.is_empty() {
+        return;
+    }
+    let seen = |(attempt, offer): &(Rc<Attempt>, Offer)| SeenPartition {
+        topic_id: attempt.id.topic_id,
+        partition: attempt.id.partition,
+        leader_epoch: offer.leader_epoch,
+        partition_epoch: offer.partition_epoch,
+    };
+    let partitions = offered.iter().map(seen).collect();
+    let answer = shard.control(Command::HandedOver { partitions }).await;
+    for (position, (attempt, offer)) in offered.iter().enumerate() {
+        let is_taken = match &answer {
+            Ok(Outcome::HandedOver(results)) => results.get(position).map(Result::is_ok),
+            Err(ControllerError::NoController) => Some(false),
+            // It may still be.
+            Ok(_) | Err(_) => None,
+        };
+        match is_taken {
+            Some(true) => attempt.is_taken.set(true),
+            Some(false) => attempt.partition.offer_refused(*offer),
+            None => {}
+        }
+        attempt.answered.set();
+    }
+}
+
+impl ShardState {
+    fn wished_hand_over(&self, id: TopicPartition) -> Option<(Rc<Partition>, BrokerId)> {
+        let (partition, _) = self.partitions.led(id).filter(|_| !self.log.is_closing())?;
+        let image = self.image_of_roles();
+        let (_, state) = image.partition(id.topic_id, id.partition)?;
+        Some((partition, state.successor?))
+    }
+}
