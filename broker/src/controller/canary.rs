@@ -9,4 +9,16 @@ canaries! {
     VoteNotFlushed,
     /// An entry is acknowledged before it is flushed.
     EntryNotFlushed,
+    /// A replica stays in sync or eligible although its last run ended in a way that the durability does not outlive.
+    LostTailStaysInSets,
+    /// A replica stays in sync or eligible although its broker has another data folder.
+    EmptyDiskStaysInSets,
+    /// Heartbeats say that all is well, whatever the shards do.
+    ShardsNotVouchedFor,
+    /// The word of one voter tells a leader that nobody has replaced it.
+    OneVoterVouches,
+    /// Every member counts as caught up, and so may get a vote.
+    VoterBeforeCatchUp,
+    /// A node with an empty folder gets the number that its broker had.
+    NumberUsedAgain,
 }

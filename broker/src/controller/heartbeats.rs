@@ -16,6 +16,7 @@ use futures_util::future::select;
 
 use super::active::no_member;
 use super::calls::{AskingHeartbeat, Heard, Heartbeat, Voucher};
+use super::canary::{Canary, is_planted};
 use super::member::Controller;
 use super::node::identify;
 use super::quorum::Role;
@@ -94,7 +95,8 @@ impl Controller {
             let is_due = !is_at_rest && now() >= due;
             if is_due {
                 // With an image that stands still, it would be given partitions that it never opens.
-                let trouble = vouch().or_else(|| self.metadata_failure());
+                let trouble = vouch().filter(|_| !is_planted(Canary::ShardsNotVouchedFor));
+                let trouble = trouble.or_else(|| self.metadata_failure());
                 if let Some(trouble) = trouble.as_ref().filter(|_| self.own.progress.is_waiting()) {
                     let words = format!("this broker stays fenced: {trouble}");
                     self.own.progress.wait(words);

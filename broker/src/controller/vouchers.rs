@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::canary::{Canary, is_planted};
 use super::store::{Members, NodeNumber};
 use crate::partition::Freshness;
 use crate::runtime::Instant;
@@ -31,7 +32,10 @@ impl Vouchers {
             let times = voters.iter().map(|voter| self.0.get(voter)?.as_of());
             let mut times: Vec<_> = times.collect();
             times.sort_unstable_by(|one, other| other.cmp(one));
-            *times.get(voters.len() / 2)?
+            match is_planted(Canary::OneVoterVouches) {
+                true => *times.first()?,
+                false => *times.get(voters.len() / 2)?,
+            }
         });
         of_each_set.min()?
     }

@@ -67,4 +67,10 @@ canaries! {
     HighWatermarkNotCut,
     /// Compaction drops a tombstone before a checkpoint says so.
     TombstoneDroppedUnannounced,
+    /// A truncation leaves the producers as they were.
+    ProducersNotCut,
+    /// The producers of batches that are copied from a leader are not noted.
+    CopiedProducersNotNoted,
+    /// Batches are copied from a leader whatever their checksums say.
+    ChecksumNotChecked,
 }

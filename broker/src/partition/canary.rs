@@ -17,6 +17,14 @@ canaries! {
     ShrinkNotAwaited,
     /// A follower is proposed for the in-sync set wherever its log ends.
     JoinBelowHighWatermark,
+    /// The high watermark goes on below `min.insync.replicas`.
+    MinimumIgnored,
+    /// How far a follower's log reaches counts although it has other records than the leader's.
+    DivergedFollowerCounts,
+    /// acks=all is answered as acks=1 is.
+    AcknowledgedAtOnce,
+    /// A new leader tells its high watermark before that has reached the start of its epoch.
+    EndListedEarly,
     /// A new follower cuts its log back to its high watermark.
     TruncationByHighWatermark,
     /// A follower whose log is short enough agrees, whoever wrote its last record.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
+use super::canary::{Canary, is_planted};
 use super::follower::compare;
 use super::in_sync::{Agreed, Echo, InSync, LeaderMarks};
 use super::reading::refuse_read;
@@ -39,7 +40,8 @@ impl Partition {
                 reached,
                 dropped_tombstones_end,
             };
-            match in_sync.compared(follower, (finding == Finding::Agreed).then_some(agreed)) {
+            let counts = finding == Finding::Agreed || is_planted(Canary::DivergedFollowerCounts);
+            match in_sync.compared(follower, counts.then_some(agreed)) {
                 true => Ok(finding),
                 false => Err(no_replica(follower)),
             }

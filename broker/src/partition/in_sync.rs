@@ -246,7 +246,7 @@ impl InSync {
     /// The size of the committed set and the minimum, if it is below that.
     pub(super) fn shortage(&self) -> Option<(usize, usize)> {
         let size = 1 + self.followers.iter().filter(|it| it.is_member).count();
-        (size < self.minimum).then_some((size, self.minimum))
+        (size < self.minimum && !is_planted(Canary::MinimumIgnored)).then_some((size, self.minimum))
     }
 
     /// Has followers start their logs at a committed offset. True if that is news.

@@ -432,6 +432,12 @@ impl Shared {
         }
         replica.advance(marks, answers);
         self.log.set_high_watermark(replica.marks().high_watermark);
+        #[cfg(test)]
+        crate::witness::show(crate::witness::Sight::Marks {
+            log: Rc::clone(&self.log),
+            marks: replica.marks(),
+            leads: replica.epoch_start().is_some(),
+        });
         self.news.notify_waiters();
         if let Some(failure) = self.shard_log.failure() {
             replica.refuse_waiting_produces(&refuse_failed(&failure), answers);

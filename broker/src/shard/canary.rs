@@ -7,4 +7,6 @@ canaries! {
     DeletedWhenNotLed,
     /// A start leads what its image says that the broker led before, in the same epoch.
     LeadsBeforeRegistration,
+    /// A coordinator loads what is below the high watermark that its partition has when it takes over.
+    GroupsLoadedShort,
 }

@@ -6,10 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
 use super::chance::{once_in, pause, pick};
-use super::model::{Ending, Model};
+use super::model::{Ending, Model, Place};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
-use crate::metadata::DirectoryId;
+use crate::metadata::{DirectoryId, Incarnation, PartitionImage};
 use crate::runtime::sim::{Machine, World};
 use crate::runtime::{Event, Notify, spawn};
 use crate::witness::Sight;
@@ -51,9 +51,11 @@ impl Cluster {
             directory: Cell::new(DirectoryId::draw()),
             stop: RefCell::new(None),
         };
+        let mut model = Model::default();
+        model.records.are_moves_planned = plan.is_gentle;
         Rc::new(Self {
             servers: (0..plan.nodes).map(server).collect(),
-            model: RefCell::new(Model::new(plan.nodes)),
+            model: RefCell::new(model),
             world,
             plan,
             diary: RefCell::default(),
@@ -82,7 +84,7 @@ impl Cluster {
     }
 
     pub(super) fn brokers(&self) -> impl Iterator<Item = Node> {
-        (self.nodes()).filter(|node| self.plan.dedicated_controller != Some(*node))
+        (self.nodes()).filter(|node| !self.plan.dedicated.contains(node))
     }
 
     pub(super) fn is_running(&self, node: Node) -> bool {
@@ -93,6 +95,12 @@ impl Cluster {
         self.nodes().all(|node| self.model().lives.serves(node))
     }
 
+    /// As the newest image has it.
+    pub(super) fn state(&self, (topic, index): Place) -> Option<PartitionImage> {
+        let image = self.model().metadata.newest()?;
+        Some(image.partition(topic, index)?.1.clone())
+    }
+
     /// Starts its process, unless that runs.
     pub(super) fn start(self: &Rc<Self>, node: Node) {
         let server = &self.servers[node];
@@ -101,7 +109,8 @@ impl Cluster {
         }
         let stop = Rc::new(Event::new());
         server.stop.replace(Some(Rc::clone(&stop)));
-        self.model().lives.begin(node);
+        let incarnation = Incarnation::draw();
+        self.model().lives.begin(node, incarnation);
         let shards = pick(&[1, 1, 2]);
         self.tell(node, format_args!("starts with {shards} shards"));
         let list = self.list_of(node);
@@ -109,6 +118,7 @@ impl Cluster {
             machine: server.machine.clone(),
             config: self.plan.config(node, server.machine.address(), &list),
             shards,
+            incarnation,
             directory: server.directory.get(),
             cluster_id: list.is_empty().then(|| "of-a-single-broker".to_owned()),
         };
@@ -174,7 +184,7 @@ impl Cluster {
         };
         self.tell(node, told);
         self.model().count(counted);
-        self.model().lives.end(node, ending);
+        self.model().end(node, ending);
         server.stop.take();
         match ending {
             Ending::Stop | Ending::Kill => server.machine.kill(),
@@ -209,6 +219,12 @@ impl Cluster {
         tracing::info!("{what}");
         let line = format!("{:9.6} {what}", self.world.age().as_secs_f64());
         self.diary.borrow_mut().push(line);
+    }
+
+    /// Tells the model something that it may find fault with.
+    pub(super) fn judge(&self, tell: impl FnOnce(&mut Model) -> Result<(), String>) {
+        let checked = tell(&mut self.model());
+        self.check(checked);
     }
 
     pub(super) fn check(&self, checked: Result<(), String>) {

@@ -7,12 +7,12 @@ use super::chance::{any, draw, once_in, pause, pick};
 use super::clients::operator;
 use super::cluster::Cluster;
 use super::model::Ending;
-use super::plan::{Node, id_of};
+use super::plan::{Node, id_of, node_of};
 use crate::metadata::DirectoryId;
 use crate::runtime::sim::{Fault, Operation, Weather};
 use crate::runtime::{Task, sleep, spawn, timeout};
 
-/// Does harm for as long as the plan says. Then everything is healed, and every node is started.
+/// Does harm for as long as the plan says.
 pub(super) async fn do_harm(cluster: &Rc<Cluster>) {
     let mut under_way: Vec<Task<()>> = Vec::new();
     if cluster.plan.grows {
@@ -28,8 +28,6 @@ pub(super) async fn do_harm(cluster: &Rc<Cluster>) {
         }
     };
     let _ = timeout(cluster.plan.length, harm).await;
-    drop(under_way);
-    heal(cluster);
 }
 
 fn weather() -> Weather {
@@ -42,7 +40,8 @@ fn weather() -> Weather {
     }
 }
 
-fn heal(cluster: &Rc<Cluster>) {
+/// Ends all faults, and starts every node.
+pub(super) fn heal(cluster: &Rc<Cluster>) {
     cluster.note("everything heals");
     cluster.world.set_weather(Weather::FAIR);
     cluster.world.heal_all();
@@ -62,11 +61,12 @@ async fn join_later(cluster: Rc<Cluster>, node: Node) {
     cluster.start(node);
 }
 
-/// Any node, the controller, or one that has just taken a step.
+/// Any node, the controller, a leader that lacks followers, or a node that has just taken a step.
 async fn victim(cluster: &Cluster) -> Node {
-    let chosen = match draw(0..3) {
+    let chosen = match draw(0..4) {
         0 => None,
         1 => cluster.model().metadata.controller(),
+        2 => weak_leader(cluster),
         _ => {
             let seen = timeout(Duration::from_millis(300), cluster.next_seen()).await;
             sleep(Duration::from_micros(pick(&[0, 100, 1_000]))).await;
@@ -75,6 +75,13 @@ async fn victim(cluster: &Cluster) -> Node {
     };
     let chosen = chosen.filter(|node| cluster.servers[*node].is_in_service.get());
     chosen.or_else(|| any(cluster.nodes())).unwrap()
+}
+
+fn weak_leader(cluster: &Cluster) -> Option<Node> {
+    let image = cluster.model().metadata.newest()?;
+    let partitions = image.topics().flat_map(|it| &it.partitions);
+    let weak = partitions.filter(|it| it.in_sync_replicas.len() < it.replicas.len());
+    any(weak.filter_map(|it| it.leader)).map(node_of)
 }
 
 /// Shorter than an election's time-out, or longer than a session.
@@ -191,18 +198,24 @@ async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
 async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
     let server = &cluster.servers[node];
     let is_for_good = cluster.brokers().count() > 3 && once_in(2);
+    replace_the_disk(cluster, node);
+    if is_for_good {
+        cluster.tell(node, "is gone for good");
+    }
+    server.is_in_service.set(!is_for_good);
+    spawn(operator::give_up(Rc::clone(cluster), node)).detach();
+    a_while().await;
+    cluster.start(node);
+}
+
+/// It stays down until it is started.
+pub(super) fn replace_the_disk(cluster: &Cluster, node: Node) {
+    let server = &cluster.servers[node];
     cluster.end(node, Ending::PowerCut);
-    cluster.tell(
-        node,
-        format_args!("loses its disk; for good: {is_for_good}"),
-    );
+    cluster.tell(node, "loses its disk");
     cluster.model().count("lost disks");
     cluster.model().metadata.loses_its_disk(node);
     server.machine.replace_disk();
     server.directory.set(DirectoryId::draw());
-    server.is_in_service.set(!is_for_good);
     server.may_fail.set(true);
-    spawn(operator::give_up(Rc::clone(cluster), node)).detach();
-    a_while().await;
-    cluster.start(node);
 }

@@ -1,15 +1,9 @@
 //! Whole brokers on simulated machines, under one seed.
 //!
-//! Three to five nodes form a cluster from equal configurations, or join a single broker. While [`clients`]
-//! change topics and voters, produce, commit and run transactions, [`faults`] take power, processes, routes and
-//! disks away. Then everything heals. The [`model`] checks as the story goes, and at its end:
-//!
-//! - A term has one leader, and so has an epoch of a partition.
-//! - Images of one offset are equal, none takes back what an earlier one had, and none lacks a command that was
-//!   answered. No start finds less on its disk than a shard had applied.
-//! - An acknowledged record stands at its offset, unless its durability allowed the loss or its disk is gone. No
-//!   record is there twice, no commit is lost, and every transaction is whole.
-//! - Within 30 virtual seconds of the healing every node serves, and every partition takes produces.
+//! Three to five nodes form a cluster from equal configurations, or join a single broker. While [`clients`] change
+//! topics and voters, move replicas, produce, read, commit and run transactions, [`faults`] take power, processes,
+//! routes and disks away. Or one of the [`scenes`] is played. Then everything heals. The [`model`] checks as the story
+//! goes, and at its end; `broker/docs/simulation.md` lists what.
 //!
 //! A fault is told with all that was done to the cluster. `RUST_LOG=info` adds what the brokers log.
 
@@ -22,12 +16,16 @@ mod faults;
 mod model;
 mod plan;
 mod process;
+mod scenes;
 mod story;
 
+use std::fmt::Debug;
+
 use crate::runtime::sim::seeds;
-use crate::{controller, shard};
+use crate::{partition, shard};
 use model::Counts;
 use plan::Plan;
+use story::Told;
 
 /// So many seeds see everything happen that is counted.
 const SEEDS_THAT_SEE_ALL: usize = 100;
@@ -38,10 +36,14 @@ const OF_EVERY_BROKER: &[&str] = &[
     "clean stops",
     "commands answered",
     "commits acknowledged",
+    "deletions of records",
+    "ends listed",
     "kills",
+    "partitions assigned",
     "power cuts",
     "records acknowledged",
     "records lost as allowed",
+    "records read",
     "transactions aborted",
     "transactions committed",
 ];
@@ -49,8 +51,19 @@ const OF_A_CLUSTER: &[&str] = &[
     "brokers removed",
     "changes of voters",
     "elections",
+    "logs cut",
     "lost disks",
+    "records compacted away",
+    "records lost at acks=1",
     "snapshots installed",
+];
+const OF_MOVES: &[&str] = &[
+    "clean stops",
+    "drains begun or ended",
+    "elections by hand",
+    "hand-overs",
+    "reassignments",
+    "records acknowledged at acks=1",
 ];
 
 #[test]
@@ -59,7 +72,7 @@ fn a_cluster_keeps_its_promises() {
         6,
         Plan::cluster,
         1,
-        &[OF_EVERY_BROKER, OF_A_CLUSTER].concat(),
+        &[OF_EVERY_BROKER, OF_A_CLUSTER, OF_MOVES].concat(),
     );
 }
 
@@ -69,8 +82,13 @@ fn every_seed_leaves_one_trace_twice() {
         3,
         Plan::cluster,
         2,
-        &[OF_EVERY_BROKER, OF_A_CLUSTER].concat(),
+        &[OF_EVERY_BROKER, OF_A_CLUSTER, OF_MOVES].concat(),
     );
+}
+
+#[test]
+fn planned_moves_lose_nothing_at_any_acks() {
+    run_seeds(2, Plan::gentle, 1, OF_MOVES);
 }
 
 #[test]
@@ -101,23 +119,38 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     );
 }
 
+/// Plants a bug. One of the first seeds must end in a fault whose first line has these words, and pass without the bug.
+fn catch<C: Copy + Debug>(
+    (plant, canary): (impl Fn(Option<C>), C),
+    words: &str,
+    seeds: u64,
+    run: impl Fn(u64) -> Result<Told, String>,
+) {
+    plant(Some(canary));
+    let faults = (0..seeds).filter_map(|seed| Some((seed, run(seed).err()?)));
+    let mut faults = faults.map(|(seed, fault)| (seed, fault.lines().next().unwrap().to_owned()));
+    let caught = faults.find(|(seed, fault)| {
+        println!("{canary:?}: seed {seed}: {fault}");
+        fault.contains(words)
+    });
+    plant(None);
+    let (seed, _) = caught.unwrap_or_else(|| panic!("no seed catches {canary:?} with \"{words}\""));
+    run(seed).unwrap_or_else(|fault| panic!("seed {seed}, without {canary:?}: {fault}"));
+}
+
+/// Chance alone finds these too, without a scene.
 macro_rules! caught {
-    ($($name:ident: $module:ident, $canary:ident;)+) => {$(
+    ($($name:ident: $module:ident::$canary:ident;)+) => {$(
         #[test]
         fn $name() {
-            let run = |seed| story::run(seed, Plan::cluster);
-            $module::canary::plant(Some($module::canary::Canary::$canary));
-            let caught = (0..SEEDS_OF_A_CANARY).find_map(|seed| Some((seed, run(seed).err()?)));
-            $module::canary::plant(None);
-            let (seed, fault) = caught.expect("no seed caught it");
-            println!("{}: seed {seed}: {}", stringify!($canary), fault.lines().next().unwrap());
-            assert_eq!(run(seed).err(), None, "without the bug");
+            let bug = ($module::canary::plant, $module::canary::Canary::$canary);
+            catch(bug, "", SEEDS_OF_A_CANARY, |seed| story::run(seed, Plan::cluster));
         }
     )+};
 }
 
 caught! {
-    an_image_that_is_shown_before_its_flush_is_caught: controller, ImageBeforeFlush;
-    a_partition_that_is_deleted_with_its_leadership_is_caught: shard, DeletedWhenNotLed;
-    a_leader_before_its_registration_is_caught: shard, LeadsBeforeRegistration;
+    a_partition_that_is_deleted_with_its_leadership_is_caught: shard::DeletedWhenNotLed;
+    a_leader_before_its_registration_is_caught: shard::LeadsBeforeRegistration;
+    a_follower_that_counts_before_its_flush_is_caught: partition::CountBeforeDurable;
 }

@@ -1,6 +1,7 @@
 //! What kind of cluster a seed has, and the configuration of its nodes.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
@@ -26,7 +27,12 @@ pub(super) struct Plan {
     pub(super) nodes: usize,
     /// The first node begins as a single broker, and the others join it in the course of the story.
     pub(super) grows: bool,
-    pub(super) dedicated_controller: Option<Node>,
+    /// Controllers that are no brokers.
+    pub(super) dedicated: Range<Node>,
+    /// No faults: brokers are only drained and restarted, one after the other.
+    pub(super) is_gentle: bool,
+    /// An operator moves replicas and leaders.
+    pub(super) has_moves: bool,
     /// Faults do not wait until the cluster stands.
     pub(super) has_early_faults: bool,
     /// One disk may be lost. Then three voters are kept, so that the quorum outlives it.
@@ -35,23 +41,73 @@ pub(super) struct Plan {
     pub(super) length: Duration,
     has_secret: bool,
     session_ms: u64,
+    lag_ms: u64,
+    ledgers_of_groups: u32,
+    has_racks: bool,
+    returns_leaders: bool,
     snapshot_interval: ByteSize,
 }
 
 impl Plan {
     pub(super) fn cluster() -> Self {
         let grows = once_in(5);
+        let controller = draw(u64::from(grows)..3) as Node;
         Self {
             nodes: pick(&[3, 3, 3, 4, 4, 5]),
             grows,
-            dedicated_controller: once_in(5).then(|| draw(u64::from(grows)..3) as usize),
+            dedicated: controller..controller + usize::from(once_in(5)),
+            is_gentle: false,
+            has_moves: once_in(2),
             has_early_faults: once_in(5),
             loses_a_disk: once_in(3),
             length: Duration::from_millis(draw(1_500..4_000)),
             // A broker without a list knows its peers by nothing else.
             has_secret: grows || once_in(2),
             session_ms: pick(&[1_000, 1_000, 3_000]),
+            lag_ms: pick(&[300, 300, 1_500]),
+            ledgers_of_groups: pick(&[1, 3]),
+            has_racks: once_in(3),
+            returns_leaders: once_in(3),
             snapshot_interval: ByteSize::kib(pick(&[16, 64, 1_024])),
+        }
+    }
+
+    pub(super) fn gentle() -> Self {
+        Self {
+            nodes: pick(&[3, 4]),
+            grows: false,
+            dedicated: 0..0,
+            is_gentle: true,
+            has_moves: true,
+            has_early_faults: false,
+            loses_a_disk: false,
+            session_ms: 3_000,
+            lag_ms: 5_000,
+            ..Self::cluster()
+        }
+    }
+
+    /// For a scene: three brokers, and a quorum beside them that outlasts whatever is done to them.
+    pub(super) fn apart() -> Self {
+        Self {
+            nodes: 6,
+            dedicated: 0..3,
+            ..Self::together()
+        }
+    }
+
+    /// For a scene: three brokers that are the voters.
+    pub(super) fn together() -> Self {
+        Self {
+            nodes: 3,
+            is_gentle: false,
+            has_moves: false,
+            session_ms: 1_000,
+            lag_ms: 300,
+            ledgers_of_groups: 1,
+            has_racks: false,
+            returns_leaders: false,
+            ..Self::gentle()
         }
     }
 
@@ -59,7 +115,8 @@ impl Plan {
         Self {
             nodes: 1,
             grows: false,
-            dedicated_controller: None,
+            dedicated: 0..0,
+            has_moves: false,
             loses_a_disk: false,
             has_secret: false,
             ..Self::cluster()
@@ -75,7 +132,14 @@ impl Plan {
             ("listen", format!("{address}:{PORT}")),
             ("kafka.listen", String::new()),
             ("broker.session.timeout.ms", self.session_ms.to_string()),
+            (
+                "auto.leader.rebalance.enable",
+                self.returns_leaders.to_string(),
+            ),
         ];
+        if self.has_racks {
+            settings.push(("broker.rack", format!("rack-{}", node % 3)));
+        }
         if !list.is_empty() {
             settings.push(("cluster.nodes", listed.collect::<Vec<_>>().join(",")));
         }
@@ -85,7 +149,7 @@ impl Plan {
                 "what every node of the story knows".into(),
             ));
         }
-        if self.dedicated_controller == Some(node) {
+        if self.dedicated.contains(&node) {
             settings.push(("process.roles", "controller".into()));
         }
         let mut layers = ConfigLayers::new();
@@ -99,8 +163,16 @@ impl Plan {
         config.journal_files = 2;
         config.journal_checkpoint_bytes = ByteSize::kib(pick(&[32, 256]));
         config.shard_mesh_messages = 16;
-        config.offsets_topic_num_partitions = 3;
-        config.transaction_state_log_num_partitions = 3;
+        config.offsets_topic_num_partitions = self.ledgers_of_groups;
+        config.transaction_state_log_num_partitions = 1;
+        // And shorter, so that they run out within a story.
+        config.replica_lag_time_max = Duration::from_millis(self.lag_ms);
+        config.leader_imbalance_check_interval_seconds = 1;
+        config.log_cleaner_backoff = Duration::from_millis(500);
+        config.log_cleaner_dedupe_buffer_size = ByteSize::kib(16);
+        config.log_cleaner_io_buffer_size = ByteSize::kib(32);
+        config.group_consumer_session_timeout = Duration::from_millis(1_500);
+        config.group_consumer_heartbeat_interval = Duration::from_millis(200);
         config
     }
 }

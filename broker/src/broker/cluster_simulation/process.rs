@@ -17,6 +17,7 @@ pub(super) struct Process {
     pub(super) machine: Machine,
     pub(super) config: BrokerConfig,
     pub(super) shards: u16,
+    pub(super) incarnation: Incarnation,
     /// These two are what the data folder's properties say.
     pub(super) directory: DirectoryId,
     pub(super) cluster_id: Option<String>,
@@ -37,7 +38,7 @@ impl Process {
             data_dir: PathBuf::from("simulated"),
             directory: self.directory,
             cluster_id: self.cluster_id,
-            incarnation: Incarnation::draw(),
+            incarnation: self.incarnation,
             native: ListeningSocket::bind(SocketAddr::new(machine.address(), PORT)).unwrap(),
             kafka: Vec::new(),
             peer: None,

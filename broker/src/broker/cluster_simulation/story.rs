@@ -11,7 +11,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 
 use super::chance::{once_in, pause};
-use super::clients::{self, inspector};
+use super::clients::{self, inspector, moves};
 use super::cluster::Cluster;
 use super::faults;
 use super::model::Counts;
@@ -21,7 +21,7 @@ use crate::runtime::timeout;
 use crate::witness;
 
 /// In virtual time: so long a sound cluster has to form, and a healed one to be whole again.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// Three times what a busy cluster takes in a virtual second. More is a loop without a pause.
 const STEPS_A_SECOND_MAX: u64 = 30_000;
 
@@ -31,15 +31,31 @@ pub(super) struct Told {
     pub(super) trace: u64,
 }
 
-/// An error is a fault in words, with what was done to the cluster before. A broker's panic is one too.
+/// Clients use a cluster while it is harmed at random. An error is a fault in words, with what was done to the
+/// cluster before. A broker's panic is one too.
 pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
+    play(seed, plan, async |cluster| {
+        let _clients = clients::start(cluster).await;
+        match cluster.plan.is_gentle {
+            true => moves::roll(cluster).await,
+            false => faults::do_harm(cluster).await,
+        }
+    })
+}
+
+/// As [`run`], with something else between the start of the cluster and its healing.
+pub(super) fn play(
+    seed: u64,
+    plan: fn() -> Plan,
+    middle: impl AsyncFnOnce(&Rc<Cluster>),
+) -> Result<Told, String> {
     let _logging = EnvFilter::try_from_default_env().ok().map(log_by);
     let run = AssertUnwindSafe(|| {
         World::run(seed, async |world| {
             let cluster = Cluster::new(world.clone(), plan());
             let seeing = Rc::clone(&cluster);
             let _watching = witness::watch(move |sight| seeing.see(sight));
-            select(pin!(tell(&cluster)), pin!(cluster.failed())).await;
+            select(pin!(tell(&cluster, middle)), pin!(cluster.failed())).await;
             let mut counts = std::mem::take(&mut cluster.model().counts);
             counts.insert("steps", world.steps());
             counts.insert("virtual ms", world.age().as_millis() as u64);
@@ -50,7 +66,7 @@ pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
     catch_unwind(run).unwrap_or_else(|_| Err("it has panicked: see above".to_owned()))
 }
 
-async fn tell(cluster: &Rc<Cluster>) {
+async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     for node in cluster.nodes() {
         cluster.start(node);
         if once_in(4) {
@@ -65,9 +81,8 @@ async fn tell(cluster: &Rc<Cluster>) {
     if formed.await.is_err() {
         return cluster.fail("the cluster does not form".to_owned());
     }
-    let clients = clients::start(cluster);
-    faults::do_harm(cluster).await;
-    drop(clients);
+    middle(cluster).await;
+    faults::heal(cluster);
 
     let waits_for = RefCell::default();
     let inspected = timeout(PATIENCE, inspector::inspect(cluster, &waits_for));

@@ -13,6 +13,7 @@ use super::elections::settle_those_of;
 use super::revision::{Revision, revise_all};
 use super::unregister::{remedy_for_lost_disk, sole_replicas};
 use crate::config::{ListenAddress, Settings};
+use crate::controller::canary::{Canary, is_planted};
 use crate::metadata::{
     BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun, MetadataImage,
     MetadataRecord, PartitionImage, RunEnd,
@@ -153,6 +154,8 @@ impl Losses {
             false => self.durability,
         };
         match self.end {
+            None if is_planted(Canary::EmptyDiskStaysInSets) => {}
+            Some(_) if is_planted(Canary::LostTailStaysInSets) => {}
             None => revision.disown(self.broker),
             Some(end) if !end.keeps(durability) => revision.doubt(self.broker),
             Some(_) => {}

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelog_protocol::BrokerId;
 
 use super::MembersError;
+use crate::controller::canary::{Canary, is_planted};
 use crate::controller::store::{Member, Members, NodeNumber};
 
 /// Each member costs the leader a link and five heartbeats a second.
@@ -52,6 +53,12 @@ pub(super) fn admit(
 ) -> Result<(NodeNumber, Option<Members>), MembersError> {
     let broker = member.broker;
     let earlier = nodes_of(members, broker);
+    if let Some(&node) = earlier
+        .last()
+        .filter(|_| is_planted(Canary::NumberUsedAgain))
+    {
+        return Ok((node, None));
+    }
     let has_directory = |node: &&NodeNumber| members.nodes[node].directory == member.directory;
     if let Some(&node) = earlier.iter().find(has_directory) {
         // Under its old number it would vote as if it had never promised anything.

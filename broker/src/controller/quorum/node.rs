@@ -20,6 +20,7 @@ use super::machine::Machine;
 use super::members::{self, Sight};
 use super::types::{Raft, Types};
 use super::{Description, MemberState, Role};
+use crate::controller::canary::{Canary, is_planted};
 use crate::controller::store::{EntryKind, MetadataError, MetadataStore, NodeNumber, Vote};
 use crate::peer::Peers;
 use crate::runtime::{self, Instant, Notify, Semaphore};
@@ -185,6 +186,7 @@ impl Node {
         let has_caught_up = |it: &&MemberState| {
             it.last_heard.is_some_and(is_recent)
                 && it.reached.is_some_and(|index| index + LAG_MAX >= committed)
+                || is_planted(Canary::VoterBeforeCatchUp)
         };
         let begun = members.iter().filter(|it| it.reached.is_some());
         Sight {

@@ -9,6 +9,7 @@ use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 use super::state::Placing;
 use super::{AppendInfo, Berth, PartitionLog};
 use crate::log::AppendError;
+use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::LARGEST_SEGMENT;
 
 impl PartitionLog {
@@ -83,7 +84,10 @@ impl PartitionLog {
         };
         let mut first = None;
         for batch in split_batches(batches) {
-            let checked = batch.and_then(|batch| batch.verify_crc().map(|()| batch));
+            let checked = batch.and_then(|batch| match is_planted(Canary::ChecksumNotChecked) {
+                true => Ok(batch),
+                false => batch.verify_crc().map(|()| batch),
+            });
             let batch = checked.map_err(|error| {
                 AppendError::Malformed(format!("behind offset {}: {error}", before.0))
             })?;

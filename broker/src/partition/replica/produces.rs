@@ -243,7 +243,8 @@ impl<P, F> Replica<P, F> {
             && append.produced.last_offset < durable_end
         {
             self.durable_here += 1;
-            if let Some((reply, _)) = append.waiting.take_if(|_| append.acks == Acks::Leader) {
+            let is_enough = append.acks == Acks::Leader || is_planted(Canary::AcknowledgedAtOnce);
+            if let Some((reply, _)) = append.waiting.take_if(|_| is_enough) {
                 let outcome = Outcome::ok(append.produced, marks);
                 answers.produces.push((reply, outcome));
             }

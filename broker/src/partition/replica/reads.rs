@@ -5,6 +5,7 @@ use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offs
 use super::role::Role;
 use super::{Answers, Replica};
 use crate::partition::assignment::not_leader;
+use crate::partition::canary::{Canary, is_planted};
 use crate::partition::request::Refusal;
 use crate::runtime::Instant;
 
@@ -155,7 +156,7 @@ impl<P, F> Replica<P, F> {
     /// A new leader's high watermark may be below what the one before has shown, until it reaches the
     /// start of its own epoch. Told of that end, a client would go back (KIP-207).
     pub(crate) fn check_end_is_known(&self) -> Result<(), Refusal> {
-        let is_known = |start| start <= self.high_watermark;
+        let is_known = |start| start <= self.high_watermark || is_planted(Canary::EndListedEarly);
         match self.is_alone || self.epoch_start().is_some_and(is_known) {
             true => Ok(()),
             false => Err(Refusal::new(

@@ -14,6 +14,7 @@ use corelog_protocol::{IsolationLevel, Offset};
 use crate::log::{Room, TopicPartition};
 use crate::partition::{FetchCommand, FetchedData, Identity, Partition, Refusal};
 use crate::runtime::{Elapsed, now, timeout, yield_now};
+use crate::shard::canary::{Canary, is_planted};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -60,10 +61,12 @@ pub(in crate::shard) async fn read_back<E: Display>(
     partition: &Partition,
     mut apply: impl FnMut(Entry<'_>) -> Result<(), E>,
 ) -> Result<u64, LoadError> {
-    let committed = timeout(COMMIT_PATIENCE, partition.all_committed()).await;
-    committed
-        .map_err(|Elapsed| LoadError::Uncommitted)?
-        .map_err(LoadError::Read)?;
+    if !is_planted(Canary::GroupsLoadedShort) {
+        let committed = timeout(COMMIT_PATIENCE, partition.all_committed()).await;
+        committed
+            .map_err(|Elapsed| LoadError::Uncommitted)?
+            .map_err(LoadError::Read)?;
+    }
     let marks = partition.marks();
     let (mut offset, mut entries) = (marks.log_start_offset, 0);
     while offset < marks.high_watermark {

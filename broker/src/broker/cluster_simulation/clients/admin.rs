@@ -7,45 +7,82 @@ use corelog_protocol::native::{
     DeleteTopicsRequest, DeleteTopicsResponse, MorePartitions, NewTopic, TopicSelector,
 };
 
-use super::super::chance::{draw, pause, pick};
+use super::super::chance::{draw, once_in, pause, pick};
 use super::super::model::Change;
 use super::client::{Client, FOR_EVER, TIMEOUT_MS, Target};
 
-/// How the names of the topics begin that are never deleted.
+/// How the names of the topics begin that are never deleted, compacted or led uncleanly.
 pub(super) const LASTING: &str = "lasting";
+/// The one of them that is flushed on three replicas.
+pub(super) const SAFEST: &str = "lasting-sync";
 const DURABILITIES: [&str; 3] = ["sync", "written", "memory"];
 /// Longer than any story: no record expires.
 const RETENTION_MS: u64 = 1_000_000_000;
+const COMPACTED: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("min.cleanable.dirty.ratio", "0.01"),
+    ("segment.ms", "300"),
+];
 
+pub(crate) fn topic(
+    name: &str,
+    partitions: i32,
+    replicas: usize,
+    configs: &[(&str, &str)],
+) -> NewTopic {
+    let configs = configs.iter().chain(&[("segment.bytes", "16384")]);
+    NewTopic {
+        name: name.to_owned(),
+        partitions: Some(partitions),
+        replication_factor: Some(replicas as i16),
+        configs: configs
+            .map(|&(key, value)| (key.into(), value.into()))
+            .collect(),
+    }
+}
+
+/// Six to nine partitions that stay.
+pub(super) async fn create_lasting(client: &mut Client) {
+    let most = client.cluster.brokers().count().min(3);
+    let (weak, any) = (pick(&DURABILITIES[1..]), pick(&DURABILITIES));
+    let minimum = ("min.insync.replicas", pick(&["1", "2", "3"]));
+    let mut topics = vec![
+        topic(SAFEST, 3, most, &[("durability", "sync")]),
+        topic("lasting-weak", 2, most, &[("durability", weak)]),
+        topic(
+            "lasting-odd",
+            1,
+            most.min(pick(&[1, 2, 3])),
+            &[("durability", any), minimum],
+        ),
+    ];
+    if once_in(3) {
+        topics.push(topic("compacted", 1, most, &COMPACTED));
+    }
+    if once_in(3) {
+        let configs = [
+            ("durability", any),
+            ("unclean.leader.election.enable", "true"),
+        ];
+        topics.push(topic("unclean", 2, most.min(pick(&[2, 3])), &configs));
+    }
+    create(client, FOR_EVER, topics).await;
+}
+
+/// One topic after the other is created, changed and deleted.
 pub(super) async fn run(mut client: Client) {
-    let partitions = client.cluster.brokers().count().min(3) as i32;
-    create(
-        &mut client,
-        FOR_EVER,
-        &format!("{LASTING}-1"),
-        partitions,
-        "sync",
-    )
-    .await;
-    let durability = pick(&DURABILITIES[1..]);
-    create(
-        &mut client,
-        FOR_EVER,
-        &format!("{LASTING}-2"),
-        2,
-        durability,
-    )
-    .await;
     let mut number = 0;
     loop {
         number += 1;
         let name = format!("passing-{number}");
         // Once only: a request that comes late must not make it again after its deletion.
-        if !create(&mut client, 1, &name, 1, pick(&DURABILITIES)).await {
+        let replicas = client.cluster.brokers().count().min(pick(&[1, 3, 3]));
+        let new = topic(&name, 1, replicas, &[("durability", pick(&DURABILITIES))]);
+        if !create(&mut client, 1, vec![new]).await {
             continue;
         }
         for step in 0..draw(1..6) {
-            pause(10..250).await;
+            pause(10..500).await;
             match step {
                 1 => grow(&mut client, &name).await,
                 _ => alter(&mut client, &name, RETENTION_MS + number * 10 + step).await,
@@ -55,30 +92,20 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-async fn create(
-    client: &mut Client,
-    tries: u32,
-    name: &str,
-    partitions: i32,
-    durability: &str,
-) -> bool {
-    let configs = [("durability", durability), ("segment.bytes", "16384")];
+/// False without an answer.
+pub(crate) async fn create(client: &mut Client, tries: u32, topics: Vec<NewTopic>) -> bool {
     let request = CreateTopicsRequest {
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
-        topics: vec![NewTopic {
-            name: name.to_owned(),
-            partitions: Some(partitions),
-            replication_factor: None,
-            configs: configs
-                .map(|(key, value)| (key.into(), value.into()))
-                .into(),
-        }],
+        topics,
     };
-    // As Kafka's does, a cluster without a live broker refuses one replica. That passes too.
-    let error_of = |it: &CreateTopicsResponse| match it.topics[0].error {
-        ErrorCode::InvalidReplicationFactor => ErrorCode::NotController,
-        error => error,
+    // As Kafka's does, a cluster with too few live brokers refuses. That passes too.
+    let error_of = |it: &CreateTopicsResponse| {
+        let mut errors = it.topics.iter().map(|topic| topic.error);
+        match errors.find(|it| ![ErrorCode::None, ErrorCode::TopicAlreadyExists].contains(it)) {
+            Some(ErrorCode::InvalidReplicationFactor) => ErrorCode::NotController,
+            error => error.unwrap_or(ErrorCode::None),
+        }
     };
     let Some(answer) = client
         .ask(tries, (Target::Any, &request, &[]), error_of)
@@ -86,11 +113,12 @@ async fn create(
     else {
         return false;
     };
-    let topic = &answer.message.topics[0];
     let possible = [ErrorCode::TopicAlreadyExists];
     let possible = if tries > 1 { &possible[..] } else { &[] };
-    if client.expect("the creation of a topic", topic.error, possible) {
-        answered(client, name, Change::Created(topic.id));
+    for topic in &answer.message.topics {
+        if client.expect("the creation of a topic", topic.error, possible) {
+            answered(client, &topic.name, Change::Created(topic.id));
+        }
     }
     true
 }
@@ -157,6 +185,5 @@ async fn delete(client: &mut Client, name: &str) {
 }
 
 fn answered(client: &Client, topic: &str, change: Change) {
-    let checked = client.cluster.model().answered(topic, change);
-    client.cluster.check(checked);
+    client.cluster.judge(|model| model.answered(topic, change));
 }

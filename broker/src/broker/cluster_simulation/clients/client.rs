@@ -19,17 +19,19 @@ use super::super::plan::{Node, node_of};
 use super::wire::Wire;
 use crate::runtime::timeout;
 
-/// How long a client waits for an answer before it drops the connection.
-const PATIENCE: Duration = Duration::from_millis(600);
+/// How much longer than its time-out a client waits for an answer before it drops the connection.
+const GRACE_MS: u32 = 100;
 /// What requests name as their time-out.
 pub(super) const TIMEOUT_MS: u32 = 500;
 /// For a request that is repeated until it is answered.
-pub(super) const FOR_EVER: u32 = u32::MAX;
+pub(crate) const FOR_EVER: u32 = u32::MAX;
 
 /// Whom a request is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Any,
+    /// Whatever it takes itself for.
+    Node(Node),
     Leader(Place),
     Group(&'static str),
     Transaction(&'static str),
@@ -41,8 +43,10 @@ pub(super) struct Answer<A> {
     pub(super) by: Life,
 }
 
-pub(super) struct Client {
+pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
+    /// What its produces name as their time-out.
+    pub(crate) timeout_ms: u32,
     wires: BTreeMap<Node, (Wire, Life)>,
     /// As some broker told them, which may be behind.
     topics: Option<Vec<TopicMetadata>>,
@@ -50,9 +54,10 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(cluster: &Rc<Cluster>) -> Self {
+    pub(crate) fn new(cluster: &Rc<Cluster>) -> Self {
         Self {
             cluster: Rc::clone(cluster),
+            timeout_ms: TIMEOUT_MS,
             wires: BTreeMap::new(),
             topics: None,
             coordinators: BTreeMap::new(),
@@ -76,7 +81,7 @@ impl Client {
             }
             self.coordinators.remove(&target);
             self.forget_topics();
-            pause(30..200).await;
+            pause(10..150).await;
         }
         None
     }
@@ -87,7 +92,8 @@ impl Client {
         request: &impl EncodeMessage,
         payload: &[u8],
     ) -> Option<Answer<A>> {
-        let asked = timeout(PATIENCE, async {
+        let patience = Duration::from_millis((self.timeout_ms + GRACE_MS).into());
+        let asked = timeout(patience, async {
             let (mut wire, by) = match self.wires.remove(&node) {
                 Some(connected) => connected,
                 None => {
@@ -119,6 +125,7 @@ impl Client {
         }
         let (error, broker) = match target {
             Target::Any => return any(self.cluster.brokers()),
+            Target::Node(node) => return Some(node),
             Target::Leader((id, index)) => {
                 let topic = self.topics().await?.iter().find(|it| it.id == id)?;
                 let partition = topic.partitions.iter().find(|it| it.index == index)?;

@@ -9,39 +9,52 @@ use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 use super::super::chance::{once_in, pause, pick};
 use super::admin::LASTING;
 use super::client::{Client, Target};
+use crate::metadata::OFFSETS_TOPIC;
 
-pub(super) const GROUPS: [&str; 2] = ["readers", "archivists"];
+pub(crate) const GROUPS: [&str; 2] = ["readers", "archivists"];
 
 pub(super) async fn run(mut client: Client) {
     let (topic, _) = client.any_place(LASTING).await;
     for offset in 0.. {
         let group = pick(&GROUPS);
-        let request = OffsetCommitRequest {
-            group: group.to_owned(),
-            member: None,
-            topics: commit_of(topic, offset),
-        };
-        client.cluster.model().commits.sent(group, offset);
-        if let Some(answer) = client
-            .ask(1, (Target::Group(group), &request, &[]), error_of)
-            .await
-            && client.expect("a commit", error_of(&answer.message), &[])
-        {
-            client.cluster.model().commits.acknowledged(group, offset);
-            client.cluster.model().count("commits acknowledged");
-        }
+        commit(&mut client, Target::Group(group), group, topic, offset).await;
         pause(20..250).await;
-        if once_in(3) {
-            check(&mut client, 1, group).await;
+        if once_in(2) {
+            // A coordinator that is deposed may not know it.
+            let target = pick(&[Target::Group(group), Target::Any]);
+            check(&mut client, 1, target, group).await;
         }
     }
 }
 
+/// One try. True if it is acknowledged.
+pub(crate) async fn commit(
+    client: &mut Client,
+    target: Target,
+    group: &str,
+    topic: TopicId,
+    offset: i64,
+) -> bool {
+    let request = OffsetCommitRequest {
+        group: group.to_owned(),
+        member: None,
+        topics: commit_of(topic, offset),
+    };
+    client.cluster.model().groups.sent(group, offset);
+    let answer = client.ask(1, (target, &request, &[]), error_of).await;
+    let is_acknowledged =
+        answer.is_some_and(|it| client.expect("a commit", error_of(&it.message), &[]));
+    if is_acknowledged {
+        client.cluster.model().groups.acknowledged(group, offset);
+        client.cluster.model().count("commits acknowledged");
+    }
+    is_acknowledged
+}
+
 /// Compares the group's offset with what was acknowledged.
-pub(super) async fn check(client: &mut Client, tries: u32, group: &'static str) {
-    if let Some(found) = fetch(client, tries, group).await {
-        let checked = client.cluster.model().fetched(group, found);
-        client.cluster.check(checked);
+pub(crate) async fn check(client: &mut Client, tries: u32, target: Target, group: &str) {
+    if let Some(found) = fetch(client, tries, target, group).await {
+        client.cluster.judge(|model| model.fetched(group, found));
     }
 }
 
@@ -49,7 +62,8 @@ pub(super) async fn check(client: &mut Client, tries: u32, group: &'static str) 
 pub(super) async fn fetch(
     client: &mut Client,
     tries: u32,
-    group: &'static str,
+    target: Target,
+    group: &str,
 ) -> Option<Option<i64>> {
     let request = OffsetFetchRequest {
         group: group.to_owned(),
@@ -57,13 +71,17 @@ pub(super) async fn fetch(
         topics: None,
     };
     // An offset may stay pending for ever where its transaction's coordinator has lost its disk.
-    let told = if client.cluster.model().has_lost_a_coordinator() {
-        let asked = (Target::Group(group), &request, &[][..]);
+    let may_hang = {
+        let model = client.cluster.model();
+        model.has_lost_a_coordinator() || model.has_lost_some_of(OFFSETS_TOPIC)
+    };
+    let told = if may_hang {
+        let asked = (target, &request, &[][..]);
         client.ask(tries, asked, error_of_fetch).await?.message
     } else {
         let request = StableOffsetFetchRequest(request);
         let error_of = |it: &StableOffsetFetchResponse| error_of_fetch(&it.0);
-        let asked = (Target::Group(group), &request, &[][..]);
+        let asked = (target, &request, &[][..]);
         client.ask(tries, asked, error_of).await?.message.0
     };
     client.expect(

@@ -1,23 +1,22 @@
-//! The last client: it waits until the healed cluster is whole, and reads all that it holds.
+//! The last client: it waits until the healed cluster is whole, reads all that it holds, and compares the replicas.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_protocol::native::{FetchRequest, FetchResponse};
 use corelog_protocol::record::split_batches;
-use corelog_protocol::{
-    ErrorCode, FetchPartition, IsolationLevel, Offset, ProducerId, TransactionOutcome,
-};
+use corelog_protocol::{BrokerId, IsolationLevel, Offset};
 
 use super::super::chance::pause;
 use super::super::cluster::Cluster;
-use super::super::model::{Fate, Place, Stored, Value};
-use super::super::plan::id_of;
+use super::super::model::{Place, Stored};
+use super::super::plan::{Node, id_of, node_of};
 use super::client::{Client, FOR_EVER, Target};
-use super::{committer, producer, transactions};
-use crate::metadata::MetadataImage;
+use super::log::Log;
+use super::{committer, moves, producer, reader, transactions};
+use crate::log::PartitionLog;
+use crate::metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 
 /// Tells in `waits_for` what it is at, for the case that this never ends.
 pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell<String>) {
@@ -27,6 +26,7 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
             Ok(image) => break image,
             Err(missing) => drop(waits_for.replace(missing)),
         }
+        rescue(&mut client).await;
         pause(20..50).await;
     };
     let mut stored = Vec::new();
@@ -34,9 +34,9 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
         for (index, _) in topic.indexed_partitions() {
             let (place, name) = ((topic.id, index), &topic.name);
             waits_for.replace(format!("{name}-{index} takes no produce"));
-            while exists(cluster, place) && !producer::produce(&mut client, place, None, None).await
-            {
-            }
+            while cluster.state(place).is_some()
+                && !producer::produce(&mut client, place, None, None).await
+            {}
             waits_for.replace(format!(
                 "{name}-{index} is not read, or a transaction stays open"
             ));
@@ -44,25 +44,60 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
         }
     }
     waits_for.replace("a group has no coordinator, or an offset stays pending".to_owned());
-    let known = cluster.model().commits.groups();
     for group in committer::GROUPS {
-        if known.iter().any(|it| it == group) {
-            committer::check(&mut client, FOR_EVER, group).await;
+        if cluster.model().groups.has_commits(group) {
+            committer::check(&mut client, FOR_EVER, Target::Group(group), group).await;
         }
     }
     let group = transactions::GROUP;
-    let offset = committer::fetch(&mut client, FOR_EVER, group)
-        .await
-        .unwrap();
-    let offsets = BTreeMap::from([(group.to_owned(), offset)]);
-    let checked = cluster.model().check_records(&stored, &offsets);
-    cluster.check(checked);
-    let checked = cluster.model().check_commands();
-    cluster.check(checked);
+    let offset = match image.topic(OFFSETS_TOPIC) {
+        Some(_) => committer::fetch(&mut client, FOR_EVER, Target::Group(group), group).await,
+        None => None,
+    };
+    for topic in image.topics() {
+        for (index, _) in topic.indexed_partitions() {
+            let name = topic.partition_folder(index);
+            let compared = compare_replicas(cluster, (topic.id, index), &name, waits_for).await;
+            cluster.check(compared);
+        }
+    }
+    cluster.judge(|model| {
+        model.check_records(&stored)?;
+        model.check_transactions(&stored, offset.flatten())?;
+        model.check_commands()
+    });
 }
 
-/// The newest image, if all nodes serve, all brokers are live and have applied it, and all partitions are led.
-fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
+/// The newest image, if all nodes serve, all brokers are live and have applied it, and every partition is at rest.
+pub(in super::super) fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
+    let image = served_image(cluster)?;
+    for topic in image.topics() {
+        for (index, state) in topic.indexed_partitions() {
+            let is_in_sync = |it: &BrokerId| {
+                cluster.servers[node_of(*it)].is_in_service.get()
+                    && state.in_sync_replicas.contains(it)
+            };
+            let lack = if state.leader.is_none() {
+                "has no leader"
+            } else if !state.replicas.iter().all(is_in_sync) {
+                "has a replica that is not in sync"
+            } else if !state.adding.is_empty()
+                || !state.removing.is_empty()
+                || state.successor.is_some()
+            {
+                "does not end its move"
+            } else if state.recovering_since.is_some() {
+                "does not end its recovery"
+            } else {
+                continue;
+            };
+            return Err(format!("{}-{index} {lack}: {state:?}", topic.name));
+        }
+    }
+    Ok(image)
+}
+
+fn served_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     let model = cluster.model();
     if let Some(node) = cluster.nodes().find(|node| !model.lives.serves(*node)) {
         return Err(format!("node {} does not start", id_of(node)));
@@ -77,104 +112,153 @@ fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
             return Err(format!("broker {} is fenced, or behind", id_of(node)));
         }
     }
-    let is_in_service = |leader| cluster.brokers().any(|node| id_of(node) == leader);
-    for topic in image.topics() {
-        if !(topic.partitions.iter()).all(|it| it.leader.is_some_and(is_in_service)) {
-            return Err(format!("a partition of {} has no leader", topic.name));
-        }
-    }
     Ok(image)
 }
 
-/// A deletion may have been on its way.
-fn exists(cluster: &Cluster, (topic, _): Place) -> bool {
-    let newest = cluster.model().metadata.newest();
-    newest.unwrap().topic_by_id(topic).is_some()
+/// Where all that held a partition was on the disk that is lost, an operator elects what is left.
+async fn rescue(client: &mut Client) {
+    let Ok(image) = served_image(&client.cluster) else {
+        return;
+    };
+    for topic in image.topics() {
+        for (index, state) in topic.indexed_partitions() {
+            let place = (topic.id, index);
+            if has_no_candidate(state) && client.cluster.model().may_need_rescue(place) {
+                moves::elect(client, place, true).await;
+            }
+        }
+    }
+}
+
+fn has_no_candidate(state: &PartitionImage) -> bool {
+    state.leader.is_none() && state.in_sync_replicas.is_empty() && state.eligible.is_empty()
 }
 
 /// All records of a partition, once no transaction is open there.
 async fn read(client: &mut Client, place: Place) -> Vec<Stored> {
     let mut log = Log::default();
-    while exists(&client.cluster, place) {
-        let request = FetchRequest {
-            max_wait_ms: 200,
-            min_bytes: 1,
-            max_bytes: 1 << 20,
-            isolation: IsolationLevel::ReadUncommitted,
-            partitions: vec![FetchPartition {
-                topic_id: place.0,
-                partition: place.1,
-                leader_epoch: None,
-                last_fetched_epoch: None,
-                fetch_offset: Offset::new(log.end),
-                max_bytes: 1 << 20,
-            }],
-        };
-        let error_of = |it: &FetchResponse| it.partitions[0].error;
-        let Some(answer) = client
-            .ask(1, (Target::Leader(place), &request, &[]), error_of)
-            .await
-        else {
-            continue;
-        };
-        let told = &answer.message.partitions[0];
-        if told.error != ErrorCode::None {
-            client.expect("a fetch", told.error, &[]);
-            break;
-        }
-        log.take(place, &answer.payload);
-        let is_stable = log.open.is_empty() || client.cluster.model().has_lost_a_coordinator();
-        if log.end == told.high_watermark.get() && is_stable {
+    // A deletion may have been on its way.
+    while client.cluster.state(place).is_some() {
+        let (source, isolation) = (
+            (Target::Leader(place), place),
+            IsolationLevel::ReadUncommitted,
+        );
+        let told = reader::fetch(client, source, &mut log, isolation, 200).await;
+        let model = client.cluster.model();
+        let is_stable = !log.has_open_transactions() || model.may_hang(place);
+        if told.is_some() && log.end >= model.partitions.committed_end(place) && is_stable {
             break;
         }
     }
     log.records
 }
 
-#[derive(Default)]
-struct Log {
-    records: Vec<Stored>,
-    end: i64,
-    /// The places among the records of those that wait for a marker.
-    open: BTreeMap<ProducerId, Vec<usize>>,
-}
+/// By offset its bytes, or where the topic is compacted, by key the offset and the value of the last record.
+type Content = BTreeMap<Vec<u8>, (Offset, Vec<u8>)>;
 
-impl Log {
-    fn take(&mut self, place: Place, batches: &[u8]) {
-        let mut scratch = Vec::new();
-        for batch in split_batches(batches) {
-            let batch = batch.unwrap();
-            batch.verify_crc().unwrap();
-            assert_eq!(batch.base_offset().get(), self.end, "a log has no gaps");
-            self.end = batch.next_offset().get();
-            let transaction = batch.producer_id().filter(|_| batch.is_transactional());
-            for record in batch.records(&mut scratch, 1 << 20).unwrap() {
-                let record = record.unwrap();
-                if batch.is_control() {
-                    self.end_transaction(transaction.unwrap(), record.key.unwrap());
-                    continue;
+/// Once every replica knows what is committed by now, they are equal in all that compaction keeps.
+async fn compare_replicas(
+    cluster: &Cluster,
+    place: Place,
+    name: &str,
+    waits_for: &RefCell<String>,
+) -> Result<(), String> {
+    let end = cluster.model().partitions.committed_end(place);
+    'again: loop {
+        let Some(state) = cluster.state(place) else {
+            return Ok(());
+        };
+        let mut first: Option<(Node, Content)> = None;
+        for node in state.replicas.iter().copied().map(node_of) {
+            let content = match content_at(cluster, place, node, end).await {
+                Ok(content) => content,
+                Err(why) => {
+                    waits_for.replace(format!(
+                        "the replica of {name} on broker {} {why}",
+                        id_of(node)
+                    ));
+                    pause(10..50).await;
+                    continue 'again;
                 }
-                if let Some(producer) = transaction {
-                    self.open
-                        .entry(producer)
-                        .or_default()
-                        .push(self.records.len());
-                }
-                self.records.push(Stored {
-                    place,
-                    offset: record.offset,
-                    value: Value::from_le_bytes(*record.value.unwrap().first_chunk().unwrap()),
-                    fate: transaction.map_or(Fate::Plain, |_| Fate::Open),
-                });
+            };
+            let (other, expected) = first.get_or_insert_with(|| (node, content.clone()));
+            let mut keys = expected.keys().chain(content.keys());
+            if let Some(key) = keys.find(|key| expected.get(*key) != content.get(*key)) {
+                let [one, another] = [&*expected, &content].map(|it| it.get(key).map(|it| it.0));
+                let ids = [*other, node].map(id_of);
+                return Err(format!(
+                    "the replicas of {name} on {ids:?} differ, at offsets {one:?} and {another:?}"
+                ));
             }
         }
+        return Ok(());
     }
+}
 
-    /// A marker's key is a version and a type, of two bytes each.
-    fn end_transaction(&mut self, producer: ProducerId, key: &[u8]) {
-        let outcome = [TransactionOutcome::Abort, TransactionOutcome::Commit][usize::from(key[3])];
-        for place in self.open.remove(&producer).unwrap_or_default() {
-            self.records[place].fate = Fate::Ended(outcome);
-        }
+async fn content_at(
+    cluster: &Cluster,
+    place: Place,
+    node: Node,
+    end: Offset,
+) -> Result<Content, String> {
+    let reading = {
+        let model = cluster.model();
+        let log = model.replicas.log(place, node).ok_or("is not open")?;
+        let (start, is_compacted) = (
+            model.partitions.doomed_below(place),
+            model.partitions.is_compacted(place),
+        );
+        async move { content(&log, start, end, is_compacted).await }
+    };
+    cluster
+        .machine(node)
+        .run(reading)
+        .await
+        .ok_or("has ended")?
+}
+
+async fn content(
+    log: &PartitionLog,
+    start: Offset,
+    end: Offset,
+    is_compacted: bool,
+) -> Result<Content, String> {
+    if log.high_watermark() < end {
+        return Err(format!(
+            "is committed up to {}, not {end}",
+            log.high_watermark()
+        ));
     }
+    let (mut content, mut from, mut scratch) = (Content::new(), start, Vec::new());
+    while from < end {
+        let read = log.read(from, end, 1 << 20).await;
+        let read = read.map_err(|error| format!("cannot be read at {from}: {error}"))?;
+        if read.is_empty() {
+            break;
+        }
+        for batch in split_batches(&read.to_bytes()) {
+            let batch = batch.and_then(|it| it.verify_crc().map(|()| it));
+            let batch = batch.map_err(|error| format!("is damaged: {error}"))?;
+            let offset = batch.base_offset();
+            if !is_compacted {
+                content.insert(
+                    offset.get().to_be_bytes().into(),
+                    (offset, batch.bytes().to_vec()),
+                );
+                continue;
+            }
+            for record in batch
+                .records(&mut scratch, 1 << 20)
+                .unwrap()
+                .map(Result::unwrap)
+            {
+                content.insert(
+                    record.key.unwrap().to_vec(),
+                    (record.offset, record.value.unwrap().to_vec()),
+                );
+            }
+        }
+        from = read.next_offset;
+    }
+    Ok(content)
 }

@@ -1,33 +1,57 @@
 //! Clients of the native protocol. They run on the test's machine, which reaches every broker, also one that
 //! the others cannot reach.
 
-mod admin;
-mod client;
-mod committer;
+pub(super) mod admin;
+pub(super) mod client;
+pub(super) mod committer;
 pub(super) mod inspector;
+mod log;
+mod member;
+pub(super) mod moves;
 pub(super) mod operator;
-mod producer;
+pub(super) mod producer;
+pub(super) mod reader;
 mod transactions;
 mod wire;
 
 use std::rc::Rc;
 
+use super::chance::once_in;
 use super::cluster::Cluster;
-use crate::runtime::{Task, spawn};
+use super::story::PATIENCE;
+use crate::runtime::{Task, spawn, timeout};
 use client::Client;
 
-/// They go on until they are dropped.
-pub(super) fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
-    let client = || Client::new(cluster);
+/// They go on until they are dropped. Some seeds do without some of them.
+pub(super) async fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
+    let (client, plan) = (|| Client::new(cluster), &cluster.plan);
+    let mut first = client();
+    let mut creation = spawn(async move { admin::create_lasting(&mut first).await });
+    if !plan.has_early_faults && timeout(PATIENCE, &mut creation).await.is_err() {
+        cluster.fail("no topic can be created".to_owned());
+    }
     let mut clients = vec![
-        spawn(admin::run(client())),
+        creation,
         spawn(producer::run_plain(client())),
         spawn(producer::run_idempotent(client())),
+        spawn(reader::run(client())),
         spawn(committer::run(client())),
         spawn(transactions::run(client())),
     ];
-    if cluster.plan.nodes > 1 {
+    if once_in(2) {
+        clients.push(spawn(admin::run(client())));
+    }
+    if once_in(2) {
+        clients.push(spawn(reader::delete_records(client())));
+    }
+    if once_in(2) {
+        clients.extend(["one", "other"].map(|name| spawn(member::run(client(), name))));
+    }
+    if plan.nodes > 1 && !plan.is_gentle && once_in(2) {
         clients.push(spawn(operator::change_voters(client())));
+    }
+    if plan.has_moves {
+        clients.push(spawn(moves::run(client())));
     }
     clients
 }

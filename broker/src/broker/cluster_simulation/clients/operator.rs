@@ -26,7 +26,7 @@ pub(super) async fn change_voters(mut client: Client) {
 }
 
 /// Any refusal may be right: the cluster has rules for its voters that this client does not know.
-async fn change_voter(client: &mut Client, id: BrokerId, votes: bool) {
+pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool) {
     let cluster = Rc::clone(&client.cluster);
     if !votes {
         cluster.model().metadata.may_lose_its_vote(id);

@@ -8,22 +8,23 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::record::{BatchBuilder, ProducerStamp};
 use corelog_protocol::{
-    Acks, Compression, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
+    Acks, Compression, Durability, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
+    Timestamp,
 };
 
 use super::super::chance::{draw, once_in, pause, pick};
-use super::super::model::{Ack, Place, Transaction, Value};
-use super::client::{Client, FOR_EVER, TIMEOUT_MS, Target};
+use super::super::model::{Place, Promise, PromiseKind, Transaction, Value, key_of};
+use super::client::{Client, FOR_EVER, Target};
 use crate::runtime::unix_millis;
 
 /// How often a batch with a sequence number is sent before its producer gives up.
 const TRIES: u32 = 8;
 
 /// A producer's id and epoch, and where it stands in each partition.
-pub(super) struct Sequences {
+pub(crate) struct Sequences {
     pub(super) id: ProducerId,
     pub(super) epoch: ProducerEpoch,
-    /// The next number, and the last record that was acknowledged.
+    /// The next number, and the last record that was sent.
     next: BTreeMap<Place, (Sequence, Value)>,
 }
 
@@ -34,31 +35,30 @@ impl Sequences {
     }
 }
 
+/// New records for one partition, which may be sent more than once.
+pub(crate) struct Batch {
+    place: Place,
+    values: Vec<Value>,
+    bytes: Vec<u8>,
+    transactional_id: Option<&'static str>,
+    /// The record that its producer has sent there before.
+    follows: Option<Value>,
+}
+
 /// It never sends a record again.
 pub(super) async fn run_plain(mut client: Client) {
     loop {
         let place = client.any_place("").await;
-        produce(&mut client, place, None, None).await;
+        let batch = Batch::new(&client, place, None, None);
+        let acks = pick(&[Acks::All, Acks::Leader]);
+        send(&mut client, 1, Target::Leader(place), &batch, acks).await;
         rest(&mut client).await;
     }
 }
 
 pub(super) async fn run_idempotent(mut client: Client) {
     loop {
-        let request = InitProducerIdRequest { current: None };
-        let error_of = |it: &InitProducerIdResponse| it.error;
-        let answer = client
-            .ask(FOR_EVER, (Target::Any, &request, &[]), error_of)
-            .await;
-        let given = answer.unwrap().message;
-        client.expect("the request for a producer id", given.error, &[]);
-        let checked = client
-            .cluster
-            .model()
-            .commands
-            .new_producer(given.producer_id);
-        client.cluster.check(checked);
-        let mut sequences = Sequences::new(given.producer_id, given.producer_epoch);
+        let mut sequences = new_producer(&mut client).await;
         loop {
             let place = client.any_place("").await;
             if !produce(&mut client, place, Some(&mut sequences), None).await {
@@ -69,6 +69,18 @@ pub(super) async fn run_idempotent(mut client: Client) {
     }
 }
 
+pub(crate) async fn new_producer(client: &mut Client) -> Sequences {
+    let request = InitProducerIdRequest { current: None };
+    let error_of = |it: &InitProducerIdResponse| it.error;
+    let answer = client.ask(FOR_EVER, (Target::Any, &request, &[]), error_of);
+    let given = answer.await.unwrap().message;
+    client.expect("the request for a producer id", given.error, &[]);
+    client
+        .cluster
+        .judge(|model| model.commands.new_producer(given.producer_id));
+    Sequences::new(given.producer_id, given.producer_epoch)
+}
+
 async fn rest(client: &mut Client) {
     if once_in(8) {
         client.forget_topics();
@@ -76,79 +88,122 @@ async fn rest(client: &mut Client) {
     pause(1..pick(&[10, 150])).await;
 }
 
-/// Sends a batch of new records. True if it is acknowledged.
-pub(super) async fn produce(
+/// Sends a batch of new records to the leader, at acks=all. True if it is acknowledged; otherwise its sequences are of
+/// no more use.
+pub(crate) async fn produce(
     client: &mut Client,
     place: Place,
     sequences: Option<&mut Sequences>,
-    transaction: Option<(&str, Transaction)>,
+    transaction: Option<(&'static str, Transaction)>,
 ) -> bool {
-    let mut batch = BatchBuilder::new(Compression::None, 128);
-    let mut values = Vec::new();
-    for _ in 0..draw(1..3) {
-        let number = transaction.map(|(_, number)| number);
-        let value = client.cluster.model().records.send(place, number);
-        let mut bytes = value.to_le_bytes().to_vec();
-        bytes.resize(if once_in(10) { 6_000 } else { 20 }, 1);
-        let time = Timestamp::new(unix_millis());
-        batch.append(time, None, Some(&bytes), &[]).unwrap();
-        values.push(value);
+    let tries = if sequences.is_some() { TRIES } else { 1 };
+    let batch = Batch::new(client, place, sequences, transaction);
+    send(client, tries, Target::Leader(place), &batch, Acks::All).await
+}
+
+impl Batch {
+    pub(crate) fn new(
+        client: &Client,
+        place: Place,
+        sequences: Option<&mut Sequences>,
+        transaction: Option<(&'static str, Transaction)>,
+    ) -> Self {
+        let mut batch = BatchBuilder::new(Compression::None, 128);
+        let mut values = Vec::new();
+        for _ in 0..draw(1..3) {
+            let number = transaction.map(|(_, number)| number);
+            let value = client.cluster.model().records.send(place, number);
+            let mut bytes = value.to_le_bytes().to_vec();
+            bytes.resize(if once_in(10) { 6_000 } else { 20 }, 1);
+            let time = Timestamp::new(unix_millis());
+            batch
+                .append(time, Some(&[key_of(value)]), Some(&bytes), &[])
+                .unwrap();
+            values.push(value);
+        }
+        let mut follows = None;
+        let stamp = sequences.map(|sequences| {
+            let before = sequences.next.get(&place).copied();
+            follows = before.map(|(_, last)| last);
+            let base_sequence = before.map_or(Sequence::ZERO, |(next, _)| next);
+            let next = base_sequence.advance(values.len() as i32);
+            sequences
+                .next
+                .insert(place, (next, values[values.len() - 1]));
+            ProducerStamp {
+                id: sequences.id,
+                epoch: sequences.epoch,
+                base_sequence,
+                transactional: transaction.is_some(),
+            }
+        });
+        Self {
+            place,
+            values,
+            bytes: batch.finish(stamp).to_vec(),
+            transactional_id: transaction.map(|(id, _)| id),
+            follows,
+        }
     }
-    let before = sequences
-        .as_ref()
-        .and_then(|it| it.next.get(&place).copied());
-    let base_sequence = before.map_or(Sequence::ZERO, |(next, _)| next);
-    let batch = batch.finish(sequences.as_ref().map(|it| ProducerStamp {
-        id: it.id,
-        epoch: it.epoch,
-        base_sequence,
-        transactional: transaction.is_some(),
-    }));
+}
+
+/// True if it is acknowledged.
+pub(crate) async fn send(
+    client: &mut Client,
+    tries: u32,
+    target: Target,
+    batch: &Batch,
+    acks: Acks,
+) -> bool {
     let request = ProduceRequest {
-        acks: Acks::All,
-        timeout_ms: TIMEOUT_MS,
-        transactional_id: transaction.map(|(id, _)| id),
+        acks,
+        timeout_ms: client.timeout_ms,
+        transactional_id: batch.transactional_id,
         partitions: &[ProducePartition {
-            topic_id: place.0,
-            partition: place.1,
+            topic_id: batch.place.0,
+            partition: batch.place.1,
             leader_epoch: None,
-            length: batch.len() as u32,
+            length: batch.bytes.len() as u32,
         }],
     };
-    let tries = if sequences.is_some() { TRIES } else { 1 };
+    let asked = client.cluster.model().asks(batch.place);
     let error_of = |it: &ProduceResponse| it.partitions[0].error;
-    let asked = client.ask(tries, (Target::Leader(place), &request, &batch), error_of);
-    let Some(answer) = asked.await else {
+    let Some(answer) = client
+        .ask(tries, (target, &request, &batch.bytes), error_of)
+        .await
+    else {
         return false;
     };
-    let told = &answer.message.partitions[0];
+    let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
     let mut possible = Vec::new();
-    if before.is_some_and(|(_, last)| !client.cluster.model().must_stand(last)) {
+    if (batch.follows).is_some_and(|last| !cluster.model().must_stand(last)) {
         possible.extend([
             ErrorCode::OutOfOrderSequenceNumber,
             ErrorCode::UnknownProducerId,
         ]);
     }
-    if transaction.is_some() {
+    if batch.transactional_id.is_some() {
         possible.extend(super::transactions::ENDS_A_PRODUCER);
     }
     if !client.expect("a produce", told.error, &possible) {
         return false;
     }
-    for (value, offset) in values.iter().zip(told.base_offset.get()..) {
-        let ack = Ack {
+    let kind = match acks {
+        Acks::All => PromiseKind::AcksAll,
+        _ => PromiseKind::AcksOne,
+    };
+    if kind == PromiseKind::AcksOne {
+        cluster.judge(|model| model.answered_as_certain(&asked, told.leader_epoch));
+    }
+    for (value, offset) in batch.values.iter().zip(told.base_offset.get()..) {
+        let promise = Promise {
+            kind,
             offset: Offset::new(offset),
             epoch: told.leader_epoch,
-            durability: told.durability,
+            durability: (batch.transactional_id).map_or(told.durability, |_| Durability::Sync),
             by: answer.by,
         };
-        client.cluster.model().acknowledged(*value, ack);
-    }
-    if let Some(sequences) = sequences {
-        let next = base_sequence.advance(values.len() as i32);
-        sequences
-            .next
-            .insert(place, (next, values[values.len() - 1]));
+        cluster.judge(|model| model.promised(*value, promise));
     }
     true
 }

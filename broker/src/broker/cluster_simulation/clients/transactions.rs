@@ -58,7 +58,7 @@ async fn transact(
     mut producer: Sequences,
     topic: TopicId,
 ) -> Option<Sequences> {
-    let number = client.cluster.model().records.begin(GROUP);
+    let number = client.cluster.model().transactions.begin();
     for _ in 0..draw(1..4) {
         let place = client.any_place(LASTING).await;
         let is_written = produce(client, place, Some(&mut producer), Some((ID, number))).await;
@@ -84,7 +84,7 @@ async fn transact(
         false => (TransactionOutcome::Commit, "transactions committed"),
     };
     if outcome == TransactionOutcome::Commit {
-        client.cluster.model().records.commit_sent(number);
+        client.cluster.model().transactions.commit_sent(number);
     }
     let request = EndTransactionRequest {
         transactional_id: ID.to_owned(),
@@ -98,7 +98,7 @@ async fn transact(
         .await?
         .message;
     (client.expect("the end of a transaction", told.error, &ENDS_A_PRODUCER)).then_some(())?;
-    client.cluster.model().records.told(number, outcome);
+    client.cluster.judge(|model| model.ended(number, outcome));
     client.cluster.model().count(counted);
     Some(Sequences::new(told.producer_id, told.producer_epoch))
 }

@@ -1,8 +1,11 @@
 //! The starts and ends of each node, and what a record outlives of them.
 
+use std::collections::BTreeMap;
+
 use corelog_protocol::Durability;
 
 use super::super::plan::Node;
+use crate::metadata::Incarnation;
 
 /// One run of a node's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,30 +21,31 @@ pub(crate) enum Ending {
     PowerCut,
 }
 
-#[derive(Clone, Default)]
 struct Course {
+    incarnation: Incarnation,
     has_started: bool,
     /// The worst that happened before the next life.
     ending: Option<Ending>,
 }
 
-pub(crate) struct Lives(Vec<Vec<Course>>);
+#[derive(Default)]
+pub(crate) struct Lives(BTreeMap<Node, Vec<Course>>);
 
 impl Lives {
-    pub(super) fn new(nodes: usize) -> Self {
-        Self(vec![Vec::new(); nodes])
-    }
-
-    pub(crate) fn begin(&mut self, node: Node) {
-        self.0[node].push(Course::default());
+    pub(crate) fn begin(&mut self, node: Node, incarnation: Incarnation) {
+        self.0.entry(node).or_default().push(Course {
+            incarnation,
+            has_started: false,
+            ending: None,
+        });
     }
 
     pub(crate) fn has_started(&mut self, node: Node) {
-        self.0[node].last_mut().unwrap().has_started = true;
+        self.latest_mut(node).unwrap().has_started = true;
     }
 
-    pub(crate) fn end(&mut self, node: Node, ending: Ending) {
-        if let Some(course) = self.0[node].last_mut()
+    pub(super) fn end(&mut self, node: Node, ending: Ending) {
+        if let Some(course) = self.latest_mut(node)
             && course.ending != Some(Ending::PowerCut)
             && (course.ending != Some(Ending::Stop) || !course.has_started)
         {
@@ -49,25 +53,42 @@ impl Lives {
         }
     }
 
+    fn of(&self, node: Node) -> &[Course] {
+        self.0.get(&node).map_or(&[], Vec::as_slice)
+    }
+
+    fn latest_mut(&mut self, node: Node) -> Option<&mut Course> {
+        self.0.get_mut(&node)?.last_mut()
+    }
+
     /// Its latest life.
     pub(crate) fn now(&self, node: Node) -> Life {
-        let number = self.0[node].len().saturating_sub(1);
+        let number = self.of(node).len().saturating_sub(1);
         Life { node, number }
     }
 
+    pub(crate) fn incarnation(&self, node: Node) -> Option<Incarnation> {
+        Some(self.of(node).last()?.incarnation)
+    }
+
     pub(crate) fn has_never_run(&self, node: Node) -> bool {
-        self.0[node].is_empty()
+        self.of(node).is_empty()
     }
 
     pub(crate) fn serves(&self, node: Node) -> bool {
-        let latest = self.0[node].last();
+        let latest = self.of(node).last();
         latest.is_some_and(|it| it.has_started && it.ending.is_none())
+    }
+
+    /// One of its lives has ended in a way that this durability does not outlive.
+    pub(super) fn may_have_lost(&self, node: Node, durability: Durability) -> bool {
+        (0..self.of(node).len()).any(|number| !self.keep(Life { node, number }, durability))
     }
 
     /// Whether what was acknowledged in this life was promised to outlive all that has happened since. A clean
     /// stop flushes everything, and so does a start with what it finds.
     pub(super) fn keep(&self, life: Life, durability: Durability) -> bool {
-        let mut courses = self.0[life.node][life.number..].iter();
+        let mut courses = self.of(life.node)[life.number..].iter();
         let first = courses.next().unwrap().ending;
         match (durability, first) {
             (Durability::Sync, _) | (_, None | Some(Ending::Stop)) => true,

@@ -26,10 +26,12 @@ pub(crate) struct Metadata {
     lost_disk: Option<Node>,
     /// Topics that somebody has tried to delete.
     doomed: BTreeSet<String>,
+    /// Somebody has tried to move replicas.
+    pub(crate) has_moves: bool,
 }
 
 impl Metadata {
-    pub(super) fn opened(&mut self, node: Node, image: &Arc<MetadataImage>) -> Result<(), String> {
+    pub(super) fn opened(&self, node: Node, image: &MetadataImage) -> Result<(), String> {
         let (found, applied) = (image.offset, self.applied_by(node));
         ensure!(
             found >= applied,
@@ -37,29 +39,26 @@ impl Metadata {
              start finds {found}",
             id_of(node)
         );
-        self.note(image)
+        Ok(())
     }
 
     /// True unless another shard of the node was first.
-    pub(super) fn applied(
-        &mut self,
-        node: Node,
-        image: &Arc<MetadataImage>,
-    ) -> Result<bool, String> {
+    pub(super) fn applied(&mut self, node: Node, image: &Arc<MetadataImage>) -> bool {
         if (self.applied.get(&node)).is_some_and(|it| Arc::ptr_eq(it, image)) {
-            return Ok(false);
+            return false;
         }
         if image.offset >= self.applied_by(node) {
             self.applied.insert(node, Arc::clone(image));
         }
-        self.note(image).map(|()| true)
+        true
     }
 
-    fn note(&mut self, image: &Arc<MetadataImage>) -> Result<(), String> {
-        let (offset, digest) = (image.offset, image.digest());
-        if offset < 0 {
-            return Ok(());
+    /// True if nobody had shown it before.
+    pub(super) fn note(&mut self, image: &Arc<MetadataImage>) -> Result<bool, String> {
+        if image.offset < 0 || self.applied.values().any(|it| Arc::ptr_eq(it, image)) {
+            return Ok(false);
         }
+        let (offset, digest) = (image.offset, image.digest());
         if let Some((known, other)) = self.images.get(&offset) {
             ensure!(
                 *known == digest,
@@ -67,7 +66,7 @@ impl Metadata {
                 other.to_records(),
                 image.to_records()
             );
-            return Ok(());
+            return Ok(false);
         }
         if let Some((_, (_, earlier))) = self.images.range(..offset).next_back() {
             self.check_sequel(earlier, image)?;
@@ -76,7 +75,7 @@ impl Metadata {
             self.check_sequel(image, later)?;
         }
         self.images.insert(offset, (digest, Arc::clone(image)));
-        Ok(())
+        Ok(true)
     }
 
     fn check_sequel(&self, earlier: &MetadataImage, later: &MetadataImage) -> Result<(), String> {
@@ -109,7 +108,7 @@ impl Metadata {
             );
             for (index, (one, other)) in topic.partitions.iter().zip(&then.partitions).enumerate() {
                 let has_new_leader = other.leader.is_some() && other.leader != one.leader;
-                let may_move = (self.lost_disk).is_some_and(|it| one.replicas.contains(&id_of(it)));
+                let may_move = topic.internal || self.has_moves || self.lost_disk.is_some();
                 ensure!(
                     one.leader_epoch <= other.leader_epoch
                         && (!has_new_leader || one.leader_epoch < other.leader_epoch)
@@ -208,26 +207,10 @@ impl Metadata {
         self.images.values().map(|(_, image)| image)
     }
 
-    pub(super) fn name_of(&self, (topic, index): Place) -> String {
+    fn name_of(&self, (topic, index): Place) -> String {
         let name = self
             .images()
             .find_map(|it| Some(&*it.topic_by_id(topic)?.name));
         format!("{}-{index}", name.unwrap_or("?"))
-    }
-
-    /// What this node held of the partition in this epoch was deleted with its topic, or given up with its disk.
-    pub(super) fn is_gone(&self, (topic, index): Place, node: Node, epoch: LeaderEpoch) -> bool {
-        let mut partitions = self.images().filter_map(|it| it.partition(topic, index));
-        self.newest()
-            .is_some_and(|it| it.topic_by_id(topic).is_none())
-            || partitions
-                .any(|(_, it)| it.leader_epoch > epoch && !it.replicas.contains(&id_of(node)))
-    }
-
-    /// A partition of the topic was on the disk that is lost.
-    pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {
-        let topics = self.images().filter_map(|it| it.topic(topic));
-        let mut partitions = topics.flat_map(|it| &it.partitions);
-        (self.lost_disk).is_some_and(|node| partitions.any(|it| it.replicas.contains(&id_of(node))))
     }
 }

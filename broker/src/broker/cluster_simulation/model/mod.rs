@@ -2,20 +2,30 @@
 //! that fails says why, in words.
 
 mod commands;
-mod commits;
+mod groups;
+mod history;
+mod leaders;
 mod lives;
 mod metadata;
+mod partitions;
 mod records;
+mod replicas;
+mod transactions;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use corelog_protocol::{PartitionIndex, TopicId};
 
 use super::plan::Node;
+use crate::metadata::MetadataImage;
+use crate::runtime::sim::World;
 use crate::witness::Sight;
 pub(super) use commands::Change;
 pub(super) use lives::{Ending, Life};
-pub(super) use records::{Ack, Fate, Stored, Transaction, Value};
+pub(super) use records::{Fate, Promise, PromiseKind, Stored, Value, key_of};
+pub(super) use transactions::Transaction;
 
 /// A topic's partition.
 pub(super) type Place = (TopicId, PartitionIndex);
@@ -23,37 +33,44 @@ pub(super) type Place = (TopicId, PartitionIndex);
 /// How often what happened.
 pub(super) type Counts = BTreeMap<&'static str, u64>;
 
+#[derive(Default)]
 pub(super) struct Model {
     pub(super) lives: lives::Lives,
     pub(super) metadata: metadata::Metadata,
     pub(super) commands: commands::Commands,
+    pub(super) partitions: partitions::Partitions,
+    pub(super) replicas: replicas::Replicas,
     pub(super) records: records::Records,
-    pub(super) commits: commits::Commits,
+    pub(super) transactions: transactions::Transactions,
+    pub(super) groups: groups::Groups,
     pub(super) counts: Counts,
 }
 
 impl Model {
-    pub(super) fn new(nodes: usize) -> Self {
-        Self {
-            lives: lives::Lives::new(nodes),
-            metadata: metadata::Metadata::default(),
-            commands: commands::Commands::default(),
-            records: records::Records::default(),
-            commits: commits::Commits::default(),
-            counts: Counts::new(),
-        }
-    }
-
     pub(super) fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
     }
 
+    /// All that ran there has ended.
+    pub(super) fn end(&mut self, node: Node, ending: Ending) {
+        self.lives.end(node, ending);
+        self.replicas.forget(node);
+    }
+
     /// True if the node has taken a step by that.
     pub(super) fn see(&mut self, node: Node, sight: Sight) -> Result<bool, String> {
+        if let Sight::Opened(image) | Sight::Applied(image) = &sight {
+            self.see_image(image)?;
+        }
         let metadata = &mut self.metadata;
         let (is_news, what) = match sight {
             Sight::Opened(image) => return metadata.opened(node, &image).map(|()| true),
-            Sight::Applied(image) => (metadata.applied(node, &image)?, "images applied"),
+            Sight::Applied(image) => (metadata.applied(node, &image), "images applied"),
+            Sight::Batch(batch) => return self.appended(node, &batch).map(|()| false),
+            Sight::Marks { log, marks, leads } => {
+                return self.marked(node, &log, marks, leads).map(|()| false);
+            }
+            Sight::Cut => (true, "logs cut"),
             Sight::Role(_, None) => return Ok(false),
             Sight::Role(id, Some(epoch)) => {
                 let life = self.lives.now(node);
@@ -69,6 +86,17 @@ impl Model {
         }
         Ok(is_news)
     }
+
+    fn see_image(&mut self, image: &Arc<MetadataImage>) -> Result<(), String> {
+        match self.metadata.note(image)? {
+            true => self.learn(image),
+            false => Ok(()),
+        }
+    }
+}
+
+fn true_time() -> Duration {
+    World::here().unwrap().0
 }
 
 /// Fails with the words unless the condition holds.

@@ -1,23 +1,37 @@
-//! Every record that was sent, and the transactions that some belong to.
+//! Every record that was sent, and what clients were told of it.
 
 use std::collections::BTreeMap;
 
-use corelog_protocol::{Durability, LeaderEpoch, Offset, TransactionOutcome};
+use corelog_protocol::{Durability, LeaderEpoch, Offset, ProducerId, TransactionOutcome};
 
-use super::{Life, Model, Place, ensure};
-use crate::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use super::history::{Break, Cause};
+use super::{Life, Model, Place, Transaction, ensure};
 
 /// The number of a record, which is also its content.
 pub(crate) type Value = usize;
-/// The number of a transaction, which is also the offset that it commits for its group.
-pub(crate) type Transaction = usize;
 
+/// A record's key is the rest of its value by this.
+const KEYS: usize = 7;
+
+pub(crate) fn key_of(value: Value) -> u8 {
+    (value % KEYS) as u8
+}
+
+/// A broker's word that a record stands at an offset.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ack {
+pub(crate) struct Promise {
+    pub(crate) kind: PromiseKind,
     pub(crate) offset: Offset,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) durability: Durability,
     pub(crate) by: Life,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PromiseKind {
+    AcksAll,
+    AcksOne,
+    Read,
 }
 
 /// A record as a fetch has brought it.
@@ -26,6 +40,7 @@ pub(crate) struct Stored {
     pub(crate) place: Place,
     pub(crate) offset: Offset,
     pub(crate) value: Value,
+    pub(crate) producer: Option<ProducerId>,
     pub(crate) fate: Fate,
 }
 
@@ -37,170 +52,151 @@ pub(crate) enum Fate {
     Ended(TransactionOutcome),
 }
 
-struct Sent {
+pub(super) struct Sent {
     place: Place,
-    transaction: Option<Transaction>,
-    ack: Option<Ack>,
-}
-
-#[derive(Debug)]
-struct Attempt {
-    group: String,
-    is_commit_sent: bool,
-    told: Option<TransactionOutcome>,
+    pub(super) transaction: Option<Transaction>,
+    promises: Vec<Promise>,
 }
 
 #[derive(Default)]
 pub(crate) struct Records {
-    sent: Vec<Sent>,
-    transactions: Vec<Attempt>,
+    pub(super) sent: Vec<Sent>,
+    /// Leaders only move as planned, so acks=1 promises as much as acks=all.
+    pub(crate) are_moves_planned: bool,
 }
 
 impl Records {
     pub(crate) fn send(&mut self, place: Place, transaction: Option<Transaction>) -> Value {
-        let ack = None;
         self.sent.push(Sent {
             place,
             transaction,
-            ack,
+            promises: Vec::new(),
         });
         self.sent.len() - 1
-    }
-
-    pub(crate) fn begin(&mut self, group: &str) -> Transaction {
-        self.transactions.push(Attempt {
-            group: group.to_owned(),
-            is_commit_sent: false,
-            told: None,
-        });
-        self.transactions.len() - 1
-    }
-
-    pub(crate) fn commit_sent(&mut self, transaction: Transaction) {
-        self.transactions[transaction].is_commit_sent = true;
-    }
-
-    pub(crate) fn told(&mut self, transaction: Transaction, outcome: TransactionOutcome) {
-        self.transactions[transaction].told = Some(outcome);
     }
 }
 
 impl Model {
-    pub(crate) fn acknowledged(&mut self, value: Value, ack: Ack) {
-        self.count("records acknowledged");
-        self.records.sent[value].ack = Some(ack);
+    pub(crate) fn promised(&mut self, value: Value, promise: Promise) -> Result<(), String> {
+        self.count(match promise.kind {
+            PromiseKind::AcksAll => "records acknowledged",
+            PromiseKind::AcksOne => "records acknowledged at acks=1",
+            PromiseKind::Read => "records read",
+        });
+        let sent = &mut self.records.sent[value];
+        let is_it = |it: &Promise| (it.kind, it.offset) == (promise.kind, promise.offset);
+        if !sent.promises.iter().any(is_it) {
+            sent.promises.push(promise);
+        }
+        let partition = &self.partitions.0[&sent.place];
+        let committed_end = partition.history.committed.end;
+        ensure!(
+            promise.kind == PromiseKind::AcksOne
+                || promise.offset < committed_end
+                || !partition.is_unbroken(),
+            "an offset is told before its commit: {} is committed below {committed_end}, and {value} has \
+             {promise:?}",
+            partition.name
+        );
+        Ok(())
+    }
+
+    /// A reader was shown a record.
+    pub(crate) fn read(&mut self, record: &Stored, promise: Promise) -> Result<(), String> {
+        self.check_was_sent(record)?;
+        self.check_fate(record)?;
+        self.promised(record.value, promise)
     }
 
     /// It was acknowledged, and nothing has happened that its loss could be put down to.
     pub(crate) fn must_stand(&self, value: Value) -> bool {
-        let sent = &self.records.sent[value];
-        sent.ack.is_some_and(|ack| {
-            let is_flushed = sent.transaction.is_some() || self.lives.keep(ack.by, ack.durability);
-            is_flushed && !self.metadata.is_gone(sent.place, ack.by.node, ack.epoch)
-        })
+        let Sent {
+            place, promises, ..
+        } = &self.records.sent[value];
+        promises.iter().any(|it| self.excuse(*place, it).is_none())
     }
 
-    /// Transactions may stay open for ever, since nobody knows of them any more.
-    pub(crate) fn has_lost_a_coordinator(&self) -> bool {
-        self.metadata.has_lost_some_of(TRANSACTIONS_TOPIC)
+    /// Why a promise need not be kept, if so.
+    fn excuse(&self, place: Place, promise: &Promise) -> Option<&'static str> {
+        let partition = &self.partitions.0[&place];
+        let is_lost_by = |it: &Break| {
+            let is_hit = match it.cause {
+                Cause::Unclean => true,
+                Cause::Unflushed(node) if node == promise.by.node => {
+                    !self.lives.keep(promise.by, promise.durability)
+                }
+                Cause::Unflushed(_) => promise.durability != Durability::Sync,
+            };
+            is_hit && promise.epoch < it.epoch && promise.offset >= it.kept
+        };
+        let image = self.metadata.newest().unwrap();
+        if image.topic_by_id(place.0).is_none() || promise.offset < partition.doomed_below {
+            Some("records deleted")
+        } else if partition.history.breaks.iter().any(is_lost_by) {
+            Some("records lost as allowed")
+        } else {
+            let may_be_lost = partition.was_replicated && !self.records.are_moves_planned;
+            (promise.kind == PromiseKind::AcksOne && may_be_lost)
+                .then_some("records lost at acks=1")
+        }
     }
 
-    /// Judges all that the partitions hold at the end, and the offsets that the transactions' groups have.
-    pub(crate) fn check_records(
-        &mut self,
-        stored: &[Stored],
-        offsets: &BTreeMap<String, Option<i64>>,
-    ) -> Result<(), String> {
+    fn check_was_sent(&self, record: &Stored) -> Result<(), String> {
+        let sent = self.records.sent.get(record.value);
+        ensure!(
+            sent.is_some_and(|it| it.place == record.place),
+            "{} holds {record:?}, which nobody sent there",
+            self.name_of(record.place)
+        );
+        Ok(())
+    }
+
+    /// Judges all that the partitions hold at the end, each in the order of its offsets.
+    pub(crate) fn check_records(&mut self, stored: &[Stored]) -> Result<(), String> {
         let mut found: BTreeMap<Value, &Stored> = BTreeMap::new();
+        let mut last_of_producers = BTreeMap::new();
+        let mut last_of_keys = BTreeMap::new();
         for record in stored {
-            let (value, name) = (record.value, || self.metadata.name_of(record.place));
-            let sent = self.records.sent.get(value);
-            ensure!(
-                sent.is_some_and(|it| it.place == record.place),
-                "{} holds {record:?}, which nobody sent there",
-                name()
-            );
-            let before = found.insert(value, record);
+            self.check_was_sent(record)?;
+            let (place, name) = (record.place, self.name_of(record.place));
+            let before = found.insert(record.value, record);
             ensure!(
                 before.is_none(),
-                "{} holds a record twice: {before:?} and {record:?}",
-                name()
+                "{name} holds a record twice: {before:?} and {record:?}"
             );
+            let before =
+                (record.producer).and_then(|id| last_of_producers.insert((place, id), record));
+            ensure!(
+                before.is_none_or(|it| it.value < record.value),
+                "{name} holds records out of order: {before:?} and {record:?}"
+            );
+            last_of_keys.insert((place, key_of(record.value)), record.offset);
         }
         for value in 0..self.records.sent.len() {
-            let Sent {
-                place,
-                ack: Some(ack),
-                ..
-            } = self.records.sent[value]
-            else {
-                continue;
-            };
-            let offset = found.get(&value).map(|it| it.offset);
-            if offset != Some(ack.offset) {
-                ensure!(
-                    !self.must_stand(value),
-                    "an acknowledged record of {} is lost: {value}, {ack:?}, is at {offset:?}",
-                    self.metadata.name_of(place)
-                );
-                match self.metadata.is_gone(place, ack.by.node, ack.epoch) {
-                    true => self.count("records gone with their topic or disk"),
-                    false => self.count("records lost as allowed"),
+            let (place, offset) = (
+                self.records.sent[value].place,
+                found.get(&value).map(|it| it.offset),
+            );
+            for promise in std::mem::take(&mut self.records.sent[value].promises) {
+                if promise.kind == PromiseKind::AcksOne {
+                    self.check_handed_over(place, promise.epoch, promise.offset)?;
                 }
+                if offset == Some(promise.offset) {
+                    continue;
+                }
+                let is_compacted_away = self.partitions.is_compacted(place)
+                    && offset.is_none()
+                    && last_of_keys.get(&(place, key_of(value))) > Some(&promise.offset);
+                let excuse = is_compacted_away.then_some("records compacted away");
+                let Some(excuse) = excuse.or_else(|| self.excuse(place, &promise)) else {
+                    return Err(format!(
+                        "a record of {} is lost: {value}, with {promise:?}, is at {offset:?}",
+                        self.name_of(place)
+                    ));
+                };
+                self.count(excuse);
             }
         }
-        let outcomes = self.check_transactions(stored)?;
-        (offsets.iter())
-            .try_for_each(|(group, offset)| self.check_offset(group, *offset, &outcomes))
-    }
-
-    /// Each has ended the same way in all partitions, and as its producer was told. Returns how, where that shows.
-    fn check_transactions(
-        &self,
-        stored: &[Stored],
-    ) -> Result<Vec<Option<TransactionOutcome>>, String> {
-        let attempts = &self.records.transactions;
-        let mut outcomes: Vec<_> = attempts.iter().map(|it| it.told).collect();
-        for record in stored {
-            let (number, outcome) = match (self.records.sent[record.value].transaction, record.fate)
-            {
-                (None, Fate::Plain) => continue,
-                (Some(_), Fate::Open) if self.has_lost_a_coordinator() => continue,
-                (Some(number), Fate::Ended(outcome)) => (number, outcome),
-                (transaction, _) => return Err(format!("{record:?} is of {transaction:?}")),
-            };
-            let attempt = &attempts[number];
-            ensure!(
-                *outcomes[number].get_or_insert(outcome) == outcome
-                    && (attempt.is_commit_sent || outcome == TransactionOutcome::Abort),
-                "transaction {number} is not whole: {attempt:?}, but {} holds {record:?}",
-                self.metadata.name_of(record.place)
-            );
-        }
-        Ok(outcomes)
-    }
-
-    /// A group's offset is that of its last transaction that was committed.
-    fn check_offset(
-        &self,
-        group: &str,
-        found: Option<i64>,
-        outcomes: &[Option<TransactionOutcome>],
-    ) -> Result<(), String> {
-        let attempts = &self.records.transactions;
-        let committed = Some(TransactionOutcome::Commit);
-        let last = (0..attempts.len())
-            .rfind(|it| attempts[*it].group == group && outcomes[*it] == committed);
-        let found = found.map(|offset| offset as Transaction);
-        let may_be_committed = |it: Transaction| {
-            attempts[it].is_commit_sent && outcomes[it] != Some(TransactionOutcome::Abort)
-        };
-        let may_be_behind =
-            || self.has_lost_a_coordinator() || self.metadata.has_lost_some_of(OFFSETS_TOPIC);
-        ensure!(
-            found.is_none_or(may_be_committed) && (found >= last || may_be_behind()),
-            "group {group} has the offset of transaction {found:?}, and its last committed one is {last:?}"
-        );
         Ok(())
     }
 }

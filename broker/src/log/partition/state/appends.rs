@@ -7,6 +7,7 @@ use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 
 use super::LogState;
 use crate::log::AppendError;
+use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::berth::Berth;
 use crate::log::partition::tail::{BatchPlace, Plan};
 use crate::log::segments::LARGEST_SEGMENT;
@@ -194,6 +195,16 @@ impl LogState {
                 batch.base_offset()
             }
         };
+        #[cfg(test)]
+        crate::witness::show_batch(
+            self.active().path(),
+            &batch,
+            base_offset,
+            match run.placing {
+                Placing::Next(epoch) => Some(epoch),
+                Placing::AsIs => None,
+            },
+        );
         let records = i64::from(batch.last_offset_delta()) + 1;
         let next_offset = Offset::new(base_offset.get() + records);
         let gap = base_offset.distance_from(log_end);
@@ -208,7 +219,9 @@ impl LogState {
         let last_offset = Offset::new(next_offset.get() - 1);
         self.active()
             .note_batch(&header, size, last_offset, batch.max_timestamp().get());
-        if batch.producer_id().is_some() {
+        let is_overlooked =
+            run.placing == Placing::AsIs && is_planted(Canary::CopiedProducersNotNoted);
+        if batch.producer_id().is_some() && !is_overlooked {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
             if !batch.is_transactional() {
                 let is_new = self.producers.note(batch.header(), base_offset, now_ms);

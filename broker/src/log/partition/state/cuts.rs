@@ -60,7 +60,11 @@ impl LogState {
         producers: BeforeCut,
         aborted: &[Aborted],
     ) -> Vec<Rc<Segment>> {
-        self.producers.cut_back(cut.next_offset, producers);
+        #[cfg(test)]
+        crate::witness::show(crate::witness::Sight::Cut);
+        if !is_planted(Canary::ProducersNotCut) {
+            self.producers.cut_back(cut.next_offset, producers);
+        }
         let base = cut.segment.base_offset();
         self.transactions
             .cut_back(cut.next_offset, base, cut.segment.path(), aborted);

@@ -1,0 +1,81 @@
+//! The records of a partition as fetches bring them, and what has become of their transactions.
+
+use std::collections::BTreeMap;
+
+use corelog_protocol::record::{EndMarker, split_batches};
+use corelog_protocol::{Offset, ProducerId, TransactionOutcome};
+
+use super::super::model::{Fate, Place, Stored, Value};
+
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) records: Vec<Stored>,
+    /// Where the next fetch begins.
+    pub(super) end: Offset,
+    /// The markers that abort.
+    pub(super) aborts: Vec<(ProducerId, Offset)>,
+    /// The places among the records of those that wait for a marker.
+    open: BTreeMap<ProducerId, Vec<usize>>,
+}
+
+impl Log {
+    pub(super) fn from(end: Offset) -> Self {
+        Self {
+            end,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn has_open_transactions(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Takes the answer to a fetch at the end. Only compaction leaves offsets out.
+    pub(super) fn take(
+        &mut self,
+        place: Place,
+        batches: &[u8],
+        is_compacted: bool,
+    ) -> Result<(), String> {
+        let mut scratch = Vec::new();
+        for batch in split_batches(batches) {
+            let batch = batch.and_then(|it| it.verify_crc().map(|()| it));
+            let batch = batch.map_err(|error| format!("a damaged batch is served: {error}"))?;
+            let (offsets, end) = (batch.base_offset()..batch.next_offset(), self.end);
+            if offsets.end <= end || offsets.start > end && !is_compacted {
+                return Err(format!("offsets {offsets:?} are served behind {end}"));
+            }
+            self.end = offsets.end;
+            if let Some(marker) = EndMarker::of(&batch) {
+                if marker.outcome == TransactionOutcome::Abort {
+                    self.aborts.push((marker.producer_id, offsets.start));
+                }
+                for place in self.open.remove(&marker.producer_id).unwrap_or_default() {
+                    self.records[place].fate = Fate::Ended(marker.outcome);
+                }
+                continue;
+            }
+            let transaction = batch.producer_id().filter(|_| batch.is_transactional());
+            for record in batch.records(&mut scratch, 1 << 20).unwrap() {
+                let record = record.unwrap();
+                if record.offset < end {
+                    continue;
+                }
+                if let Some(producer) = transaction {
+                    self.open
+                        .entry(producer)
+                        .or_default()
+                        .push(self.records.len());
+                }
+                self.records.push(Stored {
+                    place,
+                    offset: record.offset,
+                    value: Value::from_le_bytes(*record.value.unwrap().first_chunk().unwrap()),
+                    producer: batch.producer_id(),
+                    fate: transaction.map_or(Fate::Plain, |_| Fate::Open),
+                });
+            }
+        }
+        Ok(())
+    }
+}

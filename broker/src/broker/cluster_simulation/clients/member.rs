@@ -1,0 +1,58 @@
+//! A member of a consumer group, which comes and goes.
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
+use super::super::chance::{once_in, pause};
+use super::admin::SAFEST;
+use super::client::{Client, Target};
+
+const GROUP: &str = "members";
+const JOINS: i32 = 0;
+const LEAVES: i32 = -1;
+/// What a member is told whose session has run out, or who has missed an answer.
+const ENDS_A_MEMBER: [ErrorCode; 3] = [
+    ErrorCode::UnknownMemberId,
+    ErrorCode::FencedMemberEpoch,
+    ErrorCode::GroupIdNotFound,
+];
+
+pub(super) async fn run(mut client: Client, name: &str) {
+    let (mut epoch, mut owned) = (JOINS, Vec::new());
+    loop {
+        pause(20..300).await;
+        if epoch == JOINS {
+            owned.clear();
+        }
+        let leaves = epoch != JOINS && once_in(10);
+        let request = ConsumerGroupHeartbeatRequest {
+            group: GROUP.to_owned(),
+            member_id: name.to_owned(),
+            member_epoch: if leaves { LEAVES } else { epoch },
+            rebalance_timeout_ms: Some(1_000),
+            topic_names: Some(vec![SAFEST.to_owned()]),
+            owned: Some(owned.clone()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        };
+        let error_of = |it: &ConsumerGroupHeartbeatResponse| it.error;
+        let Some(answer) = client
+            .ask(1, (Target::Group(GROUP), &request, &[]), error_of)
+            .await
+        else {
+            continue;
+        };
+        let told = answer.message;
+        if !client.expect("a member's heartbeat", told.error, &ENDS_A_MEMBER) || leaves {
+            epoch = JOINS;
+            continue;
+        }
+        epoch = told.member_epoch;
+        for topic in told.assignment.iter().flatten() {
+            for index in &topic.partitions {
+                (client.cluster)
+                    .judge(|model| model.assigned(name, epoch, (topic.topic_id, *index)));
+            }
+        }
+        owned = told.assignment.unwrap_or(owned);
+    }
+}

@@ -1,0 +1,207 @@
+//! The person who moves replicas and leaders, drains brokers, and restarts one after the other.
+//!
+//! Any refusal may be right: the cluster has rules for moves that this client does not know.
+
+use std::rc::Rc;
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::{
+    DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse, Election,
+    ReassignRequest, ReassignResponse, Reassignment,
+};
+
+use super::super::chance::{any, draw, once_in, pause, pick};
+use super::super::cluster::Cluster;
+use super::super::model::Place;
+use super::super::plan::{Node, id_of};
+use super::super::story::PATIENCE;
+use super::client::{Client, Target};
+use super::inspector::whole_image;
+use crate::runtime::timeout;
+
+pub(super) async fn run(mut client: Client) {
+    let cluster = Rc::clone(&client.cluster);
+    loop {
+        pause(50..pick(&[200, 1_000])).await;
+        // Also of the internal topics.
+        let image = cluster.model().metadata.newest();
+        let topics = image.iter().flat_map(|image| image.topics());
+        let places = topics.flat_map(|topic| topic.indexed_partitions().map(|it| (topic.id, it.0)));
+        let Some(place) = any(places) else { continue };
+        match draw(0..if cluster.plan.is_gentle { 5 } else { 7 }) {
+            0..3 => {
+                reassign(&mut client, place, Some(any_replicas(&cluster))).await;
+                if once_in(4) {
+                    reassign(&mut client, place, None).await;
+                }
+            }
+            3..5 => elect(&mut client, place, false).await,
+            _ => {
+                let node = any(cluster.brokers()).unwrap();
+                drain(&mut client, node, Drain::any()).await;
+                pause(1..1_000).await;
+                drain(&mut client, node, Drain::Ends).await;
+            }
+        }
+    }
+}
+
+/// Drains or restarts one broker after the other, each when the cluster is whole, for as long as the plan says.
+pub(crate) async fn roll(cluster: &Rc<Cluster>) {
+    let (mut client, until) = (
+        Client::new(cluster),
+        cluster.world.age() + cluster.plan.length,
+    );
+    while cluster.world.age() < until {
+        pause(50..400).await;
+        let node = any(cluster.brokers()).unwrap();
+        let life = cluster.model().lives.now(node);
+        if once_in(3) {
+            drain(&mut client, node, Drain::any()).await;
+            pause(1..1_000).await;
+            while !drain(&mut client, node, Drain::Ends).await {}
+        } else {
+            cluster.ask_to_stop(node);
+            wait(cluster, || match cluster.model().lives.now(node) == life {
+                true => Err(format!("broker {} does not stop", id_of(node))),
+                false => Ok(()),
+            })
+            .await;
+        }
+        wait(cluster, || whole_image(cluster).map(drop)).await;
+    }
+}
+
+async fn wait(cluster: &Cluster, check: impl Fn() -> Result<(), String>) {
+    let waited = timeout(PATIENCE, async {
+        while check().is_err() {
+            pause(10..20).await;
+        }
+    });
+    if waited.await.is_err() {
+        cluster.check(check());
+    }
+}
+
+/// Mostly three.
+fn any_replicas(cluster: &Cluster) -> Vec<Node> {
+    let fewest = if cluster.plan.is_gentle { 2 } else { 1 };
+    let mut replicas = Vec::new();
+    for _ in 0..pick(&[fewest, 2, 3, 3, 3, 3, 3, 4]) {
+        replicas.extend(any(cluster.brokers().filter(|it| !replicas.contains(it))));
+    }
+    replicas
+}
+
+/// `None` gives up the move under way.
+pub(crate) async fn reassign(client: &mut Client, place: Place, replicas: Option<Vec<Node>>) {
+    let Some(topic) = name_of(client, place) else {
+        return;
+    };
+    let replicas: Option<Vec<_>> = replicas.map(|nodes| nodes.into_iter().map(id_of).collect());
+    let what = format!("{topic}-{} is to be on {replicas:?}", place.1);
+    let request = ReassignRequest {
+        validate_only: false,
+        partitions: vec![Reassignment {
+            topic,
+            partition: place.1,
+            replicas,
+        }],
+    };
+    client.cluster.model().metadata.has_moves = true;
+    client.cluster.note(&what);
+    let error_of = |it: &ReassignResponse| it.partitions[0].error;
+    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    answered(
+        client,
+        &what,
+        "reassignments",
+        answer.map(|it| error_of(&it.message)),
+    );
+}
+
+pub(crate) async fn elect(client: &mut Client, place: Place, unclean: bool) {
+    let Some(topic) = name_of(client, place) else {
+        return;
+    };
+    let what = format!(
+        "{topic}-{} is to elect a leader; uncleanly: {unclean}",
+        place.1
+    );
+    let request = ElectLeadersRequest {
+        unclean,
+        validate_only: false,
+        partitions: vec![Election {
+            topic,
+            partition: place.1,
+            leader: None,
+        }],
+    };
+    if unclean {
+        client
+            .cluster
+            .model()
+            .partitions
+            .may_be_elected_uncleanly(place);
+    }
+    client.cluster.note(&what);
+    let error_of = |it: &ElectLeadersResponse| it.partitions[0].error;
+    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    answered(
+        client,
+        &what,
+        "elections by hand",
+        answer.map(|it| error_of(&it.message)),
+    );
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Drain {
+    OfLeaders,
+    OfReplicas,
+    Ends,
+}
+
+impl Drain {
+    fn any() -> Self {
+        pick(&[Self::OfLeaders, Self::OfLeaders, Self::OfReplicas])
+    }
+}
+
+/// True if that is recorded.
+pub(crate) async fn drain(client: &mut Client, node: Node, drain: Drain) -> bool {
+    let request = DrainBrokerRequest {
+        id: id_of(node),
+        draining: drain != Drain::Ends,
+        replicas: drain == Drain::OfReplicas,
+        validate_only: false,
+    };
+    let what = format!("node {} has its drain: {drain:?}", request.id);
+    client.cluster.model().metadata.has_moves |= request.replicas;
+    client.cluster.note(&what);
+    let error_of = |it: &DrainBrokerResponse| it.error;
+    let answer = client.ask(1, (Target::Any, &request, &[]), error_of).await;
+    answered(
+        client,
+        &what,
+        "drains begun or ended",
+        answer.map(|it| it.message.error),
+    )
+}
+
+fn name_of(client: &Client, (topic, _): Place) -> Option<String> {
+    let image = client.cluster.model().metadata.newest()?;
+    Some(image.topic_by_id(topic)?.name.to_string())
+}
+
+/// True for success.
+fn answered(client: &Client, what: &str, counted: &'static str, error: Option<ErrorCode>) -> bool {
+    let is_success = error == Some(ErrorCode::None);
+    match is_success {
+        true => client.cluster.model().count(counted),
+        false => client
+            .cluster
+            .note(format_args!("{what}: that is answered with {error:?}")),
+    }
+    is_success
+}

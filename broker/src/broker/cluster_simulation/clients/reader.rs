@@ -1,0 +1,186 @@
+//! Reads partitions and asks for their ends, at the leader and at replicas that may take themselves for it. And
+//! deletes old records.
+
+use std::collections::BTreeMap;
+
+use corelog_protocol::native::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, FetchPartitionResponse,
+    FetchRequest, FetchResponse, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse,
+};
+use corelog_protocol::{
+    DeleteUntil, ErrorCode, FetchPartition, IsolationLevel, Offset, OffsetQuery, TransactionOutcome,
+};
+
+use super::super::chance::{any, draw, once_in, pause, pick};
+use super::super::model::{Fate, Place, Promise, PromiseKind, Stored};
+use super::super::plan::node_of;
+use super::admin::LASTING;
+use super::client::{Client, TIMEOUT_MS, Target};
+use super::log::Log;
+
+pub(super) async fn run(mut client: Client) {
+    let mut positions: BTreeMap<Place, Offset> = BTreeMap::new();
+    loop {
+        let place = client.any_place("").await;
+        let replica = (client.cluster.state(place)).and_then(|it| any(it.replicas));
+        let target = match replica.filter(|_| once_in(2)) {
+            Some(replica) => Target::Node(node_of(replica)),
+            None => Target::Leader(place),
+        };
+        if once_in(3) {
+            list_end(&mut client, 1, target, place).await;
+        } else {
+            let position = positions.entry(place).or_default();
+            let mut log = Log::from(if once_in(8) { Offset::ZERO } else { *position });
+            let isolation = pick(&[
+                IsolationLevel::ReadCommitted,
+                IsolationLevel::ReadUncommitted,
+            ]);
+            fetch(&mut client, (target, place), &mut log, isolation, 0).await;
+            *position = log.end;
+        }
+        pause(1..60).await;
+    }
+}
+
+/// Reads on once, and tells the model. Returns the high watermark.
+pub(super) async fn fetch(
+    client: &mut Client,
+    (target, place): (Target, Place),
+    log: &mut Log,
+    isolation: IsolationLevel,
+    max_wait_ms: u32,
+) -> Option<Offset> {
+    let request = FetchRequest {
+        max_wait_ms,
+        min_bytes: 1,
+        max_bytes: 1 << 20,
+        isolation,
+        partitions: vec![FetchPartition {
+            topic_id: place.0,
+            partition: place.1,
+            leader_epoch: None,
+            last_fetched_epoch: None,
+            fetch_offset: log.end,
+            max_bytes: 1 << 20,
+        }],
+    };
+    let error_of = |it: &FetchResponse| it.partitions[0].error;
+    let answer = client.ask(1, (target, &request, &[]), error_of).await?;
+    let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
+    if !client.expect("a fetch", told.error, &[ErrorCode::OffsetOutOfRange]) {
+        *log = Log::from(told.log_start_offset);
+        return None;
+    }
+    let known = log.records.len();
+    let is_compacted = cluster.model().partitions.is_compacted(place);
+    cluster.check(log.take(place, &answer.payload, is_compacted));
+    let durability = cluster.model().partitions.weakest_durability(place);
+    for record in &log.records[known..] {
+        let promise = Promise {
+            kind: PromiseKind::Read,
+            offset: record.offset,
+            epoch: told.leader_epoch,
+            durability,
+            by: answer.by,
+        };
+        cluster.judge(|model| model.read(record, promise));
+        if isolation == IsolationLevel::ReadCommitted && record.fate != Fate::Plain {
+            let fate = fate_as_told(record, log, told);
+            cluster.judge(|model| model.read(&Stored { fate, ..*record }, promise));
+        }
+    }
+    Some(told.high_watermark)
+}
+
+/// What a reader of committed records makes of one in a transaction: it is aborted if the answer lists a transaction
+/// of its producer that began before it, and that no marker has ended since.
+fn fate_as_told(record: &Stored, log: &Log, told: &FetchPartitionResponse) -> Fate {
+    let aborted = told
+        .aborted
+        .iter()
+        .filter(|it| Some(it.producer_id) == record.producer);
+    let began = aborted
+        .map(|it| it.first_offset)
+        .filter(|it| *it <= record.offset)
+        .max();
+    let is_ended = |began| {
+        let mut aborts = log
+            .aborts
+            .iter()
+            .filter(|(it, _)| Some(*it) == record.producer);
+        aborts.any(|(_, at)| (began..record.offset).contains(at))
+    };
+    let is_aborted = began.is_some_and(|began| !is_ended(began));
+    Fate::Ended(match is_aborted {
+        true => TransactionOutcome::Abort,
+        false => TransactionOutcome::Commit,
+    })
+}
+
+/// True if it is answered.
+pub(crate) async fn list_end(
+    client: &mut Client,
+    tries: u32,
+    target: Target,
+    place: Place,
+) -> bool {
+    let request = ListOffsetsRequest {
+        isolation: IsolationLevel::ReadUncommitted,
+        partitions: vec![ListOffsetsPartition {
+            topic_id: place.0,
+            partition: place.1,
+            leader_epoch: None,
+            query: OffsetQuery::Latest,
+        }],
+    };
+    let asked = client.cluster.model().asks(place);
+    let error_of = |it: &ListOffsetsResponse| it.partitions[0].error;
+    let Some(answer) = client.ask(tries, (target, &request, &[]), error_of).await else {
+        return false;
+    };
+    let told = &answer.message.partitions[0];
+    if client.expect("a question for the end", told.error, &[]) {
+        (client.cluster)
+            .judge(|model| model.listed(&asked, told.leader_epoch, told.offset.unwrap()));
+    }
+    true
+}
+
+/// Of one partition only: what is deleted cannot be missed.
+pub(super) async fn delete_records(mut client: Client) {
+    let place = client.any_place(LASTING).await;
+    loop {
+        pause(100..1_000).await;
+        let committed = client.cluster.model().partitions.committed_end(place);
+        let below = Offset::new(draw(0..committed.get() as u64 + 1) as i64);
+        client
+            .cluster
+            .model()
+            .partitions
+            .may_be_deleted(place, below);
+        let request = DeleteRecordsRequest {
+            timeout_ms: TIMEOUT_MS,
+            partitions: vec![DeleteRecordsPartition {
+                topic_id: place.0,
+                partition: place.1,
+                leader_epoch: None,
+                until: DeleteUntil::Offset(below),
+            }],
+        };
+        let error_of = |it: &DeleteRecordsResponse| it.partitions[0].error;
+        // A new leader's high watermark may be lower.
+        let possible = [ErrorCode::OffsetOutOfRange];
+        if let Some(answer) = client
+            .ask(1, (Target::Leader(place), &request, &[]), error_of)
+            .await
+            && client.expect(
+                "a deletion of records",
+                error_of(&answer.message),
+                &possible,
+            )
+        {
+            client.cluster.model().count("deletions of records");
+        }
+    }
+}

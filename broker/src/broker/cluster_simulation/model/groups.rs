@@ -1,0 +1,69 @@
+//! The offsets that groups commit, and what their members are assigned. One client commits for each group, a
+//! higher offset every time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Model, Place, ensure};
+use crate::metadata::OFFSETS_TOPIC;
+
+#[derive(Default)]
+pub(crate) struct Groups {
+    commits: BTreeMap<String, Commits>,
+    /// In the one group that has members, who was given a partition under each member epoch.
+    owners: BTreeMap<(Place, i32), String>,
+}
+
+#[derive(Default)]
+struct Commits {
+    acknowledged: Option<i64>,
+    /// Sent, and not acknowledged at the first try: a request may still be on its way.
+    in_doubt: BTreeSet<i64>,
+}
+
+impl Groups {
+    pub(crate) fn sent(&mut self, group: &str, offset: i64) {
+        let commits = self.commits.entry(group.to_owned()).or_default();
+        commits.in_doubt.insert(offset);
+    }
+
+    /// Of a commit that was sent once.
+    pub(crate) fn acknowledged(&mut self, group: &str, offset: i64) {
+        let commits = self.commits.get_mut(group).unwrap();
+        commits.in_doubt.remove(&offset);
+        commits.acknowledged = Some(offset);
+    }
+
+    pub(crate) fn has_commits(&self, group: &str) -> bool {
+        self.commits.contains_key(group)
+    }
+}
+
+impl Model {
+    pub(crate) fn fetched(&self, group: &str, found: Option<i64>) -> Result<(), String> {
+        let commits = &self.groups.commits[group];
+        ensure!(
+            found == commits.acknowledged
+                || found.is_some_and(|it| commits.in_doubt.contains(&it))
+                || self.has_lost_some_of(OFFSETS_TOPIC),
+            "a commit is lost: group {group} was acknowledged {:?}, and has {found:?}",
+            commits.acknowledged
+        );
+        Ok(())
+    }
+
+    pub(crate) fn assigned(
+        &mut self,
+        member: &str,
+        epoch: i32,
+        place: Place,
+    ) -> Result<(), String> {
+        self.count("partitions assigned");
+        let other = self.groups.owners.insert((place, epoch), member.to_owned());
+        ensure!(
+            other.as_deref().is_none_or(|it| it == member) || self.has_lost_some_of(OFFSETS_TOPIC),
+            "{} has two owners in epoch {epoch}: {other:?} and {member}",
+            self.name_of(place)
+        );
+        Ok(())
+    }
+}

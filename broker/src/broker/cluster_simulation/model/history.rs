@@ -1,0 +1,162 @@
+//! What the leaders of one partition have committed, and what they have shown of it.
+//!
+//! Logs are compared by their leader epochs: that an offset and an epoch stand for the same bytes everywhere is
+//! checked apart. A history only grows, but for its *breaks*, where a leader takes over that may lack something.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::super::plan::Node;
+use super::ensure;
+
+/// Which leaders wrote a stretch of a log.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Stretch {
+    pub(super) start: Offset,
+    pub(super) end: Offset,
+    /// Each with the offset at which it begins. None where compaction may have moved those.
+    pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+/// What the leader of one epoch has shown.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reign {
+    /// In true time.
+    pub(super) began: Duration,
+    /// The end of the log that it took over.
+    pub(super) inherited_end: Offset,
+    pub(super) log_start: Offset,
+    pub(super) high_watermark: Offset,
+}
+
+/// What leaders before `epoch` have committed from `kept` on may be lost.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Break {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) kept: Offset,
+    pub(super) cause: Cause,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cause {
+    /// This node took over, having lost what it had not flushed.
+    Unflushed(Node),
+    /// Somebody asked for an unclean election, or a disk is gone: anything may be lost.
+    Unclean,
+}
+
+#[derive(Default, Debug)]
+pub(super) struct History {
+    /// It ends at the highest high watermark.
+    pub(super) committed: Stretch,
+    /// Those since the last break.
+    pub(super) reigns: BTreeMap<LeaderEpoch, Reign>,
+    pub(super) breaks: Vec<Break>,
+}
+
+impl Stretch {
+    /// Where the two part, or the first of them ends. What either has deleted is not compared.
+    pub(super) fn agrees_until(&self, other: &Self) -> Offset {
+        let compared = self.start.max(other.start)..self.end.min(other.end);
+        if self.epochs.is_empty() || other.epochs.is_empty() {
+            return compared.end;
+        }
+        let changes = self.epochs.iter().chain(&other.epochs).map(|it| it.1);
+        let places = changes.chain([compared.start]);
+        let differ =
+            |at: &Offset| compared.contains(at) && self.epoch_at(*at) != other.epoch_at(*at);
+        places.filter(differ).min().unwrap_or(compared.end)
+    }
+
+    pub(super) fn until(mut self, end: Offset) -> Self {
+        self.end = self.end.min(end);
+        self
+    }
+
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let found = self.epochs.iter().rfind(|(_, start)| *start <= offset);
+        found.map(|(epoch, _)| *epoch)
+    }
+}
+
+impl History {
+    /// The epoch of the last break. What earlier leaders still do counts for nothing.
+    pub(super) fn since(&self) -> LeaderEpoch {
+        self.breaks.last().map_or(LeaderEpoch::ZERO, |it| it.epoch)
+    }
+
+    /// The highest log start and high watermark that leaders up to this epoch have shown.
+    pub(super) fn shown_by(&self, epoch: LeaderEpoch) -> (Offset, Offset) {
+        let reigns = self.reigns.range(..=epoch).map(|(_, it)| it);
+        reigns.fold((Offset::ZERO, Offset::ZERO), |(start, end), it| {
+            (start.max(it.log_start), end.max(it.high_watermark))
+        })
+    }
+
+    /// A log holds all that leaders up to this epoch have committed, and nothing whose deletion they have shown.
+    pub(super) fn check_holds(&self, log: &Stretch, epoch: LeaderEpoch) -> Result<(), String> {
+        let (start, end) = self.shown_by(epoch);
+        let agreed = self.committed.agrees_until(log);
+        ensure!(
+            agreed >= end || start >= end,
+            "lacks committed records from offset {agreed} to {end}: it has {log:?}, and committed is {:?}",
+            self.committed
+        );
+        ensure!(
+            log.start >= start,
+            "holds deleted records: it starts at {}, and leaders have shown {start}",
+            log.start
+        );
+        Ok(())
+    }
+
+    /// From now on `log` is what counts, as far as it agrees with what was committed.
+    pub(super) fn break_at(&mut self, epoch: LeaderEpoch, log: Stretch, cause: Cause) {
+        let kept = self.committed.agrees_until(&log);
+        self.breaks.push(Break { epoch, kept, cause });
+        self.committed = log.until(kept);
+        self.reigns.clear();
+    }
+
+    pub(super) fn begin(&mut self, epoch: LeaderEpoch, inherited_end: Offset, now: Duration) {
+        let is_break = self.breaks.last().is_some_and(|it| it.epoch == epoch);
+        let reign = Reign {
+            began: now,
+            inherited_end,
+            log_start: Offset::ZERO,
+            high_watermark: match is_break {
+                true => self.committed.end,
+                false => Offset::ZERO,
+            },
+        };
+        self.reigns.insert(epoch, reign);
+    }
+
+    /// The leader of an epoch that has begun lets readers see this much. True if that is more than before.
+    pub(super) fn show(&mut self, epoch: LeaderEpoch, shown: Stretch) -> Result<bool, String> {
+        let reign = self.reigns.get_mut(&epoch).unwrap();
+        if shown.start <= reign.log_start && shown.end <= reign.high_watermark {
+            return Ok(false);
+        }
+        reign.log_start = reign.log_start.max(shown.start);
+        reign.high_watermark = reign.high_watermark.max(shown.end);
+        let agreed = self.committed.agrees_until(&shown);
+        ensure!(
+            agreed == shown.end.min(self.committed.end),
+            "commits other records from offset {agreed} on: it shows {shown:?}, and committed is {:?}",
+            self.committed
+        );
+        if shown.end > self.committed.end {
+            self.committed = shown;
+        }
+        Ok(true)
+    }
+
+    /// When the first leader after this epoch took over.
+    pub(super) fn deposed_at(&self, epoch: LeaderEpoch) -> Option<Duration> {
+        let later = self.reigns.iter().filter(|(it, _)| **it > epoch);
+        later.map(|(_, reign)| reign.began).min()
+    }
+}

@@ -1,0 +1,94 @@
+//! What only a leader that is certain may answer: the end of the log, and produces at acks=1.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::{Model, Place, ensure, true_time};
+
+/// So long a leader stays certain after it has last asked, on the slowest clock.
+const CERTAINTY: Duration = Duration::from_millis(1_100);
+
+/// What was so when a request was sent.
+pub(crate) struct Asked {
+    place: Place,
+    at: Duration,
+    listed_end: Offset,
+    high_watermarks: BTreeMap<LeaderEpoch, Offset>,
+}
+
+impl Model {
+    pub(crate) fn asks(&self, place: Place) -> Asked {
+        let partition = &self.partitions.0[&place];
+        let reigns = partition.history.reigns.iter();
+        Asked {
+            place,
+            at: true_time(),
+            listed_end: partition.listed_end,
+            high_watermarks: reigns
+                .map(|(epoch, it)| (*epoch, it.high_watermark))
+                .collect(),
+        }
+    }
+
+    /// The leader of this epoch has answered as only one may that is certain.
+    pub(crate) fn answered_as_certain(
+        &self,
+        asked: &Asked,
+        epoch: LeaderEpoch,
+    ) -> Result<(), String> {
+        let partition = &self.partitions.0[&asked.place];
+        let deposed_at = partition.history.deposed_at(epoch);
+        let late = deposed_at.map_or(Duration::ZERO, |at| asked.at.saturating_sub(at));
+        // An only replica asks nobody.
+        ensure!(
+            late <= CERTAINTY || partition.was_alone || !partition.is_unbroken(),
+            "a deposed leader answers: that of {} in epoch {epoch}, {late:?} after the next took over",
+            partition.name
+        );
+        Ok(())
+    }
+
+    /// ListOffsets has told this end. Ends never go back, whichever leader tells them.
+    pub(crate) fn listed(
+        &mut self,
+        asked: &Asked,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<(), String> {
+        self.count("ends listed");
+        self.answered_as_certain(asked, epoch)?;
+        let partition = self.partitions.0.get_mut(&asked.place).unwrap();
+        partition.listed_end = partition.listed_end.max(end);
+        let shown = asked.high_watermarks.range(..=epoch).map(|(_, it)| *it);
+        let known = shown.fold(asked.listed_end, Offset::max);
+        ensure!(
+            end >= known || !partition.is_unbroken(),
+            "an old end is listed: {end} for {} in epoch {epoch}, after {known} was shown",
+            partition.name
+        );
+        Ok(())
+    }
+
+    /// The leader of this epoch has acknowledged the offset, at acks=1. If it handed over, its successor had it.
+    pub(super) fn check_handed_over(
+        &self,
+        place: Place,
+        epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<(), String> {
+        let (partition, next) = (
+            &self.partitions.0[&place],
+            LeaderEpoch::new(epoch.get() + 1),
+        );
+        let successor = partition.history.reigns.get(&next);
+        let successor = successor.filter(|_| partition.handed_over.contains(&next));
+        ensure!(
+            successor.is_none_or(|it| offset < it.inherited_end) || !partition.is_unbroken(),
+            "a hand-over loses a record: offset {offset} of {} was acknowledged before {successor:?}",
+            partition.name
+        );
+        Ok(())
+    }
+}

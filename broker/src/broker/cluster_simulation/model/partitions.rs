@@ -1,0 +1,217 @@
+//! What images have said of each partition, and so what it may lose.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use corelog_protocol::{BrokerId, Durability, LeaderEpoch, Offset};
+
+use super::super::plan::{Node, node_of};
+use super::history::{Cause, History};
+use super::{Model, Place, ensure};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+
+#[derive(Default)]
+pub(crate) struct Partitions(pub(super) BTreeMap<Place, Partition>);
+
+#[derive(Default)]
+pub(super) struct Partition {
+    pub(super) name: String,
+    pub(super) history: History,
+    /// All that were ever among its replicas.
+    hosts: BTreeSet<Node>,
+    /// It had no second replica at some time.
+    pub(super) was_alone: bool,
+    pub(super) was_replicated: bool,
+    /// The fewest replicas that ever had to hold a committed record.
+    fewest_holders: usize,
+    /// All that its topic ever had.
+    durabilities: Vec<Durability>,
+    /// Compaction may change its batches within a story.
+    pub(super) is_compacted: bool,
+    /// An unclean election was allowed, or asked for.
+    may_be_unclean: bool,
+    /// The leader epochs in which it was recovering, each with the epoch in which that began.
+    pub(super) recoveries: BTreeMap<LeaderEpoch, LeaderEpoch>,
+    /// The leader epochs that began with a hand-over.
+    pub(super) handed_over: BTreeSet<LeaderEpoch>,
+    /// The most that somebody has tried to delete.
+    pub(super) doomed_below: Offset,
+    /// The highest end that ListOffsets has told.
+    pub(super) listed_end: Offset,
+}
+
+impl Partitions {
+    pub(crate) fn may_be_deleted(&mut self, place: Place, below: Offset) {
+        let partition = self.0.get_mut(&place).unwrap();
+        partition.doomed_below = partition.doomed_below.max(below);
+    }
+
+    pub(crate) fn doomed_below(&self, place: Place) -> Offset {
+        self.0[&place].doomed_below
+    }
+
+    pub(crate) fn may_be_elected_uncleanly(&mut self, place: Place) {
+        self.0.get_mut(&place).unwrap().may_be_unclean = true;
+    }
+
+    pub(crate) fn is_compacted(&self, place: Place) -> bool {
+        self.0[&place].is_compacted
+    }
+
+    /// The highest high watermark that a leader has shown.
+    pub(crate) fn committed_end(&self, place: Place) -> Offset {
+        self.0[&place].history.committed.end
+    }
+
+    pub(crate) fn weakest_durability(&self, place: Place) -> Durability {
+        self.0[&place].weakest_durability()
+    }
+}
+
+impl Partition {
+    fn learn(&mut self, topic: &TopicImage, state: &PartitionImage) {
+        let config = &topic.config;
+        let holders = topic.min_in_sync(state);
+        self.fewest_holders = match self.hosts.is_empty() {
+            true => holders.min(state.in_sync_replicas.len()),
+            false => holders.min(self.fewest_holders),
+        };
+        self.hosts
+            .extend(state.replicas.iter().copied().map(node_of));
+        self.was_alone |= state.replicas.len() == 1;
+        self.was_replicated |= state.replicas.len() > 1;
+        if !self.durabilities.contains(&config.durability) {
+            self.durabilities.push(config.durability);
+        }
+        let has = |name, value| topic.configs.get(name).is_some_and(|it| it == value);
+        self.is_compacted |= !topic.internal && has("cleanup.policy", "compact");
+        self.may_be_unclean |= has("unclean.leader.election.enable", "true");
+        if let Some(since) = state.recovering_since {
+            self.recoveries.insert(state.leader_epoch, since);
+        }
+        if state.is_handed_over {
+            self.handed_over.insert(state.leader_epoch);
+        }
+    }
+
+    pub(super) fn weakest_durability(&self) -> Durability {
+        let levels = [Durability::Memory, Durability::Written, Durability::Sync];
+        let weakest = levels.into_iter().find(|it| self.durabilities.contains(it));
+        weakest.unwrap()
+    }
+
+    /// No leader has been seen yet of a recovery that an image up to this epoch has marked.
+    pub(super) fn awaits_break(&self, epoch: LeaderEpoch) -> bool {
+        let mut marks = self.recoveries.range(..=epoch);
+        marks.any(|(_, since)| *since > self.history.since())
+    }
+
+    /// Nothing was lost, and nothing was allowed to be.
+    pub(super) fn is_unbroken(&self) -> bool {
+        self.history.breaks.is_empty() && self.recoveries.is_empty()
+    }
+}
+
+impl Model {
+    /// Takes an image that nobody had shown before.
+    pub(super) fn learn(&mut self, image: &MetadataImage) -> Result<(), String> {
+        for topic in image.topics() {
+            for (index, state) in topic.indexed_partitions() {
+                let place = (topic.id, index);
+                let partition = self.partitions.0.entry(place).or_insert_with(|| Partition {
+                    name: topic.partition_folder(index),
+                    ..Partition::default()
+                });
+                partition.learn(topic, state);
+                let checked = self.check_state(image, place, state);
+                checked.map_err(|why| {
+                    let (name, offset) = (&topic.name, image.offset);
+                    format!("{name}-{index} {why}, at offset {offset}: {state:?}")
+                })?;
+                self.check_holders(place)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_state(
+        &self,
+        image: &MetadataImage,
+        place: Place,
+        state: &PartitionImage,
+    ) -> Result<(), String> {
+        let is_in_sync = |it: &BrokerId| state.in_sync_replicas.contains(it);
+        ensure!(
+            (state.leader).is_none_or(|it| is_in_sync(&it) && image.is_live(it)),
+            "has a leader that is fenced, or not in sync"
+        );
+        ensure!(
+            state.holders().all(|it| state.replicas.contains(&it))
+                && !state.eligible.iter().any(is_in_sync),
+            "has sets that do not fit its replicas"
+        );
+        let partition = &self.partitions.0[&place];
+        ensure!(
+            state.recovering_since.is_none()
+                || partition.may_be_unclean
+                || self.harmed_hosts(partition) >= partition.fewest_holders,
+            "is recovering, although a replica that held all has lost nothing"
+        );
+        Ok(())
+    }
+
+    /// How many of its hosts may have lost something of it.
+    fn harmed_hosts(&self, partition: &Partition) -> usize {
+        let durability = partition.weakest_durability();
+        let is_harmed = |node: &&Node| {
+            self.metadata.is_given_up(**node) || self.lives.may_have_lost(**node, durability)
+        };
+        partition.hosts.iter().filter(is_harmed).count()
+    }
+
+    /// It may lose records although no image says so: no other replica could tell, or the controller has judged by
+    /// a durability that the topic did not have when they were written.
+    pub(super) fn may_break_unmarked(&self, partition: &Partition) -> bool {
+        (partition.was_alone || partition.durabilities.len() > 1)
+            && self.harmed_hosts(partition) > 0
+    }
+
+    /// Why this node may lack something when it takes over.
+    pub(super) fn cause_of_break(&self, partition: &Partition, node: Node) -> Cause {
+        match partition.may_be_unclean || self.has_lost_a_disk_of(partition) {
+            true => Cause::Unclean,
+            false => Cause::Unflushed(node),
+        }
+    }
+
+    fn has_lost_a_disk_of(&self, partition: &Partition) -> bool {
+        (partition.hosts.iter()).any(|node| self.metadata.is_given_up(*node))
+    }
+
+    /// The disk that is lost may have been the last to hold all of it.
+    pub(crate) fn may_need_rescue(&self, place: Place) -> bool {
+        let partition = &self.partitions.0[&place];
+        self.has_lost_a_disk_of(partition)
+            && self.harmed_hosts(partition) >= partition.fewest_holders
+    }
+
+    /// Even what was flushed on all replicas in sync may be gone.
+    pub(crate) fn may_have_lost_anything(&self, place: Place) -> bool {
+        let partition = &self.partitions.0[&place];
+        let has_lost_a_disk = self.has_lost_a_disk_of(partition);
+        has_lost_a_disk && partition.was_alone
+            || (has_lost_a_disk || partition.may_be_unclean) && !partition.is_unbroken()
+    }
+
+    pub(crate) fn has_lost_some_of(&self, topic: &str) -> bool {
+        let image = self.metadata.newest();
+        let topic = image.as_ref().and_then(|it| it.topic(topic));
+        topic.is_some_and(|topic| {
+            let mut partitions = topic.indexed_partitions();
+            partitions.any(|(index, _)| self.may_have_lost_anything((topic.id, index)))
+        })
+    }
+
+    pub(super) fn name_of(&self, place: Place) -> &str {
+        &self.partitions.0[&place].name
+    }
+}

@@ -1,0 +1,206 @@
+//! The logs of all running replicas, judged whenever a mark moves or an image changes who may lead.
+//!
+//! - Every leader takes over all that was committed before it, and so could every replica that is in sync or
+//!   eligible, at the topic's durability.
+//! - No follower takes for committed what is not.
+//! - An offset and an epoch stand for the same batch everywhere.
+
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+
+use corelog_protocol::{Durability, LeaderEpoch, Offset};
+
+use super::super::plan::{Node, id_of};
+use super::history::Stretch;
+use super::partitions::Partition;
+use super::{Model, Place, ensure, true_time};
+use crate::log::PartitionLog;
+use crate::partition::Marks;
+use crate::witness::SeenBatch;
+
+#[derive(Default)]
+pub(crate) struct Replicas {
+    logs: BTreeMap<(Place, Node), Weak<PartitionLog>>,
+    /// By folder, the checksums of all batches that were ever appended.
+    batches: BTreeMap<String, BTreeMap<(Offset, Option<LeaderEpoch>), u32>>,
+}
+
+impl Replicas {
+    /// Its process has ended.
+    pub(super) fn forget(&mut self, node: Node) {
+        self.logs.retain(|(_, it), _| *it != node);
+    }
+
+    /// The log that the node has open. It is read only on that node's machine.
+    pub(crate) fn log(&self, place: Place, node: Node) -> Option<Rc<PartitionLog>> {
+        self.logs.get(&(place, node))?.upgrade()
+    }
+}
+
+/// All of a log that has reached this durability.
+fn stretch_of(log: &PartitionLog, partition: &Partition, durability: Durability) -> Stretch {
+    Stretch {
+        start: log.log_start_offset(),
+        end: log.end_offset_at(durability),
+        epochs: match partition.is_compacted {
+            true => Vec::new(),
+            false => log.with_epochs(<[_]>::to_vec),
+        },
+    }
+}
+
+impl Model {
+    pub(super) fn appended(&mut self, node: Node, batch: &SeenBatch) -> Result<(), String> {
+        let (offset, epoch, folder) = (batch.base_offset, batch.leader_epoch, &batch.folder);
+        let known = self.replicas.batches.entry(folder.clone()).or_default();
+        let first = *known.entry((offset, epoch)).or_insert(batch.crc);
+        let is_compacted = |it: &Partition| it.is_compacted && it.name == *folder;
+        ensure!(
+            first == batch.crc || self.partitions.0.values().any(is_compacted),
+            "broker {} appends another batch to {folder} than offset {offset} had in epoch {epoch:?}",
+            id_of(node)
+        );
+        Ok(())
+    }
+
+    /// A replica's marks may have moved.
+    pub(super) fn marked(
+        &mut self,
+        node: Node,
+        log: &Rc<PartitionLog>,
+        marks: Marks,
+        leads: bool,
+    ) -> Result<(), String> {
+        let place = (log.id().topic_id, log.id().partition);
+        self.replicas.logs.insert((place, node), Rc::downgrade(log));
+        let checked = match leads {
+            true => self.led(node, place, log, marks),
+            false => self.check_follower(place, log, marks).map(|()| false),
+        };
+        let has_shown_more = checked.map_err(|why| {
+            let (role, epoch) = (
+                if leads { "leader" } else { "follower" },
+                marks.leader_epoch,
+            );
+            let (broker, name) = (id_of(node), self.name_of(place));
+            format!("broker {broker}, {role} of {name} in epoch {epoch}, {why}")
+        })?;
+        match has_shown_more {
+            true => self.check_holders(place),
+            false => self.check_holder(place, node),
+        }
+    }
+
+    /// True if the leader shows more than before.
+    fn led(
+        &mut self,
+        node: Node,
+        place: Place,
+        log: &PartitionLog,
+        marks: Marks,
+    ) -> Result<bool, String> {
+        let (epoch, history) = (marks.leader_epoch, &self.partitions.0[&place].history);
+        if epoch < history.since() {
+            return Ok(false);
+        }
+        if !history.reigns.contains_key(&epoch) {
+            self.take_over(node, place, log, epoch)?;
+        }
+        let partition = self.partitions.0.get_mut(&place).unwrap();
+        let shown = Stretch {
+            start: marks.log_start_offset,
+            end: marks.high_watermark,
+            ..stretch_of(log, partition, Durability::Memory)
+        };
+        partition.history.show(epoch, shown)
+    }
+
+    fn take_over(
+        &mut self,
+        node: Node,
+        place: Place,
+        log: &PartitionLog,
+        epoch: LeaderEpoch,
+    ) -> Result<(), String> {
+        ensure!(
+            log.with_epochs(|it| it.last().is_some_and(|(last, _)| *last >= epoch)),
+            "has not noted its epoch"
+        );
+        let partition = &self.partitions.0[&place];
+        let held = stretch_of(log, partition, partition.weakest_durability());
+        let checked = partition.history.check_holds(&held, epoch);
+        let may_break =
+            partition.recoveries.contains_key(&epoch) || self.may_break_unmarked(partition);
+        let breaks = partition.awaits_break(epoch) || checked.is_err() && may_break;
+        let cause = self.cause_of_break(partition, node);
+        let is_handed_over = partition.handed_over.contains(&epoch);
+        let history = &mut self.partitions.0.get_mut(&place).unwrap().history;
+        match breaks {
+            true => history.break_at(epoch, held, cause),
+            false => checked?,
+        }
+        history.begin(epoch, log.log_end_offset(), true_time());
+        if breaks {
+            self.count("leaders that may lack records");
+        }
+        if is_handed_over {
+            self.count("hand-overs");
+        }
+        Ok(())
+    }
+
+    fn check_follower(&self, place: Place, log: &PartitionLog, marks: Marks) -> Result<(), String> {
+        let partition = &self.partitions.0[&place];
+        // The only replica commits what it finds, whether or not it leads.
+        if partition.was_alone || !partition.is_unbroken() {
+            return Ok(());
+        }
+        let (held, mark) = (
+            stretch_of(log, partition, Durability::Memory),
+            marks.high_watermark,
+        );
+        let committed = &partition.history.committed;
+        ensure!(
+            committed.agrees_until(&held) >= mark.min(held.end),
+            "takes {held:?} for committed up to offset {mark}, and committed is {committed:?}"
+        );
+        Ok(())
+    }
+
+    pub(super) fn check_holders(&self, place: Place) -> Result<(), String> {
+        let mut hosts = self.replicas.logs.range((place, 0)..=(place, Node::MAX));
+        hosts.try_for_each(|((_, node), _)| self.check_holder(place, *node))
+    }
+
+    /// If the newest image lets this replica lead next, it holds all that is committed.
+    fn check_holder(&self, place: Place, node: Node) -> Result<(), String> {
+        let (partition, image) = (&self.partitions.0[&place], self.metadata.newest().unwrap());
+        let (Some((_, state)), Some(log)) = (
+            image.partition(place.0, place.1),
+            self.replicas.log(place, node),
+        ) else {
+            return Ok(());
+        };
+        let (broker, epoch) = (id_of(node), state.leader_epoch);
+        let durability = partition.weakest_durability();
+        // What a start has lost takes it out of the sets with its registration.
+        let is_registered = (image.brokers.get(&broker))
+            .is_some_and(|it| Some(it.incarnation) == self.lives.incarnation(node));
+        let is_vouched_for =
+            is_registered || durability == Durability::Sync && !self.metadata.is_given_up(node);
+        let is_before_break = partition.awaits_break(epoch)
+            || state.recovering_since.is_some() && !partition.history.reigns.contains_key(&epoch);
+        if !state.holders().any(|it| it == broker)
+            || !is_vouched_for
+            || is_before_break
+            || self.may_break_unmarked(partition)
+        {
+            return Ok(());
+        }
+        let held = stretch_of(&log, partition, durability);
+        partition.history.check_holds(&held, epoch).map_err(|why| {
+            let name = &partition.name;
+            format!("broker {broker} may lead {name} next, and {why}\n{state:?}")
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! Every transaction that was begun: each ends the same way in all partitions, for all readers, and as its
+//! producer was told.
+
+use corelog_protocol::TransactionOutcome;
+
+use super::{Fate, Model, Place, Stored, ensure};
+use crate::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+
+/// The number of a transaction, which is also the offset that it commits for its group.
+pub(crate) type Transaction = usize;
+
+#[derive(Default)]
+pub(crate) struct Transactions(Vec<Attempt>);
+
+#[derive(Default, Debug)]
+struct Attempt {
+    is_commit_sent: bool,
+    /// The first that its producer was told, or a reader shown.
+    outcome: Option<TransactionOutcome>,
+}
+
+impl Transactions {
+    pub(crate) fn begin(&mut self) -> Transaction {
+        self.0.push(Attempt::default());
+        self.0.len() - 1
+    }
+
+    pub(crate) fn commit_sent(&mut self, transaction: Transaction) {
+        self.0[transaction].is_commit_sent = true;
+    }
+}
+
+impl Model {
+    /// Transactions may stay open for ever, since nobody knows of them any more.
+    pub(crate) fn has_lost_a_coordinator(&self) -> bool {
+        self.has_lost_some_of(TRANSACTIONS_TOPIC)
+    }
+
+    /// A marker may be missing there.
+    pub(crate) fn may_hang(&self, place: Place) -> bool {
+        self.has_lost_a_coordinator() || self.may_have_lost_anything(place)
+    }
+
+    /// Its producer was told this outcome, or a partition shows it.
+    pub(crate) fn ended(
+        &mut self,
+        number: Transaction,
+        outcome: TransactionOutcome,
+    ) -> Result<(), String> {
+        let may_be_torn = self.has_lost_a_coordinator();
+        let attempt = &mut self.transactions.0[number];
+        let is_whole = *attempt.outcome.get_or_insert(outcome) == outcome;
+        ensure!(
+            is_whole && (attempt.is_commit_sent || outcome == TransactionOutcome::Abort)
+                || may_be_torn,
+            "transaction {number} is not whole: {attempt:?}, and then {outcome:?}"
+        );
+        Ok(())
+    }
+
+    pub(super) fn check_fate(&mut self, record: &Stored) -> Result<(), String> {
+        match (self.records.sent[record.value].transaction, record.fate) {
+            (None, Fate::Plain) | (Some(_), Fate::Open) => Ok(()),
+            (Some(_), Fate::Ended(_)) if self.may_hang(record.place) => Ok(()),
+            (Some(number), Fate::Ended(outcome)) => self
+                .ended(number, outcome)
+                .map_err(|why| format!("{why}: {} holds {record:?}", self.name_of(record.place))),
+            (transaction, _) => Err(format!("{record:?} is of {transaction:?}")),
+        }
+    }
+
+    /// Judges all that the partitions hold at the end. The group's offset is that of the last transaction that was
+    /// committed.
+    pub(crate) fn check_transactions(
+        &mut self,
+        stored: &[Stored],
+        offset: Option<i64>,
+    ) -> Result<(), String> {
+        stored
+            .iter()
+            .try_for_each(|record| self.check_fate(record))?;
+        let attempts = &self.transactions.0;
+        let last = (attempts.iter()).rposition(|it| it.outcome == Some(TransactionOutcome::Commit));
+        let found = offset.map(|offset| offset as Transaction);
+        let may_be_committed = |it: Transaction| {
+            attempts[it].is_commit_sent && attempts[it].outcome != Some(TransactionOutcome::Abort)
+        };
+        ensure!(
+            found.is_none_or(may_be_committed) && found >= last
+                || self.has_lost_a_coordinator()
+                || self.has_lost_some_of(OFFSETS_TOPIC),
+            "the group has the offset of transaction {found:?}, and the last committed one is {last:?}"
+        );
+        Ok(())
+    }
+}

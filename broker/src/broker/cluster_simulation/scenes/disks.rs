@@ -1,0 +1,100 @@
+//! Scenes about disks that are empty, lose their cache, lie, or never answer.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use corelog_protocol::Acks;
+use corelog_protocol::record::split_batches;
+
+use super::super::chance::pause;
+use super::super::clients::moves::elect;
+use super::super::cluster::Cluster;
+use super::super::faults::replace_the_disk;
+use super::super::plan::id_of;
+use super::stage::{Stage, within};
+
+/// KIP-903. A replica that was eligible comes back with an empty disk, and nobody else is there to lead.
+pub(super) async fn an_empty_disk_under_an_old_name(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    stage.kill(third);
+    stage.write(2).await;
+    replace_the_disk(cluster, second);
+    stage.until_in_sync(&[leader]).await;
+    stage.kill(leader);
+    stage.start(second).await;
+    stage.try_write(second, Acks::Leader).await;
+}
+
+/// nats-server#7567. A record is in the leader's log and in a follower's memory. That follower loses its power, and
+/// the two others stand still in turn.
+pub(super) async fn one_power_cut_and_two_pauses(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    stage.pause(third);
+    stage.write(1).await;
+    cluster.machine(second).disk().stall();
+    stage.try_write(leader, Acks::All).await;
+    stage.cut_power(second);
+    cluster.machine(second).disk().resume();
+    stage.pause(leader);
+    stage.resume(third);
+    stage.start(second).await;
+    stage.until_deposed(leader).await;
+    stage.write(1).await;
+    stage.resume(leader);
+}
+
+/// nats-server#7549 and #7556. A bit flips in an old segment of the leader, from which a follower is to catch up.
+/// The damage must not be copied, and the leader gets a sound log from the replica that has one.
+pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    stage.kill(third);
+    let first_missed = cluster.model().partitions.committed_end(stage.place);
+    stage.write(30).await;
+    cluster.ask_to_stop(leader);
+    stage.until("a stop", |_| !cluster.is_running(leader)).await;
+
+    let disk = cluster.machine(leader).disk();
+    let is_segment = |path: &Path| path.ends_with("scene-0/00000000000000000000.log");
+    let (path, _) = disk
+        .files()
+        .into_iter()
+        .find(|(path, _)| is_segment(path))
+        .unwrap();
+    let (bytes, mut position) = (disk.contents(&path).unwrap(), 0);
+    for batch in split_batches(&bytes).map_while(Result::ok) {
+        position += batch.size_in_bytes();
+        if batch.base_offset() >= first_missed {
+            break;
+        }
+    }
+    cluster.tell(leader, "has a bit flipped");
+    disk.flip_bit(&path, position as u64 - 2, 3).unwrap();
+
+    stage.start(leader).await;
+    stage.until_in_sync(&[leader, second]).await;
+    within(cluster, "the preferred leader", async {
+        while stage.state().leader != Some(id_of(leader)) {
+            elect(&mut stage.client, stage.place, false).await;
+            pause(20..50).await;
+        }
+    })
+    .await;
+    stage.start(third).await;
+}
+
+/// lavinmq#2151. The leader's process lives and sends its heartbeats, and its disk completes nothing. So it
+/// cannot apply the image that deposes it either, and is certain for a moment longer.
+pub(super) async fn a_disk_that_never_answers(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let leader = stage.cast()[0];
+    cluster.tell(leader, "has a stalled disk");
+    cluster.machine(leader).disk().stall();
+    stage.try_write(leader, Acks::All).await;
+    let next = stage.until_deposed(leader).await;
+    stage.write(1).await;
+    stage.try_list_end(next).await;
+    stage.try_list_end(leader).await;
+}

@@ -1,0 +1,96 @@
+//! Failures that other systems have had, each played step by step. Chance would take long to meet them.
+//!
+//! A scene only sets the stage: the [model](super::model) judges it as it does any story, and the seed still
+//! decides how long everything takes. Each is played as the brokers are, and then with the bugs planted that it is
+//! about.
+
+mod disks;
+mod epochs;
+mod in_sync;
+mod leaders;
+mod quorum;
+mod stage;
+
+use std::rc::Rc;
+
+use super::cluster::Cluster;
+use super::plan::Plan;
+use super::{catch, story};
+use crate::runtime::sim::seeds;
+use crate::{controller, log, partition, shard};
+
+/// Within so many seeds a scene shows its bug.
+const SEEDS_OF_A_CANARY: u64 = 20;
+
+/// A test for each scene: the cluster that it needs, and each bug with words of the fault that it must lead to.
+macro_rules! scenes {
+    ($($file:ident::$scene:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),+;)+) => {$(
+        #[test]
+        fn $scene() {
+            let scene = async |cluster: &Rc<Cluster>| $file::$scene(cluster).await;
+            let play = |seed| story::play(seed, Plan::$plan, scene);
+            for seed in seeds(1) {
+                play(seed).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+            }
+            $(catch(
+                ($module::canary::plant, $module::canary::Canary::$canary),
+                $words,
+                SEEDS_OF_A_CANARY,
+                play,
+            );)+
+        }
+    )+};
+}
+
+scenes! {
+    in_sync::the_last_replica_loses_power, apart:
+        controller::LostTailStaysInSets => "lacks committed records";
+    in_sync::a_lonely_leader_dies, apart:
+        partition::MinimumIgnored => "lacks committed records";
+    in_sync::a_shrink_is_awaited, apart:
+        partition::ShrinkNotAwaited => "lacks committed records";
+    in_sync::joining_below_the_minimum, apart:
+        partition::JoinBelowHighWatermark => "lacks committed records";
+    in_sync::an_offset_is_told_after_its_commit, together:
+        partition::AcknowledgedAtOnce => "told before its commit";
+    epochs::two_restarts_in_a_row, apart:
+        partition::TruncationByHighWatermark => "lacks committed records";
+    epochs::three_leaders_in_three_epochs, apart:
+        partition::EpochsNotCompared => "committed",
+        log::EpochNotNoted => "has not noted its epoch";
+    epochs::a_diverged_follower_acknowledges_nothing, apart:
+        partition::DivergedFollowerCounts => "lacks committed records";
+    epochs::retries_across_a_failover, apart:
+        log::CopiedProducersNotNoted => "twice",
+        log::ProducersNotCut => "is lost",
+        partition::RetryNotAwaited => "told before its commit";
+    leaders::a_demoted_coordinator_confirms_nothing, apart:
+        partition::WaitersNotRefused => "is lost";
+    leaders::a_new_coordinator_knows_the_last_commit, apart:
+        shard::GroupsLoadedShort => "a commit is lost";
+    leaders::a_paused_leader_wakes_up, apart:
+        partition::LeaderNeverDoubts => "a deposed leader answers";
+    leaders::a_new_leader_lists_no_old_end, apart:
+        partition::EndListedEarly => "an old end is listed";
+    leaders::a_slow_start_leads_nothing, apart:
+        shard::LeadsBeforeRegistration => "two leaders of epoch";
+    leaders::a_hand_over_loses_nothing, apart:
+        partition::SuccessorNotAwaited => "a hand-over loses a record";
+    quorum::the_controller_alone, together:
+        controller::OneVoterVouches => "a deposed leader answers";
+    quorum::votes_survive_power, together:
+        controller::EntryNotFlushed => "",
+        controller::ImageBeforeFlush => "ahead of its disk";
+    quorum::members_change_while_links_break, apart:
+        controller::VoterBeforeCatchUp => "the next leader",
+        controller::NumberUsedAgain => "";
+    disks::an_empty_disk_under_an_old_name, apart:
+        controller::EmptyDiskStaysInSets => "lacks committed records";
+    disks::one_power_cut_and_two_pauses, together:
+        partition::CountBeforeDurable => "lacks committed records";
+    disks::a_flipped_bit_stays_alone, apart:
+        log::ChecksumNotChecked => "damaged";
+    disks::a_disk_that_never_answers, apart:
+        controller::ShardsNotVouchedFor => "the next leader",
+        partition::NewLeaderNotQuiet => "an old end is listed";
+}

@@ -1,0 +1,97 @@
+//! Scenes about the metadata's voters.
+
+use std::rc::Rc;
+
+use corelog_protocol::{Acks, PartitionIndex};
+
+use super::super::chance::pause;
+use super::super::clients::client::Client;
+use super::super::clients::{admin, operator};
+use super::super::cluster::Cluster;
+use super::super::faults::replace_the_disk;
+use super::super::plan::id_of;
+use super::stage::{Stage, within};
+use crate::runtime::spawn;
+
+/// KAFKA-15489. The controller is cut off from the other voters. Its broker leads a partition, and hears from it
+/// that all is well.
+pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let controller = cluster.model().metadata.controller().unwrap();
+    let mut places = (0..3).map(|index| (stage.place.0, PartitionIndex::new(index)));
+    let led = places.find(|it| cluster.state(*it).unwrap().leader == Some(id_of(controller)));
+    stage.place = led.unwrap();
+    stage.list_end(controller).await;
+    stage.isolate(controller);
+    // Whichever side is asked, what is answered holds.
+    let topic = admin::topic("meanwhile", 1, 1, &[]);
+    admin::create(&mut stage.client, 1, vec![topic]).await;
+    let next = stage.until_deposed(controller).await;
+    stage.write(1).await;
+    stage.list_end(next).await;
+    pause(200..400).await;
+    stage.try_list_end(controller).await;
+    stage.try_write(controller, Acks::Leader).await;
+}
+
+/// KAFKA-10533. All lose their power the moment one acts on a new entry. The others come back first, and elect.
+///
+/// The quorum's own test of this name takes the power at the moment of a vote.
+pub(super) async fn votes_survive_power(cluster: &Rc<Cluster>) {
+    let stage = Stage::set(cluster, "sync").await;
+    for round in 0..2 {
+        let (mut client, name) = (Client::new(cluster), format!("last-{round}"));
+        let topic = admin::topic(&name, 1, 1, &[]);
+        let _asking = spawn(async move { admin::create(&mut client, 20, vec![topic]).await });
+        let first = within(cluster, "the topic", async {
+            loop {
+                let node = cluster.next_seen().await;
+                if cluster
+                    .model()
+                    .metadata
+                    .newest()
+                    .unwrap()
+                    .topic(&name)
+                    .is_some()
+                {
+                    break node;
+                }
+            }
+        });
+        let first = first.await;
+        cluster.nodes().for_each(|node| stage.cut_power(node));
+        let others = || cluster.nodes().filter(|it| *it != first);
+        others().for_each(|node| cluster.start(node));
+        for node in others().chain([first]) {
+            stage.start(node).await;
+        }
+    }
+}
+
+/// nats-server#7545. One voter is down, and a node that is cut off is to vote too: four voters, of which two answer,
+/// would decide nothing. Then a voter comes back with an empty disk, and has forgotten what it has promised.
+pub(super) async fn members_change_while_links_break(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, _, third] = stage.cast();
+    let controller = cluster.model().metadata.controller().unwrap();
+    let voter = cluster
+        .plan
+        .dedicated
+        .clone()
+        .find(|it| *it != controller)
+        .unwrap();
+    stage.kill(voter);
+    stage.isolate(third);
+    stage
+        .until("a broker to be fenced", |it| it.in_sync_replicas.len() == 2)
+        .await;
+    pause(1_000..1_100).await;
+    for _ in 0..3 {
+        operator::change_voter(&mut stage.client, id_of(third), true).await;
+    }
+    stage.kill(leader);
+    stage.until_deposed(leader).await;
+    stage.heal();
+    replace_the_disk(cluster, voter);
+    stage.start(voter).await;
+}

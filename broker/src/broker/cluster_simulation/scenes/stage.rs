@@ -1,0 +1,199 @@
+//! What scenes are written with: one partition on three brokers, a client, and ways to wait.
+
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{Acks, PartitionIndex};
+
+use super::super::chance::pause;
+use super::super::clients::client::{Client, FOR_EVER, Target};
+use super::super::clients::producer::{self, Batch};
+use super::super::clients::{admin, reader};
+use super::super::cluster::Cluster;
+use super::super::model::{Ending, Place};
+use super::super::plan::{Node, id_of, node_of};
+use crate::metadata::PartitionImage;
+use crate::runtime::timeout;
+
+const TOPIC: &str = "scene";
+/// In virtual time, for each step of a scene.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+pub(super) struct Stage {
+    pub(super) cluster: Rc<Cluster>,
+    pub(super) client: Client,
+    pub(super) place: Place,
+}
+
+impl Stage {
+    /// A topic with a partition for each broker to lead. The first is played with, and holds a few records.
+    pub(super) async fn set(cluster: &Rc<Cluster>, durability: &str) -> Self {
+        let mut client = Client::new(cluster);
+        let partitions = if cluster.plan.dedicated.is_empty() {
+            3
+        } else {
+            1
+        };
+        let topic = admin::topic(TOPIC, partitions, 3, &[("durability", durability)]);
+        within(
+            cluster,
+            "a topic",
+            admin::create(&mut client, FOR_EVER, vec![topic]),
+        )
+        .await;
+        let image = cluster.model().metadata.newest().unwrap();
+        let mut stage = Self {
+            cluster: Rc::clone(cluster),
+            client,
+            place: (image.topic(TOPIC).unwrap().id, PartitionIndex::new(0)),
+        };
+        stage.write(2).await;
+        stage
+    }
+
+    pub(super) fn state(&self) -> PartitionImage {
+        self.cluster.state(self.place).unwrap()
+    }
+
+    /// The leader, and the other replicas in the order in which they would be elected.
+    pub(super) fn cast(&self) -> [Node; 3] {
+        let state = self.state();
+        let others = state
+            .replicas
+            .iter()
+            .filter(|it| Some(**it) != state.leader);
+        let all: Vec<Node> = state
+            .leader
+            .iter()
+            .chain(others)
+            .copied()
+            .map(node_of)
+            .collect();
+        all.try_into().unwrap()
+    }
+
+    /// So many batches, each until it is acknowledged at acks=all.
+    pub(super) async fn write(&mut self, batches: usize) {
+        let (client, place) = (&mut self.client, self.place);
+        within(&self.cluster, "an acknowledgement", async {
+            for _ in 0..batches {
+                while !producer::produce(client, place, None, None).await {}
+            }
+        })
+        .await;
+    }
+
+    /// One try, which may fail.
+    pub(super) async fn try_write(&mut self, node: Node, acks: Acks) -> bool {
+        let batch = Batch::new(&self.client, self.place, None, None);
+        producer::send(&mut self.client, 1, Target::Node(node), &batch, acks).await
+    }
+
+    /// So many batches that are acknowledged at acks=1.
+    pub(super) async fn write_alone(&mut self, node: Node, batches: usize) {
+        let cluster = Rc::clone(&self.cluster);
+        within(&cluster, "an acknowledgement at acks=1", async {
+            for _ in 0..batches {
+                while !self.try_write(node, Acks::Leader).await {}
+            }
+        })
+        .await;
+    }
+
+    /// Until the node tells where the log ends.
+    pub(super) async fn list_end(&mut self, node: Node) {
+        let listed = reader::list_end(&mut self.client, FOR_EVER, Target::Node(node), self.place);
+        within(&self.cluster, "the end of the log", listed).await;
+    }
+
+    /// One try, which may fail.
+    pub(super) async fn try_list_end(&mut self, node: Node) {
+        reader::list_end(&mut self.client, 1, Target::Node(node), self.place).await;
+    }
+
+    pub(super) async fn until(&self, what: &str, has_come: impl Fn(&PartitionImage) -> bool) {
+        within(&self.cluster, what, async {
+            while !has_come(&self.state()) {
+                pause(1..3).await;
+            }
+        })
+        .await;
+    }
+
+    pub(super) async fn until_in_sync(&self, nodes: &[Node]) {
+        let is_so = |it: &PartitionImage| {
+            let in_sync = &it.in_sync_replicas;
+            in_sync.len() == nodes.len() && nodes.iter().all(|it| in_sync.contains(&id_of(*it)))
+        };
+        self.until(&format!("{} replicas in sync", nodes.len()), is_so)
+            .await;
+    }
+
+    /// Returns who leads instead of this node.
+    pub(super) async fn until_deposed(&self, node: Node) -> Node {
+        let is_so = |it: &PartitionImage| it.leader.is_some_and(|it| it != id_of(node));
+        self.until("the next leader", is_so).await;
+        self.cast()[0]
+    }
+
+    /// Starts it, and waits until it serves.
+    pub(super) async fn start(&self, node: Node) {
+        self.cluster.start(node);
+        self.until("a start", |_| self.cluster.model().lives.serves(node))
+            .await;
+    }
+
+    pub(super) fn kill(&self, node: Node) {
+        self.cluster.end(node, Ending::Kill);
+    }
+
+    pub(super) fn cut_power(&self, node: Node) {
+        self.cluster.end(node, Ending::PowerCut);
+    }
+
+    pub(super) fn pause(&self, node: Node) {
+        self.cluster.tell(node, "is paused");
+        self.cluster.machine(node).pause();
+    }
+
+    pub(super) fn resume(&self, node: Node) {
+        self.cluster.tell(node, "goes on");
+        self.cluster.machine(node).resume();
+    }
+
+    pub(super) fn cut(&self, node: Node, others: impl IntoIterator<Item = Node>) {
+        let cluster = &self.cluster;
+        for other in others {
+            cluster.tell(node, format_args!("is cut from {}", id_of(other)));
+            (cluster.world).cut(cluster.machine(node), cluster.machine(other));
+        }
+    }
+
+    /// Only clients reach it.
+    pub(super) fn isolate(&self, node: Node) {
+        self.cut(node, self.cluster.nodes().filter(|it| *it != node));
+    }
+
+    pub(super) fn delay(&self, from: Node, to: Node, millis: u64) {
+        let (cluster, delay) = (&self.cluster, Duration::from_millis(millis));
+        cluster.tell(from, format_args!("takes {delay:?} to {}", id_of(to)));
+        (cluster.world).delay(cluster.machine(from), cluster.machine(to), delay);
+    }
+
+    pub(super) fn heal(&self) {
+        self.cluster.note("all routes are back");
+        self.cluster.world.heal_all();
+    }
+}
+
+/// A step that takes too long is a fault, which ends the story.
+pub(super) async fn within<T>(cluster: &Cluster, what: &str, step: impl Future<Output = T>) -> T {
+    match timeout(PATIENCE, step).await {
+        Ok(output) => output,
+        Err(_) => {
+            cluster.fail(format!("the scene waits in vain for {what}"));
+            pending().await
+        }
+    }
+}
