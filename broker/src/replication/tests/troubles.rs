@@ -117,6 +117,7 @@ fn a_follower_keeps_committed_records_that_its_leader_lacks() {
     World::run(1, async |world| {
         let (first, second) = in_sync(&world).await;
         world.cut(&first.machine, &second.machine);
+        assert_eq!(first.next_proposal().await.leaving, [TWO]);
         first.assign(LEFT).await;
         first.produce(0, Acks::All, 3, 10).await;
         // No controller elects so without saying that records may be lost.
