@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::canary::{Canary, is_planted};
@@ -69,7 +70,8 @@ impl Partition {
         shared.with_followers(leader_epoch, |_| Ok(()))?;
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let marks = self.share_marks(follower, leader_epoch, from)?;
-        let read = read.map_err(|error| refuse_read(&error))?;
+        let read = read.map_err(|error| refuse_read(&error));
+        let read = read.inspect_err(|refusal| shared.note_if_damaged(refusal))?;
         Ok(marks.map(|()| read))
     }
 
@@ -113,15 +115,29 @@ impl Partition {
         self.shared.log.read_at_hand(from, max_bytes)
     }
 
-    /// Reads what a follower was sent from `from` on, to see whether it is damaged here.
-    pub(crate) async fn read_to_check(
-        &self,
-        from: Offset,
-        max_bytes: usize,
-    ) -> Result<ReadBatches, Refusal> {
-        let log = &self.shared.log;
+    /// Checks the log from `from` on as a follower does what it is sent. What is found comes as [damage](Partition::take_damage).
+    pub(crate) async fn check_log(&self, from: Offset, max_bytes: usize) {
+        let (shared, log) = (&self.shared, &self.shared.log);
+        let tenure = shared.replica.borrow().tenure();
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
-        read.map_err(|error| refuse_read(&error))
+        let read = read.map_err(|error| refuse_read(&error));
+        // It may be higher than the leader's, in a log from another cluster.
+        let latest_epoch = self.latest_epoch_in_log();
+        let checked = read.and_then(|read| check_stored(&read.to_bytes(), latest_epoch));
+        let still_leads = shared.replica.borrow().check_tenure(tenure);
+        if let Err(refusal) = still_leads.and(checked) {
+            shared.note_if_damaged(&refusal);
+        }
+    }
+
+    /// What a read has found wrong with a leader's log since the last call. It comes with [news](Partition::news).
+    pub(crate) fn take_damage(&self) -> Option<String> {
+        self.shared
+            .replica
+            .borrow_mut()
+            .in_sync_mut()?
+            .damage
+            .take()
     }
 
     pub(crate) fn log_end_offset(&self) -> Offset {
@@ -257,6 +273,16 @@ impl Partition {
 }
 
 impl Shared {
+    /// A read was refused. If the log is damaged, a leader that has followers makes way for one of them.
+    pub(super) fn note_if_damaged(&self, refusal: &Refusal) {
+        if refusal.code == ErrorCode::CorruptMessage
+            && let Some(in_sync) = self.replica.borrow_mut().in_sync_mut()
+        {
+            in_sync.damage = Some(refusal.message.to_string());
+            self.news.notify_waiters();
+        }
+    }
+
     /// For a replica that has begun to lead others in that epoch.
     fn with_followers<T>(
         &self,
@@ -275,6 +301,25 @@ impl Shared {
             )),
         }
     }
+}
+
+/// Reading has checked the offsets. No checksum covers the epochs.
+fn check_stored(batches: &[u8], latest_epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
+    let damaged = |reason| Refusal::new(ErrorCode::CorruptMessage, reason);
+    let mut last_epoch = None;
+    for batch in split_batches(batches) {
+        let batch = batch.map_err(|error| damaged(error.to_string()))?;
+        let (offset, epoch) = (batch.base_offset(), batch.partition_leader_epoch());
+        let verified = batch.verify_crc();
+        verified.map_err(|error| damaged(format!("the batch at offset {offset}: {error}")))?;
+        if !(last_epoch..=latest_epoch).contains(&epoch) {
+            return Err(damaged(format!(
+                "the leader epochs are out of order at offset {offset}"
+            )));
+        }
+        last_epoch = epoch;
+    }
+    Ok(())
 }
 
 fn no_replica(broker: BrokerId) -> Refusal {

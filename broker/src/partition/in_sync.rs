@@ -35,6 +35,8 @@ pub(super) struct InSync {
     proposed: Option<InSyncChange>,
     /// Where followers are asked to start their logs.
     log_start: Option<Offset>,
+    /// What a read has found wrong with the leader's log, until the next review.
+    pub(super) damage: Option<String>,
 }
 
 #[derive(Debug)]

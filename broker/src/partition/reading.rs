@@ -63,7 +63,10 @@ impl Partition {
             let still_leads = shared.replica.borrow().check_tenure(tenure);
             let (read, aborted) = match still_leads.and(read) {
                 Ok(read) => read,
-                Err(refusal) => return shared.refused(refusal),
+                Err(refusal) => {
+                    shared.note_if_damaged(&refusal);
+                    return shared.refused(refusal);
+                }
             };
             // A wait that ended, for whatever reason, ends the fetch: what there is now is the
             // answer.

@@ -5,7 +5,6 @@
 
 use std::rc::Rc;
 
-use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, Offset};
 
 use super::leading::{Leading, Led};
@@ -29,6 +28,8 @@ const SHARES_PER_SECOND: u64 = 8;
 pub(super) struct FarReads {
     places: Semaphore,
     pace: Pace,
+    /// Looks for damage, one at a time.
+    checks: Semaphore,
 }
 
 impl Default for FarReads {
@@ -36,6 +37,7 @@ impl Default for FarReads {
         Self {
             places: Semaphore::new(FAR_READS),
             pace: Pace::new(None),
+            checks: Semaphore::new(1),
         }
     }
 }
@@ -101,31 +103,21 @@ impl Leading {
             }
         };
         if let Err(refusal) = &read
-            && refusal.code == ErrorCode::CorruptMessage
-            && !led.is_over()
+            && refusal.code == ErrorCode::KafkaStorageError
         {
-            self.home.note_damaged(led.id, &refusal.message);
+            let (name, reason) = (self.home.name_of(led.id), &refusal.message);
+            self.home.warn(format_args!(
+                "broker {follower} cannot be given {name}: {reason}"
+            ));
         }
         read
     }
 
     /// A follower has found damage in what it was sent from `from` on. It is this replica's, or the network's.
     pub(super) async fn look_for_damage(self: Rc<Self>, led: Rc<Led>, from: Offset) {
-        let Some(_place) = self.far_reads.places.try_acquire(1) else {
-            // The follower will find it again.
-            return;
-        };
-        let damage = match led.partition.read_to_check(from, SHARE_BYTES).await {
-            Ok(read) => split_batches(&read.to_bytes())
-                .find_map(|batch| batch.and_then(|batch| batch.verify_crc()).err())
-                .map(|error| format!("a batch at or behind offset {from} is damaged: {error}")),
-            Err(refusal) if refusal.code == ErrorCode::CorruptMessage => {
-                Some(refusal.message.into())
-            }
-            Err(_) => None,
-        };
-        if let Some(reason) = damage.filter(|_| !led.is_over()) {
-            self.home.note_damaged(led.id, &reason);
+        // Without a place the follower will find it again.
+        if let Some(_place) = self.far_reads.checks.try_acquire(1) {
+            led.partition.check_log(from, SHARE_BYTES).await;
         }
     }
 

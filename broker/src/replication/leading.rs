@@ -199,6 +199,9 @@ impl Leading {
     }
 
     fn review(&self, led: &Led) {
+        if let Some(reason) = led.partition.take_damage() {
+            self.home.note_damaged(led.id, &reason);
+        }
         let image = self.home.image();
         let may_join = |broker, broker_epoch| {
             image.may_join(broker, broker_epoch)

@@ -73,7 +73,16 @@ impl Owner {
             if may_lead_as_before && old_topic.is_some_and(|old| Arc::ptr_eq(old, topic)) {
                 continue;
             }
-            for owned in self.partitions(topic) {
+            // A change of one in-sync set is nothing to the thousands of other partitions of its topic.
+            let like_before =
+                old_topic.filter(|old| may_lead_as_before && old.config == topic.config);
+            for (index, state) in topic.indexed_partitions() {
+                if like_before.is_some_and(|old| old.partition(index) == Some(state)) {
+                    continue;
+                }
+                let Some(owned) = self.owned(topic, index) else {
+                    continue;
+                };
                 match is_in(old_topic, owned.id) {
                     true => changes.updated.push(owned),
                     false => changes.opened.push(owned),

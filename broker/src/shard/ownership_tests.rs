@@ -124,9 +124,8 @@ fn added_partitions_are_opened_and_the_others_stay_open() {
             updated.extend(folders(&changes.updated));
         }
         opened.sort();
-        updated.sort();
         assert_eq!(opened, ["a-3", "a-5"], "{shards} shards");
-        assert_eq!(updated, ["a-0", "a-1", "a-2"], "{shards} shards");
+        assert!(updated.is_empty(), "{shards} shards: {updated:?}");
     }
 }
 

@@ -95,7 +95,11 @@ impl ShardState {
     }
 
     /// Before the partitions take their roles in `image`: the leaders that it names are dialled at once.
-    pub(super) fn tell_replication(&self, image: &Arc<MetadataImage>) {
+    pub(super) fn tell_replication(&self, image: &Arc<MetadataImage>, deleted: &[TopicPartition]) {
+        for &id in deleted {
+            self.replication.remove(id);
+            self.damaged.take(id);
+        }
         if image.brokers.len() > 1 {
             self.peers_by(image);
         }

@@ -216,7 +216,7 @@ impl ShardState {
         #[cfg(test)]
         crate::witness::show(crate::witness::Sight::Applied(Arc::clone(&new)));
         let changes = self.owner().changes(&self.image(), &new);
-        self.tell_replication(&new);
+        self.tell_replication(&new, &changes.deleted);
         self.leadership.go_by(&new);
         self.send_away(&new, &changes.deleted);
         self.change_roles(&new, changes.updated).await;
@@ -393,8 +393,6 @@ impl ShardState {
 
     /// From the first line on nobody finds the partition any more. Those who waited were sent away.
     async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
-        self.replication.remove(id);
-        self.damaged.take(id);
         let Some(slot) = self.partitions.remove(id) else {
             return;
         };

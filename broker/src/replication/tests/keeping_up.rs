@@ -45,7 +45,8 @@ fn an_append_costs_one_frame_each_way_and_many_share_theirs() {
         let before = frames();
         leader.produce(0, Acks::All, 1, 10).await;
         assert_eq!(frames(), before.map(|count| count + 1));
-        let all = async |it: &Shard| join_all((0..16).map(|index| it.submit(index, Acks::All, 10))).await;
+        let all =
+            async |it: &Shard| join_all((0..16).map(|index| it.submit(index, Acks::All, 10))).await;
         // The first append of each has a segment to create.
         leader.run(all).await;
         let before = frames();

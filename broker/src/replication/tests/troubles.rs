@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
-use corelog_protocol::Acks;
+use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset};
 
 use super::rig::{LAG_MAX, Node, ONE, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
+use crate::log::Room;
+use crate::partition::FetchCommand;
 use crate::replication::Harm;
 use crate::replication::leading::Attempt;
 use crate::replication::messages::Lane;
 use crate::runtime::sim::World;
-use crate::runtime::sleep;
+use crate::runtime::{now, sleep};
 
 const LEFT: Roles = Roles {
     partition_epoch: 1,
@@ -89,26 +91,60 @@ fn a_silent_stream_is_dialled_anew() {
     });
 }
 
+/// The leader's thirteenth batch has a bit flipped in this byte.
+async fn with_flipped_bit(world: &World, byte: u64) -> (Node, Node) {
+    let (leader, follower) = start(world, 1, &[]).await;
+    leader.assign(Roles::WITHOUT_FOLLOWER).await;
+    leader.produce(0, Acks::All, 30, 100_000).await;
+    leader
+        .run(async |it| it.log.checkpoint_now().await.unwrap())
+        .await;
+    let position = leader.shard.logs[0].size_bytes() / 30 * 12 + byte;
+    let segment = Path::new("data/topic-0/00000000000000000000.log");
+    leader
+        .machine
+        .disk()
+        .flip_bit(segment, position, 3)
+        .unwrap();
+    (leader, follower)
+}
+
 #[test]
 fn a_flipped_bit_is_not_copied_and_its_replica_is_found_out() {
+    // In the base offset, the leader epoch, the magic, and a record.
+    for byte in [5, 15, 16, 50_000] {
+        World::run(1, async |world| {
+            let (leader, follower) = with_flipped_bit(&world, byte).await;
+            follower.assign(Roles::WITHOUT_FOLLOWER).await;
+            until("the finding", || leader.shard.damaged.contains(id(0))).await;
+            sleep(10 * SECOND).await;
+            assert!(follower.ends()[0].get() <= 12, "byte {byte}");
+            assert_eq!(follower.shard.damaged.ids(), []);
+        });
+    }
+}
+
+#[test]
+fn a_batch_that_a_consumer_cannot_be_given_has_its_replica_found_out() {
     World::run(1, async |world| {
-        let (leader, follower) = start(&world, 1, &[]).await;
-        leader.assign(Roles::WITHOUT_FOLLOWER).await;
-        leader.produce(0, Acks::All, 30, 100_000).await;
-        leader
-            .run(async |it| it.log.checkpoint_now().await.unwrap())
-            .await;
-        let segment = Path::new("data/topic-0/00000000000000000000.log");
-        leader
-            .machine
-            .disk()
-            .flip_bit(segment, 1_250_000, 3)
-            .unwrap();
-        follower.assign(Roles::WITHOUT_FOLLOWER).await;
+        let (leader, _follower) = with_flipped_bit(&world, 16).await;
+        let fetch = async |it: &Shard| {
+            let fetched = it.partitions[0].fetch(FetchCommand {
+                topic_partition: id(0),
+                leader_epoch: None,
+                last_fetched_epoch: None,
+                fetch_offset: Offset::new(12),
+                max_bytes: 1 << 20,
+                may_exceed: true,
+                min_bytes: 1,
+                deadline: now(),
+                isolation: IsolationLevel::ReadUncommitted,
+                room: Room::Awaited,
+            });
+            fetched.await.result.err().map(|refusal| refusal.code)
+        };
+        assert_eq!(leader.run(fetch).await, Some(ErrorCode::CorruptMessage));
         until("the finding", || leader.shard.damaged.contains(id(0))).await;
-        sleep(10 * SECOND).await;
-        assert!(follower.ends()[0].get() <= 12);
-        assert_eq!(follower.shard.damaged.ids(), []);
     });
 }
 
