@@ -81,7 +81,7 @@ impl Leading {
         let read = match lane {
             Lane::Near => share(SHARE_BYTES).await,
             Lane::Far | Lane::Throttled => {
-                let (parts, FarReads { places, pace }) = (&self.home.parts, &self.far_reads);
+                let (parts, FarReads { places, pace, .. }) = (&self.home.parts, &self.far_reads);
                 let own_rate = || Side::Leader.rate_of(&self.home.image(), parts.broker, led.id);
                 let throttle = &parts.throttles.leader;
                 while own_rate().is_some()

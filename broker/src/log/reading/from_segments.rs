@@ -361,7 +361,19 @@ fn first_batch_size(
         );
         return Err(corrupt(span, position, &reason));
     }
+    if hop.base_offset > from.get() && overlaps_the_next(found, 0, &hop) {
+        let reason = format!(
+            "a batch of offset {} where {from} was to come, and the next begins before its end",
+            hop.base_offset
+        );
+        return Err(corrupt(span, position, &reason));
+    }
     Ok(hop.size)
+}
+
+/// A base offset that was damaged upwards looks like a gap. Only the batch behind it tells, if that was read too.
+fn overlaps_the_next(found: &Pieces, at: usize, hop: &Hop) -> bool {
+    hop_at(found, at + hop.size).is_some_and(|next| next.base_offset <= hop.last_offset)
 }
 
 fn hop_at(found: &Pieces, at: usize) -> Option<Hop> {
@@ -378,7 +390,9 @@ fn whole_batches(found: &Pieces, span: &Span, bounds: &Bounds) -> (usize, Offset
         let end = taken + hop.size;
         let fits =
             end <= found.len() && (end <= bounds.max_bytes || (taken == 0 && bounds.is_first));
-        if !fits || hop.last_offset >= bounds.until.get() {
+        let follows_a_gap = taken > 0 && hop.base_offset > next_offset.get();
+        let is_misplaced = follows_a_gap && overlaps_the_next(found, taken, &hop);
+        if !fits || is_misplaced || hop.last_offset >= bounds.until.get() {
             break;
         }
         taken = end;

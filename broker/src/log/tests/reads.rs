@@ -4,7 +4,7 @@ use corelog_protocol::record::split_batches;
 use corelog_protocol::{Durability, Offset};
 
 use super::rig::{EPOCH, batch, small_options, start, start_with_pool, storage, synced};
-use crate::log::{LogConfig, PartitionLog, Portion, Room};
+use crate::log::{LogConfig, PartitionLog, Portion, ReadError, Room};
 use crate::runtime::{BufferPool, Simulator, sleep};
 
 /// One record a batch, so that offsets count batches.
@@ -182,5 +182,26 @@ fn a_read_of_the_disk_goes_on_until_it_has_what_is_asked_for() {
                 "it holds no more than it was lent"
             );
         }
+    });
+}
+
+#[test]
+fn a_base_offset_that_is_damaged_upwards_is_not_taken_for_a_gap() {
+    let mut simulator = Simulator::new(1);
+    let (disk, files) = (storage(&simulator), simulator.disk());
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[config()]).await;
+        let log = &rig.logs[&0];
+        append(log, 100).await;
+        rig.shard.checkpoint_now().await.unwrap();
+        log.release_memory(0);
+        // The batch of offset 4 says 12.
+        let segment = std::path::Path::new("data/topic-0/00000000000000000000.log");
+        let position = log.size_bytes() / 100 * 4 + 7;
+        files.flip_bit(segment, position, 3).unwrap();
+        let read = |from| log.read(Offset::new(from), log.log_end_offset(), 1 << 20);
+        assert_eq!(read(0).await.unwrap().next_offset, Offset::new(4));
+        let error = read(4).await.unwrap_err();
+        assert!(matches!(error, ReadError::Corrupt { .. }), "{error}");
     });
 }
