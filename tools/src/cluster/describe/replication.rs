@@ -54,6 +54,14 @@ pub(super) fn findings(replicas: &Replicas) -> Vec<Finding> {
                 )
             },
         ),
+        about(
+            replicas,
+            |it| it.state.successor.is_some(),
+            |_| {
+                let remedy = "that takes a moment; if it lasts, the successor does not keep up with the leader";
+                ("wait for their leader to hand over", remedy.to_owned())
+            },
+        ),
     ];
     let others = [
         moves(replicas),
