@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use corelog_client::{Admin, BrokerId, PartitionReplicas, ReplicaLog, Replicas};
 use indicatif::HumanBytes;
 
@@ -17,6 +17,8 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(30);
 /// The broker that is asked may not have heard of a change for so long.
 const NEWS_PATIENCE: Duration = Duration::from_secs(3);
+/// The feature level that has replication.
+const REPLICATION_LEVEL: u16 = 2;
 /// Partitions that a sentence names.
 const NAMED: usize = 8;
 
@@ -77,6 +79,17 @@ pub(crate) async fn describe(admin: &Admin, topics: &[String]) -> anyhow::Result
     Ok(admin
         .describe_replica_logs((!names.is_empty()).then_some(&names))
         .await?)
+}
+
+/// During an upgrade, the broker that is asked may not even know the request.
+pub(crate) fn check_level(replicas: &Replicas) -> anyhow::Result<()> {
+    let level = replicas.feature_level;
+    ensure!(
+        level >= REPLICATION_LEVEL,
+        "nothing moves below feature level {REPLICATION_LEVEL}, and the cluster is at {level}: when all nodes run this \
+         version, `corelog cluster upgrade --finalize` raises it"
+    );
+    Ok(())
 }
 
 /// Looks again and again, until the move is done, or stands, or `patience` is over. Returns the last look.

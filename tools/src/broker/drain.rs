@@ -50,6 +50,7 @@ pub(super) async fn drain(
     } else {
         Drain::Leaders
     };
+    replicas::check_level(&admin.describe_replicas(Some(&[])).await?)?;
     let warning = admin.validate_drain_broker(id, drain).await?;
     if let Some(warning) = &warning {
         output::tell(format_args!("corelog: warning: {warning}"));

@@ -93,6 +93,7 @@ pub(super) async fn run(
     let under_way = chosen.iter().copied().filter(|it| it.is_moving());
     let (planned, moves): (Vec<Planned<'_>>, Vec<Move>) = match arguments.wish() {
         Some(wish) => {
+            replicas::check_level(&named)?;
             let planned = plan(admin, &chosen, &wish).await?.into_iter();
             planned
                 .map(|(it, to)| ((it, Some(to.clone())), Move::planned(it, &to)))

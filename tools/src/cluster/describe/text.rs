@@ -68,8 +68,12 @@ fn brokers(overview: &Overview) -> Table {
             cell(broker.version.as_ref()),
             broker.leaders.to_string(),
             broker.size_bytes.to_string(),
-            broker.copies.replicas.to_string(),
-            broker.copies.replicas_not_in_sync.to_string(),
+            cell(overview.feature_level.map(|_| broker.copies.replicas)),
+            cell(
+                overview
+                    .feature_level
+                    .map(|_| broker.copies.replicas_not_in_sync),
+            ),
             cell(broker.copies.lag_records),
             cell(broker.copies.disk_free_bytes.map(HumanBytes)),
         ]);
