@@ -33,6 +33,7 @@ mod tally;
 mod topic_name;
 mod turn;
 mod vouchers;
+mod warnings;
 
 pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{

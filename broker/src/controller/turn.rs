@@ -17,7 +17,7 @@ use super::decide::brokers::{self, RegistrationError};
 use super::decide::{Rules, decide, grow_internal_topics, rebalance};
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{Sessions, Verdict};
-use super::tally;
+use super::{tally, warnings};
 use crate::metadata::{BrokerRegistration, FeatureLevels, MetadataImage, MetadataRecord};
 use crate::metrics::Decided;
 use crate::runtime::{now, oneshot, queue, random_u64};
@@ -116,6 +116,9 @@ impl Turns {
                 let changed = proposed.await?;
                 self.decided
                     .update(|so_far| tally::with_turn(so_far, &image, &changed));
+                for warning in warnings::of(records, &changed) {
+                    tracing::warn!("{warning}");
+                }
                 changed.offset
             }
         };

@@ -167,6 +167,9 @@ impl MetadataImage {
                     .any(|it| it.replicas.is_some() || it.adding.is_some())
                 {
                     self.settle_topic(*id)?;
+                } else if changes.iter().any(|it| it.eligible.is_some()) {
+                    // They may have been decided before another record of their entry lowered the minimum.
+                    self.topic_mut(*id)?.drop_overtaken_eligible();
                 }
             }
             MetadataRecord::LeaderEpochsRaised { id, epochs } => {

@@ -10,6 +10,8 @@ const FINALIZE: Command = Command::Finalize {
     validate_only: false,
 };
 
+type Step<'a> = &'a dyn Fn(&MetadataImage) -> Vec<MetadataRecord>;
+
 fn upgraded(id: i32, start: u64) -> BrokerRegistration {
     BrokerRegistration {
         features: FeatureLevels::OWN,
@@ -34,7 +36,7 @@ fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
         id: id(1),
         abandon_partitions: true,
     };
-    let steps: [&dyn Fn(&MetadataImage) -> Vec<MetadataRecord>; 7] = [
+    let steps: [Step<'_>; 7] = [
         &|image| fence(image, id(2)),
         &|image| register(image, upgraded(2, 2), None).unwrap(),
         &|image| unfence(image, id(2)),

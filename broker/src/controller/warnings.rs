@@ -1,0 +1,78 @@
+//! What the controller says in its log of records that are committed and put data or producers at risk.
+
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, TopicImage};
+
+/// `image` holds the records.
+pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
+    let warning = |record: &MetadataRecord| match record {
+        MetadataRecord::TopicCreated { id, .. } | MetadataRecord::TopicConfigChanged { id, .. } => {
+            of_minimum(image.topic_by_id(*id)?)
+        }
+        MetadataRecord::PartitionsChanged { id, changes } => {
+            of_unclean_elections(image.topic_by_id(*id)?, changes)
+        }
+        _ => None,
+    };
+    records.iter().filter_map(warning).collect()
+}
+
+fn of_minimum(topic: &TopicImage) -> Option<String> {
+    let factor = topic.replication_factor();
+    (factor > 1 && usize::from(topic.config.min_insync_replicas) >= factor).then(|| {
+        format!(
+            "`min.insync.replicas` asks for all {factor} replicas: one stopped broker stops all acks=all produces of \
+             topic `{}`",
+            topic.name
+        )
+    })
+}
+
+fn of_unclean_elections(topic: &TopicImage, changes: &[PartitionChange]) -> Option<String> {
+    let mut unclean = changes.iter().filter(|it| it.is_recovering == Some(true));
+    let first = format!("{}-{}", topic.name, unclean.next()?.partition);
+    let partitions = match unclean.count() {
+        0 => first,
+        more => format!("{first} and {more} more of its topic"),
+    };
+    Some(format!(
+        "an unclean election for {partitions}: acknowledged records that the new leader lacks are lost"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
+
+    use super::*;
+    use crate::metadata::{BrokerDefaults, PartitionImage};
+
+    #[test]
+    fn a_minimum_of_all_replicas_and_an_unclean_election_are_warned_of() {
+        let id = TopicId::from_bytes([1; 16]);
+        let minimum = |it: &str| [("min.insync.replicas".to_owned(), it.to_owned())].into();
+        let created = |configs| MetadataRecord::TopicCreated {
+            id,
+            name: "t".to_owned(),
+            internal: false,
+            configs,
+            partitions: vec![PartitionImage::on(&[1, 2, 3].map(BrokerId::new))],
+        };
+        let elected = MetadataRecord::PartitionsChanged {
+            id,
+            changes: vec![PartitionChange {
+                is_recovering: Some(true),
+                ..PartitionChange::of(PartitionIndex::ZERO)
+            }],
+        };
+        let warnings = |records: &[MetadataRecord]| {
+            let empty = MetadataImage::empty(BrokerDefaults::default());
+            of(records, &empty.apply(records).unwrap())
+        };
+        assert!(warnings(&[created(minimum("2"))]).is_empty());
+        let both = warnings(&[created(minimum("3")), elected]);
+        assert!(both[0].contains("one stopped broker stops all"), "{both:?}");
+        assert!(both[1].contains("unclean election for t-0"), "{both:?}");
+    }
+}
