@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Controller, Node, Own};
 use crate::config::{BrokerConfig, ListenAddress};
-use crate::metadata::{BrokerRegistration, DirectoryId, Incarnation};
+use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation};
 use crate::peer;
 use crate::runtime::{Progress, Storage};
 
@@ -15,6 +15,7 @@ pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, C
     let registration = BrokerRegistration {
         incarnation: Incarnation::draw(),
         directory: DirectoryId::from_bytes([1; 16]),
+        features: FeatureLevels::OWN,
         ..BrokerRegistration::new(config.broker_id, "simulated", 1, shards)
     };
     let node = Node::new(Own {
