@@ -39,7 +39,7 @@ pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{
     AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, Drain, Drained,
     Elected, Election, InSyncProposal, MorePartitions, NamedPartition, NewTopic, Outcome,
-    ProducerIdBlock, Reassigned, Reassignment, SeenPartition, TopicError, TopicSelector,
+    ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
 };
 pub(crate) use member::Controller;
 pub(crate) use node::{EnterError, Node, Own};
