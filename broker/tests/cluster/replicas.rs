@@ -6,7 +6,7 @@ use corelog_client::Producer;
 
 use super::Cluster;
 use super::coordinators::{PARTITIONS, SETTINGS, committed, member_of, open, read};
-use super::users::{ALL, Operator, Traffic, all_but, config};
+use super::users::{ALL, Operator, Traffic, all_but, config, eventually};
 
 /// Every broker is killed once, so the controller and each coordinator are among the victims.
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,11 @@ async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
     operator.sees(&[1, 2], &ALL).await;
     traffic.flows_without(&[]).await;
     cluster.run(&[3]);
-    operator.sees(&ALL, &ALL).await;
+    eventually("the new disk has taken the vote over", async || {
+        let members = operator.sees(&ALL, &ALL).await.members;
+        members.len() == 3 && members[2].holds == members[0].holds
+    })
+    .await;
     operator.sees_all_in_sync().await;
 
     // Only the two that were mended are left.
