@@ -111,9 +111,11 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
         };
     }
     let remove = match offline.is_empty() {
-        true => format!("`corelog broker remove {id}` forgets it"),
+        true => format!(
+            "on an empty one; if it is gone for good, `corelog broker remove {id}` forgets it"
+        ),
         false => {
-            format!("`corelog broker remove {id} --abandon-partitions` lets them begin anew, empty")
+            format!("`corelog broker remove {id} --abandon-partitions` gives up what only it holds")
         }
     };
     Finding {

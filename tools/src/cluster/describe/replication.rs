@@ -41,7 +41,7 @@ pub(super) fn findings(replicas: &Replicas) -> Vec<Finding> {
             )
         }),
         about(replicas, is_behind, |found| {
-            ("have replicas that are not in sync", catch_up(found))
+            ("are not fully replicated", catch_up(found))
         }),
         about(
             replicas,
