@@ -131,6 +131,9 @@ def moves_replicas_and_the_leader():
 
         # The move waits for the broker that is away.
         cluster.kill(4)
+        # This client does not look for another controller when the one that it was told is gone.
+        admin.close()
+        admin = KafkaAdminClient(bootstrap_servers=cluster.address.split(",")[0])
         equal(admin.alter_partition_reassignments({moved: [4, 1, 2]}), {moved: None})
         moving = {moved: {"replicas": [4, 1, 2, 3], "adding_replicas": [4], "removing_replicas": [3]}}
         eventually(lambda: admin.list_partition_reassignments() == moving, "the move is listed")
