@@ -5,9 +5,12 @@ use std::rc::Rc;
 
 use corelog_protocol::Acks;
 use corelog_protocol::record::split_batches;
+use futures_util::future::join_all;
 
 use super::super::chance::pause;
+use super::super::clients::client::{Client, Target};
 use super::super::clients::moves::elect;
+use super::super::clients::producer::{Batch, send};
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
 use super::super::plan::id_of;
@@ -33,6 +36,16 @@ pub(super) async fn one_power_cut_and_two_pauses(cluster: &Rc<Cluster>) {
     let [leader, second, third] = stage.cast();
     stage.pause(third);
     stage.write(1).await;
+    // A follower speaks when a flush ends, so its next records must arrive during that one.
+    let place = stage.place;
+    let writers = (0..3).map(|_| async move {
+        let mut client = Client::new(cluster);
+        for _ in 0..8 {
+            let batch = Batch::new(&client, place, None, None);
+            send(&mut client, 1, Target::Node(leader), &batch, Acks::Leader).await;
+        }
+    });
+    join_all(writers).await;
     cluster.machine(second).disk().stall();
     stage.try_write(leader, Acks::All).await;
     stage.cut_power(second);

@@ -24,7 +24,8 @@ pub(super) async fn two_restarts_in_a_row(cluster: &Rc<Cluster>) {
 }
 
 /// KAFKA-6361. Two leaders each write at the same offsets what nobody copies, and then the first leads again. It has
-/// never heard of the second's epoch, and its log is the longer one.
+/// never heard of the second's epoch, and its log is the longer one. Were the second to keep its records, it could
+/// never take the first's, whose epoch is older.
 pub(super) async fn three_leaders_in_three_epochs(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [first, second, third] = stage.cast();

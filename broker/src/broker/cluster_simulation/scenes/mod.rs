@@ -56,7 +56,7 @@ scenes! {
     epochs::two_restarts_in_a_row, apart:
         partition::TruncationByHighWatermark => "lacks committed records";
     epochs::three_leaders_in_three_epochs, apart:
-        partition::EpochsNotCompared => "committed",
+        partition::EpochsNotCompared => "in vain for an acknowledgement",
         log::EpochNotNoted => "has not noted its epoch";
     epochs::a_diverged_follower_acknowledges_nothing, apart:
         partition::DivergedFollowerCounts => "lacks committed records";
@@ -83,7 +83,7 @@ scenes! {
         controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, apart:
         controller::VoterBeforeCatchUp => "the next leader",
-        controller::NumberUsedAgain => "";
+        controller::NumberUsedAgain => "panicked";
     disks::an_empty_disk_under_an_old_name, apart:
         controller::EmptyDiskStaysInSets => "lacks committed records";
     disks::one_power_cut_and_two_pauses, together:
