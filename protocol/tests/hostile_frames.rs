@@ -57,6 +57,7 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt_error,
     attempt_produce,
     attempt::<HelloRequest>,
+    attempt::<HelloFromRack>,
     attempt::<HelloResponse>,
     attempt::<ApiVersionsRequest>,
     attempt::<ApiVersionsResponse>,

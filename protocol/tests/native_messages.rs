@@ -364,3 +364,16 @@ fn many_partitions_of_default_values_stay_within_the_verifiers_bounds() {
         topics: Some(vec![TopicSelector::Name(String::new()); 5_000]),
     });
 }
+
+#[test]
+fn a_hello_with_a_rack_and_one_without_are_read_as_each_other() {
+    let hello = samples::hello_request();
+    let from_rack = |rack: Option<&str>| HelloFromRack {
+        hello: hello.clone(),
+        rack: rack.map(str::to_owned),
+    };
+    round_trips(from_rack(Some("east")));
+    assert_eq!(metadata_of(&from_rack(None)), metadata_of(&hello));
+    let with_rack = metadata_of(&from_rack(Some("east")));
+    assert_eq!(HelloRequest::decode(&with_rack), Ok(hello));
+}

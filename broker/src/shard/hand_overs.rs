@@ -17,10 +17,10 @@ use crate::metrics::Histogram;
 use crate::partition::{Hold, LEASE, Offer, Partition};
 use crate::runtime::{Event, Notify, now, sleep, spawn, timeout};
 
-/// Before another look at a partition whose produces did not have to wait.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Before another look at a partition whose produces did not have to wait. It doubles, up to the next.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// Produces go on for so long before they have to wait again.
-const PAUSE_AFTER_A_HOLD: Duration = Duration::from_millis(250);
+const PAUSE: Duration = Duration::from_millis(250);
 /// So long produces wait for the controller. Then those at acks=all go on, and the others are sent to look for the leader.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
 /// Partitions whose followers report together get ready within this time.
@@ -73,6 +73,7 @@ pub(super) async fn make_hand_overs(shard: Rc<ShardState>) {
 }
 
 async fn hand_over(shard: Rc<ShardState>, id: TopicPartition) {
+    let mut pause = FIRST_PAUSE;
     while let Some((partition, successor)) = shard.wished_hand_over(id) {
         // Without the voters an offer would not be answered, and leave the partition in doubt.
         let as_of = shard.leadership.freshness.borrow().as_of();
@@ -81,11 +82,12 @@ async fn hand_over(shard: Rc<ShardState>, id: TopicPartition) {
             false => None,
         };
         let Some(hold) = hold else {
-            sleep(PAUSE).await;
+            sleep(pause).await;
+            pause = PAUSE.min(pause * 2);
             continue;
         };
         if !attempt(&shard, id, partition, hold).await {
-            sleep(PAUSE_AFTER_A_HOLD).await;
+            sleep(PAUSE).await;
         }
     }
     let hand_overs = &shard.leadership.hand_overs;

@@ -555,3 +555,32 @@ impl State {
             && matches!(self.target, Target::At { .. })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::{BrokerId, ShardId};
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_followed_once_and_then_the_metadata_has_to_say() {
+        let node = |broker, shard| Node {
+            broker: BrokerId::new(broker),
+            shard: ShardId::new(shard),
+        };
+        let known = Route {
+            node: node(1, 0),
+            topic_id: TopicId::ZERO,
+            leader_epoch: Some(LeaderEpoch::new(4)),
+            is_hearsay: false,
+        };
+        let near = known.by_hint(node(2, 0), false).expect("a follower");
+        assert_eq!(near.leader_epoch, known.leader_epoch);
+        assert_eq!(near.by_hint(node(1, 0), true), None);
+
+        let next = known.by_hint(node(3, 0), true).expect("the next leader");
+        assert_eq!((next.node, next.leader_epoch), (node(3, 0), None));
+        assert_eq!(next.by_hint(node(1, 0), true), None);
+        assert!(next.by_hint(node(3, 1), false).is_some());
+    }
+}

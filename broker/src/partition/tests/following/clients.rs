@@ -117,7 +117,9 @@ async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bo
                 // One that does not know that it was deposed lacks what its successor has taken.
                 ErrorCode::OutOfOrderSequenceNumber if is_deposed => {}
                 ErrorCode::RequestTimedOut => has_timed_out = true,
-                ErrorCode::NotLeaderOrFollower | ErrorCode::NotEnoughReplicas => {}
+                ErrorCode::NotLeaderOrFollower
+                | ErrorCode::NotEnoughReplicas
+                | ErrorCode::NotEnoughReplicasAfterAppend => {}
                 _ => cluster.fail(format!("a producer was told {:?}", outcome.result)),
             }
         }

@@ -20,6 +20,12 @@ impl Broker {
         self.shard.0.apply(Arc::new(image), None).await;
     }
 
+    /// Its leaders are certain for a lease.
+    fn voters_vouch(&self) {
+        let offset = self.router().image().offset;
+        self.shard.0.leadership.vouch(now(), offset);
+    }
+
     fn loads(&self) -> u64 {
         self.router().metrics().group_loads.get()
     }
@@ -131,6 +137,7 @@ fn groups_are_not_loaded_before_the_log_end_is_committed() {
         broker
             .apply(&[other_registers(), changed(Some(BROKER), &both)])
             .await;
+        broker.voters_vouch();
         let router = broker.router();
         let waiting = spawn(async move { commit(&router, 0, 43).await });
         sleep(Duration::from_secs(1)).await;
@@ -138,6 +145,7 @@ fn groups_are_not_loaded_before_the_log_end_is_committed() {
             .apply(&[changed(Some(OTHER), &both), changed(Some(BROKER), &both)])
             .await;
         assert!(waiting.await.is_err(), "the follower has never answered");
+        broker.voters_vouch();
         let refusal = committed(&broker.router(), 0).await.unwrap_err();
         assert!(refusal.message.contains("not committed yet"), "{refusal:?}");
         broker.apply(&[changed(Some(BROKER), &[BROKER])]).await;
