@@ -5,7 +5,7 @@ import kafka_interface
 from checks import BOOTSTRAP, BROKERS, REPLICAS, check, equal, eventually, run
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
-from kafka.errors import BrokerResponseError, KafkaError, for_code
+from kafka.errors import BrokerResponseError, KafkaConnectionError, KafkaError, for_code
 from kafka.structs import OffsetAndMetadata
 from kafka_interface_transactions import OfKafkaInterface
 from own_cluster import OwnCluster
@@ -114,6 +114,18 @@ def raise_by_name(name):
         raise next(c for c in BrokerResponseError.__subclasses__() if c.__name__ == name)()
 
 
+def admin_among(cluster, brokers):
+    """A client that knows so many live brokers, or None. This one gives a call up when a broker that it knows is gone."""
+    try:
+        admin = KafkaAdminClient(bootstrap_servers=cluster.address.split(",")[0])
+        if sum(not it.get("is_fenced") for it in admin.describe_cluster()["brokers"]) == brokers:
+            return admin
+        admin.close()
+    except KafkaConnectionError:
+        pass
+    return None
+
+
 def moves_replicas_and_the_leader():
     """Version 2 has no calls for this but the election, and neither version has one that adds a voter."""
     moved = TopicPartition("moved", 0)
@@ -131,9 +143,8 @@ def moves_replicas_and_the_leader():
 
         # The move waits for the broker that is away.
         cluster.kill(4)
-        # This client does not look for another controller when the one that it was told is gone.
         admin.close()
-        admin = KafkaAdminClient(bootstrap_servers=cluster.address.split(",")[0])
+        admin = eventually(lambda: admin_among(cluster, 3), "broker 4 is fenced")
         equal(admin.alter_partition_reassignments({moved: [4, 1, 2]}), {moved: None})
         moving = {moved: {"replicas": [4, 1, 2, 3], "adding_replicas": [4], "removing_replicas": [3]}}
         eventually(lambda: admin.list_partition_reassignments() == moving, "the move is listed")
