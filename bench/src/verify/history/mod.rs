@@ -7,6 +7,7 @@
 //! The caller notes that something begins before it does, and that it has ended after it has. So an operation seems
 //! longer than it was, and a slow machine causes no fault.
 
+mod ends;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use corelog_protocol::Acks;
 
 use super::faults::{FaultKind, Faults};
+use ends::Ends;
 
 /// No reader is believed that begins so far behind all that was read: the table of reads would grow by it.
 const LARGEST_LEAP: usize = 1 << 20;
@@ -103,8 +105,7 @@ struct Reader {
 #[derive(Clone, Default)]
 struct Partition {
     reads: Vec<Option<Read>>,
-    /// The highest end that anybody has been shown: by an acknowledgement of all replicas, by a poll, or when asked.
-    end: usize,
+    ends: Ends,
     /// The group's members were given all below this.
     given_to_group: usize,
     /// The highest commit that was confirmed, or that anybody has been shown.
@@ -163,9 +164,9 @@ impl History {
     pub(super) fn settle(&mut self, record: RecordId, outcome: Outcome) {
         let send = &mut self.sends[usize::from(record.producer)][record.number as usize];
         send.outcome = outcome;
-        if let (Outcome::Acknowledged { offset, .. }, Acks::All) = (outcome, self.acks) {
-            let end = &mut self.partitions[send.partition].end;
-            *end = (*end).max(offset as usize + 1);
+        if let (Outcome::Acknowledged { offset, at }, Acks::All) = (outcome, self.acks) {
+            let ends = &mut self.partitions[send.partition].ends;
+            ends.show(offset as usize + 1, at);
         }
     }
 
@@ -215,7 +216,7 @@ impl History {
         if reader.kind == ReaderKind::Member {
             state.given_to_group = state.given_to_group.max(offset + 1);
         }
-        state.end = state.end.max(offset + 1);
+        state.ends.show(offset + 1, at);
         let Some(record) = record else {
             return faults.note(FaultKind::Stranger, || told("nobody has sent that here"));
         };
@@ -231,8 +232,8 @@ impl History {
     }
 
     /// Before the end of a partition is asked for.
-    pub(super) fn ask_end(&self, partition: usize) -> Known {
-        let offset = self.partitions[partition].end;
+    pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> Known {
+        let offset = self.partitions[partition].ends.due(at);
         Known { partition, offset }
     }
 
@@ -242,8 +243,7 @@ impl History {
             let what = || format!("partition {partition}, at {at}: {end}, after it was {offset}");
             self.faults.note(FaultKind::EndWentBack, what);
         }
-        let highest = &mut self.partitions[partition].end;
-        *highest = (*highest).max(end);
+        self.partitions[partition].ends.tell(end);
     }
 
     pub(super) fn commit(&mut self, partition: usize, offset: usize) {

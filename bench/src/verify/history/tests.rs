@@ -17,6 +17,8 @@ enum Step {
     /// By a member of the group.
     Given(usize, char),
     Rebalance,
+    /// Two seconds pass.
+    Later,
     End(usize),
     Commit(usize),
     CommitUnanswered(usize),
@@ -55,8 +57,9 @@ fn play(acks: Acks, steps: &[Step], log: &str) -> History {
     let alone = has(|it| matches!(it, Polled(..))).then(|| history.add_reader(ReaderKind::Alone));
     let member = has(|it| matches!(it, Given(..))).then(|| history.add_reader(ReaderKind::Member));
     let mut sent = std::collections::BTreeMap::new();
+    let mut waited = 0;
     for (millis, step) in (0..).zip(steps) {
-        let at = Moment::from(Duration::from_millis(millis));
+        let at = Moment::from(Duration::from_millis(waited + millis));
         match *step {
             Sent(name) => {
                 sent.insert(name, history.send(name.is_uppercase().into(), 0, at));
@@ -75,7 +78,11 @@ fn play(acks: Acks, steps: &[Step], log: &str) -> History {
                 history.poll(reader, (0, offset), sent.get(&name).copied(), at);
             }
             Rebalance => history.assign(member.expect("there is a member"), 0),
-            End(end) => history.tell_end(history.ask_end(0), end, at),
+            End(end) => {
+                let known = history.ask_end(0, at);
+                history.tell_end(known, end, at);
+            }
+            Later => waited += 2_000,
             Commit(offset) => {
                 history.commit(0, offset);
                 history.confirm_commit(0, offset);
@@ -219,11 +226,18 @@ fn a_record_that_never_reaches_a_reader_is_unseen() {
 
 #[test]
 fn an_end_that_a_deposed_leader_tells_went_back() {
-    assert_eq!(spoilt(End(4), &[End(3)]), [EndWentBack]);
+    assert_eq!(spoilt(End(4), &[End(4), End(3)]), [EndWentBack]);
+    assert_eq!(spoilt(End(4), &[Later, End(3)]), [EndWentBack]);
+    // The leader before may still be certain.
+    assert_eq!(spoilt(End(4), &[End(3)]), []);
     assert_eq!(spoilt(End(4), &[End(5)]), [EndWentBack]);
     // One replica's acknowledgement is ahead of the end.
     assert_eq!(
-        found_at(Acks::Leader, &[Sent('a'), Acked('a', 0), End(0)], "a"),
+        found_at(
+            Acks::Leader,
+            &[Sent('a'), Acked('a', 0), Later, End(0)],
+            "a"
+        ),
         []
     );
 }

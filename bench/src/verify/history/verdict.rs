@@ -110,7 +110,11 @@ impl History {
                 None => faults.note(FaultKind::Lost, told),
             }
         }
-        let (end, shown, read) = (state.last.len(), state.end, self.read_by_all(partition));
+        let (end, shown, read) = (
+            state.last.len(),
+            state.ends.highest(),
+            self.read_by_all(partition),
+        );
         if end < shown {
             let what = || format!("partition {partition} ends at {end}, after it was {shown}");
             faults.note(FaultKind::EndWentBack, what);

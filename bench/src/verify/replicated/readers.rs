@@ -150,7 +150,7 @@ impl RebalanceListener for Listener {
 async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
     let observe = async |partition: TopicPartition| {
         while reads_on(&run) {
-            let known = run.history().ask_end(index(partition.partition));
+            let known = run.history().ask_end(index(partition.partition), run.now());
             match consumer.end_offsets(std::slice::from_ref(&partition)).await {
                 Ok(ends) => {
                     let end = ends.get(&partition).copied().map_or(0, position);
