@@ -26,7 +26,7 @@ async fn a_cluster_forms_when_all_nodes_are_there_and_agree_and_no_wrong_node_ha
     );
     every_broker_tells_the_same_and_serves_only_its_own(&cluster, &traffic.homes);
     each_broker_is_asked_for_what_it_alone_knows(&operator, &traffic.homes).await;
-    partitions_have_one_replica_whatever_is_asked(&cluster, &operator).await;
+    no_more_replicas_are_asked_for_than_there_can_be(&cluster, &operator).await;
 
     wrong_nodes_are_refused(&mut cluster);
     a_node_of_another_cluster_stays_outside(&mut cluster).await;
@@ -99,16 +99,16 @@ async fn each_broker_is_asked_for_what_it_alone_knows(operator: &Operator, homes
     assert_eq!(ids.collect::<Vec<_>>(), [Some(3), Some(1), Some(2), None]);
 }
 
-/// So no minimum of replicas in sync can stop a topic while its broker runs, and there is nothing to warn of.
-async fn partitions_have_one_replica_whatever_is_asked(cluster: &Cluster, operator: &Operator) {
+/// More replicas than brokers are refused, and a minimum above a topic's replicas counts as their number.
+async fn no_more_replicas_are_asked_for_than_there_can_be(cluster: &Cluster, operator: &Operator) {
     let copied = NewTopic {
-        replication_factor: Some(3),
+        replication_factor: Some(4),
         ..NewTopicBuilder::new("copied", 1).build()
     };
     let mut connection = cluster.broker(2).connect();
     let refused = connection.create_topics(vec![copied]).remove(0);
     assert_eq!(refused.error, ErrorCode::InvalidReplicationFactor);
-    assert!(refused.error_message.unwrap().contains("one replica"));
+    assert!(refused.error_message.unwrap().contains("factor 4"));
 
     let strict = NewTopicBuilder::new("strict", 1).config("min.insync.replicas", "2");
     let topic = connection.create_topic(strict);
