@@ -16,10 +16,13 @@ use crate::runtime::{Task, spawn};
 /// Where a link leads.
 pub(super) type Route = (BrokerId, ShardId, Lane);
 
+/// A link, and the task that keeps it up.
+type Running = (Rc<Link>, Task<()>);
+
 pub(super) struct Following {
     pub(super) home: Rc<Home>,
     places: RefCell<BTreeMap<TopicPartition, Place>>,
-    links: RefCell<BTreeMap<Route, (Rc<Link>, Task<()>)>>,
+    links: RefCell<BTreeMap<Route, Running>>,
     /// Over all links: a leader tells by it which attempt is the later one.
     next_attempt: Cell<u64>,
 }
