@@ -17,8 +17,6 @@ use crate::harness::{batch_of, until, values_in};
 use crate::kafka::KafkaClient;
 use crate::kafka::client::{fetch_of, produce_of};
 
-/// What a dead broker holds is away with it.
-const ONE_REPLICA: &str = "default.replication.factor = 1\noffsets.topic.replication.factor = 1\n";
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 /// They reach all six partitions of an internal topic.
@@ -26,7 +24,7 @@ const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 #[test]
 fn clients_find_their_way_among_brokers_that_differ_die_and_come_back() {
-    let settings = format!("{SETTINGS}{ONE_REPLICA}num.partitions = 6\n");
+    let settings = format!("{SETTINGS}num.partitions = 6\n");
     let mut cluster = Cluster::plan(&[1, 2, 3], &settings);
     cluster.spawn(1, &["--set", "broker.rack=east"]);
     cluster.spawn(2, &["--set", "kafka.shard.listeners=true"]);
