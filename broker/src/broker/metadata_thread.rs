@@ -157,6 +157,12 @@ async fn begin(
             let _ = to_shards.try_send(shard, ShardMessage::Vouched { at, offset });
         }
     });
+    let to_shards = mesh.clone();
+    controller.pass_trouble_on(move |until| {
+        for shard in 0..shards {
+            let _ = to_shards.try_send(shard, ShardMessage::Troubled { until });
+        }
+    });
     let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
     controller.send_heartbeats(deletions_finished, move || pulses.feel());
     if !is_alone {

@@ -80,6 +80,18 @@ impl Controller {
         });
     }
 
+    /// From now on `tell` hears of each heartbeat that reports trouble, and until when that may go on unless it hears
+    /// again. It must not block.
+    pub(crate) fn pass_trouble_on(&self, tell: impl Fn(Instant) + 'static) {
+        let this = self.clone();
+        self.keep(async move {
+            loop {
+                this.troubled.notified().await;
+                tell(now() + this.own.config.broker_heartbeat_interval * 2);
+            }
+        });
+    }
+
     /// Once an interval, and at once when the shards have applied more, the controller is another, or the broker stops.
     async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Option<String>) {
         let newest = Rc::new(Newest {
@@ -100,6 +112,9 @@ impl Controller {
                 if let Some(trouble) = trouble.as_ref().filter(|_| self.own.progress.is_waiting()) {
                     let words = format!("this broker stays fenced: {trouble}");
                     self.own.progress.wait(words);
+                }
+                if trouble.is_some() && self.asks() {
+                    self.troubled.notify_waiters();
                 }
                 newest.beat.borrow_mut().trouble = trouble;
                 due = now() + self.own.config.broker_heartbeat_interval;

@@ -60,6 +60,8 @@ pub(crate) struct Shared {
     pub(super) vouchers: RefCell<Vouchers>,
     /// A voter has answered a heartbeat.
     pub(super) vouched: Notify,
+    /// A heartbeat is about to report trouble.
+    pub(super) troubled: Notify,
     /// The broker stops, and its heartbeats say so.
     pub(super) is_leaving: Event,
     /// A listed node belongs to another cluster.
@@ -104,6 +106,7 @@ impl Controller {
             unreached: RefCell::default(),
             vouchers: RefCell::default(),
             vouched: Notify::new(),
+            troubled: Notify::new(),
             is_leaving: Event::new(),
             other_cluster: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),

@@ -10,6 +10,8 @@
 //! So the next leader begins after that question, and keeps *quiet* until the lease has run out by any clock. Neither
 //! matters to acks=all, which only the true set can complete, or to committed records, which are never wrong. Both matter
 //! to what is answered from this replica's word alone. Decision 26 has the reasons and a model.
+//!
+//! A broker that reports trouble has itself deposed, and gives its leases up at once.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -100,7 +102,9 @@ impl Certainty {
             let confirmed = rivals.map(|rival| followers.confirmed_at(rival));
             confirmed.fold(Some(now), Option::min)
         });
-        by_rivals.max(self.freshness.borrow().as_of())
+        let freshness = self.freshness.borrow();
+        let confirmed = by_rivals.max(freshness.as_of());
+        confirmed.filter(|at| freshness.gives_lease(*at))
     }
 }
 

@@ -15,6 +15,8 @@ pub(crate) struct Freshness {
     reached: Option<i64>,
     as_of: Option<Instant>,
     waiting: VecDeque<(Instant, i64)>,
+    /// Until then the node asks to be fenced.
+    troubled_until: Option<Instant>,
 }
 
 impl Freshness {
@@ -36,6 +38,16 @@ impl Freshness {
         let met = self.waiting.iter().filter(|(_, end)| *end <= point);
         self.as_of = self.as_of.max(met.map(|(at, _)| *at).max());
         self.waiting.retain(|(_, end)| *end > point);
+    }
+
+    /// The node's heartbeats report trouble, for which its leaders are replaced at once. It may not get to know that.
+    pub(crate) fn note_trouble(&mut self, until: Instant) {
+        self.troubled_until = self.troubled_until.max(Some(until));
+    }
+
+    /// Whether the answer to a question of that time gives a lease.
+    pub(super) fn gives_lease(&self, asked: Instant) -> bool {
+        self.troubled_until <= Some(asked)
     }
 
     /// The node knows all that was committed before this time.

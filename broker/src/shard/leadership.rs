@@ -31,6 +31,11 @@ impl Leadership {
         self.freshness.borrow_mut().vouch(at, offset);
     }
 
+    /// Until then the broker's heartbeats report trouble.
+    pub(super) fn note_trouble(&self, until: Instant) {
+        self.freshness.borrow_mut().note_trouble(until);
+    }
+
     /// To be called in the turn in which the open partitions take their roles from it.
     pub(super) fn go_by(&self, image: &Arc<MetadataImage>) {
         self.freshness.borrow_mut().reach(image.offset);

@@ -114,6 +114,10 @@ pub(crate) enum ShardMessage {
         at: Instant,
         offset: i64,
     },
+    /// From the metadata thread: until then its heartbeats report trouble, so others are about to lead.
+    Troubled {
+        until: Instant,
+    },
     HandOff(HandedOff),
     /// From the control thread to the metadata thread, for `/metrics` and `/health`.
     ClusterSnapshot {

@@ -153,6 +153,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             }
             ShardMessage::Pulse { patience, reply } => drop(reply.send(shard.trouble(patience))),
             ShardMessage::Vouched { at, offset } => shard.leadership.vouch(at, offset),
+            ShardMessage::Troubled { until } => shard.leadership.note_trouble(until),
             ShardMessage::HandOff(connection) => {
                 // At the bound the connection is closed: its client tries again.
                 if shard.hand_offs.push(connection).is_err() {

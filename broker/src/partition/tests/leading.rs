@@ -175,6 +175,21 @@ fn the_voters_or_all_rivals_make_a_leader_certain_for_a_lease() {
 }
 
 #[test]
+fn a_broker_that_reports_trouble_is_in_doubt_until_it_is_confirmed_afterwards() {
+    lead(Beginning::Undisputed, |led| async move {
+        let is_certain = || led.partition().check_certain().is_ok();
+        led.voters_vouch();
+        led.freshness.borrow_mut().note_trouble(now() + MOMENT);
+        led.followers_confirm();
+        assert!(!is_certain());
+        sleep(2 * MOMENT).await;
+        assert!(!is_certain(), "it may have been deposed meanwhile");
+        led.voters_vouch();
+        assert!(is_certain());
+    });
+}
+
+#[test]
 fn a_leader_in_doubt_says_nothing_on_its_own_word() {
     lead(Beginning::Undisputed, |led| async move {
         led.commit(numbered(0)).await;

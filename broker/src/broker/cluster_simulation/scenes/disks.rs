@@ -11,6 +11,7 @@ use super::super::chance::pause;
 use super::super::clients::client::{Client, Target};
 use super::super::clients::moves::elect;
 use super::super::clients::producer::{Batch, send};
+use super::super::clients::reader::list_end;
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
 use super::super::plan::id_of;
@@ -99,7 +100,7 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
 }
 
 /// lavinmq#2151. The leader's process lives and sends its heartbeats, and its disk completes nothing. So it
-/// cannot apply the image that deposes it either, and is certain for a moment longer.
+/// cannot apply the image that deposes it either, and must doubt all the same.
 pub(super) async fn a_disk_that_never_answers(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let leader = stage.cast()[0];
@@ -109,5 +110,7 @@ pub(super) async fn a_disk_that_never_answers(cluster: &Rc<Cluster>) {
     let next = stage.until_deposed(leader).await;
     stage.write(1).await;
     stage.try_list_end(next).await;
-    stage.try_list_end(leader).await;
+    if list_end(&mut stage.client, 1, Target::Node(leader), stage.place).await {
+        cluster.fail("a leader that has had itself deposed tells its end".to_owned());
+    }
 }

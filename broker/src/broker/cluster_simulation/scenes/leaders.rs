@@ -111,6 +111,25 @@ pub(super) async fn a_paused_leader_wakes_up(cluster: &Rc<Cluster>) {
     stage.try_write(leader, Acks::Leader).await;
 }
 
+/// A leader is cut from the controller, and its followers keep it certain. Their word that they have left it is slow.
+pub(super) async fn a_leader_hears_late_of_the_next(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let cast = stage.cast();
+    let [leader, second, third] = cast;
+    stage.cut(leader, cluster.nodes().filter(|it| !cast.contains(it)));
+    stage.delay(second, leader, 500);
+    stage.delay(third, leader, 500);
+    let next = stage.until_deposed(leader).await;
+    within(cluster, "an acknowledgement", async {
+        while !stage.try_write(next, Acks::All).await {
+            pause(5..10).await;
+        }
+    })
+    .await;
+    stage.try_list_end(next).await;
+    stage.try_list_end(leader).await;
+}
+
 /// KIP-207, redpanda#10921. A new leader's high watermark is lower than the last one's, and cannot rise yet.
 pub(super) async fn a_new_leader_lists_no_old_end(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;

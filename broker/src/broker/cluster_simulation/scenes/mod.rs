@@ -70,6 +70,8 @@ scenes! {
         shard::GroupsLoadedShort => "a commit is lost";
     leaders::a_paused_leader_wakes_up, apart:
         partition::LeaderNeverDoubts => "a deposed leader answers";
+    leaders::a_leader_hears_late_of_the_next, apart:
+        partition::NewLeaderNotQuiet => "an old end is listed";
     leaders::a_new_leader_lists_no_old_end, apart:
         partition::EndListedEarly => "an old end is listed";
     leaders::a_slow_start_leads_nothing, apart:
@@ -91,6 +93,5 @@ scenes! {
     disks::a_flipped_bit_stays_alone, apart:
         log::ChecksumNotChecked => "damaged";
     disks::a_disk_that_never_answers, apart:
-        controller::ShardsNotVouchedFor => "the next leader",
-        partition::NewLeaderNotQuiet => "an old end is listed";
+        controller::ShardsNotVouchedFor => "the next leader";
 }
