@@ -35,10 +35,19 @@ impl Partition {
         if let Change::Role(refusal) = &change {
             shared.empty_mailbox(refusal);
         }
+        // They may have waited for followers that are gone.
+        if change == Change::Epoch && shared.mailbox.bytes() > 0 {
+            shared.waker.wake();
+        }
         match change {
             Change::None => shared.advance(),
             Change::Epoch | Change::Role(_) => shared.begin_epoch(),
         }
+    }
+
+    /// A coordinator writes to it, which belongs to one epoch.
+    pub(crate) fn become_ledger(&self) {
+        self.shared.replica.borrow_mut().become_ledger();
     }
 
     /// The epoch in which this replica leads, if it does.

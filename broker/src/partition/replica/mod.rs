@@ -56,6 +56,8 @@ pub(crate) struct Replica<P, F> {
     tenure: Tenure,
     /// The partition has no other replica: what is durable here is committed.
     is_alone: bool,
+    /// A coordinator writes to it.
+    is_ledger: bool,
     config: ReplicaConfig,
     log_start_offset: Offset,
     log_end_offset: Offset,
@@ -142,6 +144,7 @@ impl<P, F> Replica<P, F> {
             role: Role::new(assignment, &config),
             tenure: Tenure::default(),
             is_alone: assignment.is_alone(),
+            is_ledger: false,
             config,
             log_start_offset: log.log_start_offset,
             log_end_offset: log.log_end_offset,
@@ -201,9 +204,9 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn advance(&mut self, log: LogMarks, answers: &mut Answers<P, F>) {
         assert!(log.durable_end_offset <= log.log_end_offset);
         let began_at = self.epoch_start();
-        match began_at {
-            Some(_) => self.log_start_offset = self.log_start_offset.max(log.log_start_offset),
-            None => self.take_ends(log),
+        match self.knows_its_log_end() {
+            true => self.log_start_offset = self.log_start_offset.max(log.log_start_offset),
+            false => self.take_ends(log),
         }
         // An append is in the log a moment before `appended` tells of it; what is not told of is
         // not readable yet, or its answer would be skipped.

@@ -3,7 +3,8 @@
 //! A change of role first refuses all who wait. Otherwise the next leader's records would move the high
 //! watermark over their offsets, and they would be told that lost records are safe (KAFKA-20634). A leader in
 //! a new epoch has changed its role too: others may have led in between. That cannot be where there are no
-//! others, so a partition's only replica just goes on.
+//! others, or where the epoch is the very next one: then who waits goes on waiting. Refused, they would send again what
+//! the log keeps.
 
 use corelog_protocol::{ErrorCode, Offset, RouteHint};
 
@@ -25,6 +26,8 @@ pub(super) enum Role {
 pub(super) struct Leadership {
     /// The log end at which it took over. Absent while the role before is still writing.
     began_at: Option<Offset>,
+    /// It has led until just now, and an append that is under way is its own.
+    goes_on: bool,
     /// Absent where the partition has no other replica.
     in_sync: Option<Box<InSync>>,
 }
@@ -37,7 +40,7 @@ pub(crate) struct Tenure(u64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     None,
-    /// The only replica leads on, in another epoch.
+    /// It leads on in another epoch, and nobody else has led in between.
     Epoch,
     /// All who wait are refused with this.
     Role(Refusal),
@@ -50,6 +53,7 @@ impl Role {
         }
         let mut leadership = Leadership {
             began_at: None,
+            goes_on: false,
             in_sync: None,
         };
         leadership.update(assignment, config);
@@ -77,6 +81,8 @@ impl<P, F> Replica<P, F> {
         answers: &mut Answers<P, F>,
     ) -> Change {
         let is_same_epoch = assignment.leader_epoch == self.leader_epoch;
+        let is_next_epoch =
+            self.leader_epoch.get().checked_add(1) == Some(assignment.leader_epoch.get());
         let stays_alone = self.is_alone && assignment.is_alone();
         let is_to_lead = assignment.leader == Leader::This;
         (self.leader_epoch, self.is_alone) = (assignment.leader_epoch, assignment.is_alone());
@@ -87,6 +93,14 @@ impl<P, F> Replica<P, F> {
                 Change::None
             }
             Role::Leader(_) if is_to_lead && stays_alone => Change::Epoch,
+            // Its followers begin anew, as with any leader.
+            Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_ledger => {
+                leadership.goes_on |= leadership.began_at.take().is_some();
+                leadership.in_sync = None;
+                leadership.update(assignment, &self.config);
+                self.refuse_below_the_minimum(answers);
+                Change::Epoch
+            }
             Role::Follower(follower) if !is_to_lead && is_same_epoch => {
                 follower.update(assignment);
                 Change::None
@@ -102,6 +116,17 @@ impl<P, F> Replica<P, F> {
                 Change::Role(refusal)
             }
         }
+    }
+
+    /// From now on nobody waits for followers through a new epoch: a coordinator ends with its own, and the shard waits
+    /// for that before it applies the image that may let a dead follower go.
+    pub(crate) fn become_ledger(&mut self) {
+        self.is_ledger = true;
+    }
+
+    /// It is told of every append, also while its epoch has not begun.
+    pub(super) fn knows_its_log_end(&self) -> bool {
+        matches!(&self.role, Role::Leader(it) if it.began_at.is_some() || it.goes_on)
     }
 
     /// Its broker is no replica any more. Whoever is refused from now on is told of that leader.

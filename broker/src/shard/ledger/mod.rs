@@ -65,6 +65,7 @@ pub(super) struct Ledger<H> {
 
 impl<H: HeldAnswer> Ledger<H> {
     pub(super) fn new(id: TopicPartition, epoch: LeaderEpoch, partition: Rc<Partition>) -> Self {
+        partition.become_ledger();
         Self {
             id,
             epoch,

@@ -174,6 +174,43 @@ fn a_change_of_role_first_refuses_all_who_wait() {
 }
 
 #[test]
+fn a_leader_keeps_who_waits_through_the_very_next_epoch() {
+    let mut bench = Bench::replicated();
+    bench.append(1, 5, Acks::Leader);
+    bench.append(2, 5, Acks::All);
+    bench.follower_has(110);
+    assert_eq!(answered(&bench.assign(&of_two(Leader::This, 6))), []);
+    assert_eq!(
+        answered(&bench.synced_to(110)),
+        [(1, DONE)],
+        "the follower has said nothing in this epoch"
+    );
+    assert_eq!(answered(&bench.follower_has(110)), [(2, DONE)]);
+
+    bench.replica.become_ledger();
+    bench.append(3, 5, Acks::All);
+    assert_eq!(
+        answered(&bench.assign(&of_two(Leader::This, 7))),
+        [(3, ErrorCode::NotLeaderOrFollower)]
+    );
+}
+
+#[test]
+fn an_append_that_is_under_way_outlasts_the_very_next_epoch() {
+    let mut bench = Bench::replicated();
+    let next = of_two(Leader::This, 6);
+    bench.replica.assign(&next, &mut Answers::default());
+    // It is in the log before the replica is told of it.
+    bench.log_end += 5;
+    bench.advance();
+    bench.log_end -= 5;
+    bench.append(1, 5, Acks::Leader);
+    bench.replica.begin_epoch(bench.log());
+    assert_eq!(bench.replica.epoch_start(), Some(Offset::new(105)));
+    assert_eq!(answered(&bench.synced_to(105)), [(1, DONE)]);
+}
+
+#[test]
 fn the_only_replica_keeps_who_waits_through_a_new_epoch() {
     let mut bench = Bench::new(Durability::Sync);
     bench.append(1, 5, Acks::All);
