@@ -76,6 +76,10 @@ impl Hold {
         self.since
     }
 
+    pub(crate) fn successor(&self) -> BrokerId {
+        self.successor
+    }
+
     /// Gives the lead up for as long as the controller may take the offer. `None`: the successor lacks something.
     pub(crate) fn offer(&self) -> Option<Offer> {
         let replica = self.shared.replica.borrow();
