@@ -59,7 +59,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         let judge = |producers: &mut Producers| judge(producers, &command.batches);
         match shared.log.with_producers(judge) {
             Ok(held) => held,
-            Err(refusal) => return shared.refuse(reply, shared.unless_in_doubt(refusal)),
+            Err(refusal) => return shared.refuse_producer(reply, refusal),
         }
     } else {
         Held::Nothing

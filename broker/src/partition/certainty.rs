@@ -22,9 +22,10 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use super::canary::{Canary, is_planted};
 use super::freshness::Freshness;
 use super::in_sync::InSync;
+use super::reply::ProduceReply;
 use super::request::Refusal;
 use super::{Partition, Shared};
-use crate::runtime::{Instant, now, sleep, sleep_until};
+use crate::runtime::{Instant, now, sleep, sleep_until, spawn};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(1);
 /// Outlasts a lease where one clock runs 5 % slow and the other 5 % fast.
@@ -185,6 +186,38 @@ impl Shared {
             true => refusal,
             false => self.check_certain().err().unwrap_or(refusal),
         }
+    }
+
+    /// Refuses a produce for what the log knows of its producer. A gap in its sequence is fatal to a producer, and the
+    /// next leader takes records within this one's lease: so that is told only when it is known to have led just now.
+    /// Later produces do not wait for it.
+    pub(super) fn refuse_producer(self: &Rc<Self>, reply: ProduceReply, refusal: Refusal) {
+        let (refusal, asked) = (self.unless_in_doubt(refusal), now());
+        if refusal.code != ErrorCode::OutOfOrderSequenceNumber || self.has_led_at(asked) {
+            return self.refuse(reply, refusal);
+        }
+        let (shared, tenure) = (Rc::clone(self), self.replica.borrow().tenure());
+        // It lasts a lease at most.
+        spawn(async move {
+            let refusal = loop {
+                sleep(LOOK_AGAIN).await;
+                let leads = shared.replica.borrow().check_tenure(tenure);
+                match leads.and_then(|()| shared.check_certain()) {
+                    Ok(()) if shared.has_led_at(asked) => break refusal,
+                    Ok(()) => {}
+                    Err(doubt) => break doubt,
+                }
+            };
+            shared.refuse(reply, refusal);
+        })
+        .detach();
+    }
+
+    /// No later leader had begun at that time.
+    fn has_led_at(&self, time: Instant) -> bool {
+        let (certainty, replica) = (self.certainty.borrow(), self.replica.borrow());
+        let is_confirmed = |it: &Certainty| it.confirmed_at(replica.in_sync(), now()) >= Some(time);
+        certainty.as_deref().is_none_or(is_confirmed) || is_planted(Canary::LeaderNeverDoubts)
     }
 
     /// For who is told where the log ends: the leader before may still name an earlier end.

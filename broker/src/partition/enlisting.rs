@@ -192,7 +192,7 @@ pub(super) fn admit(shared: &Rc<Shared>, produce: QueuedProduce) -> Option<Queue
     match awaited {
         Ok(None) => return Some(produce),
         Ok(Some(producer)) => shared.mailbox.put_aside(producer, produce),
-        Err(refusal) => shared.refuse(produce.reply, shared.unless_in_doubt(refusal)),
+        Err(refusal) => shared.refuse_producer(produce.reply, refusal),
     }
     None
 }

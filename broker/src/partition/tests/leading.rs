@@ -204,9 +204,25 @@ fn a_leader_in_doubt_says_nothing_on_its_own_word() {
         assert_eq!(led.log_end(), 1);
 
         led.voters_vouch();
-        assert_eq!(out_of_order().await, ErrorCode::OutOfOrderSequenceNumber);
         assert_eq!(led.read(9).await, ErrorCode::OffsetOutOfRange);
         assert_eq!(led.list(OffsetQuery::Latest).await, ErrorCode::None);
+    });
+}
+
+/// Within its lease another leader may have taken the batches that seem to be missing.
+#[test]
+fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
+    lead(Beginning::Undisputed, |led| async move {
+        led.voters_vouch();
+        led.commit(numbered(0)).await;
+        let mut gap = led.partition().produce(numbered(7));
+        assert!(timeout(MOMENT, &mut gap).await.is_err());
+        led.followers_confirm();
+        assert_eq!(gap.await.error_code(), ErrorCode::OutOfOrderSequenceNumber);
+
+        sleep(MOMENT).await;
+        let unconfirmed = led.partition().produce(numbered(7));
+        assert_eq!(unconfirmed.await.error_code(), NOT_LEADER);
     });
 }
 
