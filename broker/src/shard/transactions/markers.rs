@@ -25,8 +25,11 @@ use crate::transaction::Ending;
 /// The pause after a first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// While a leader moves: producers wait, and it is soon over.
-const LONGEST_PAUSE_OF_A_MOVE: Duration = Duration::from_millis(400);
+/// While leaders and coordinators move or replicas are away, pauses are so many times shorter: producers wait, a
+/// refusal costs little, and it is soon over.
+const HASTE_OF_A_MOVE: u32 = 25;
+/// A marker whose pauses add up to this is worth a warning.
+const LONG_WAIT: Duration = Duration::from_secs(3);
 /// Keeps a call at about a megabyte, whatever a load has found.
 const MARKERS_PER_CALL: usize = 8192;
 
@@ -48,6 +51,8 @@ struct Errand {
     marker: Marker,
     /// After its next refusal.
     pause: Duration,
+    /// All its pauses so far, until they were warned of.
+    waited: Option<Duration>,
 }
 
 type Attempt = (Errand, Result<(), Refusal>);
@@ -91,6 +96,7 @@ impl Markers {
                     partition,
                     marker: ending.marker,
                     pause: FIRST_PAUSE,
+                    waited: Some(Duration::ZERO),
                 });
             }
         }
@@ -144,7 +150,7 @@ impl Markers {
         let pause = errand.pause;
         errand.pause = (pause * 2).min(LONGEST_PAUSE);
         // Once, when it has not passed within a few seconds.
-        if pause < LONGEST_PAUSE && errand.pause == LONGEST_PAUSE {
+        if errand.waited.take_if(|it| *it >= LONG_WAIT).is_some() {
             tracing::warn!(
                 transactional_id = %errand.id,
                 partition = %errand.partition,
@@ -157,9 +163,18 @@ impl Markers {
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch
-            | ErrorCode::NetworkException => pause.min(LONGEST_PAUSE_OF_A_MOVE),
+            | ErrorCode::LeaderNotAvailable
+            | ErrorCode::NotEnoughReplicas
+            | ErrorCode::NotEnoughReplicasAfterAppend
+            | ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::ConcurrentTransactions
+            | ErrorCode::TransactionCoordinatorFenced
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::NetworkException => pause / HASTE_OF_A_MOVE,
             _ => pause,
         };
+        errand.waited = errand.waited.map(|it| it + pause);
         self.refused.entry(now + pause).or_default().push(errand);
     }
 }
