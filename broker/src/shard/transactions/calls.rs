@@ -9,22 +9,25 @@
 //! | `Abort` | aborts a whole transaction of that producer and fences it, as a time-out would |
 //! | [`WriteMarkers`] | could end the next transaction of the first protocol, and is kept out by its [`Round`] |
 
+use std::pin::pin;
 use std::time::Duration;
 
 use corelog_protocol::{ErrorCode, RouteHint};
+use futures_util::future::{Either, select};
 use serde::{Deserialize, Serialize};
 
-use super::rounds::Round;
+use super::rounds::{Round, state_of};
 use crate::log::TopicPartition;
+use crate::metadata::MetadataImage;
 use crate::partition::{Identity, Marker, Protocol, Refusal, TransactionalId};
-use crate::peer::{Call, Reply, Request};
+use crate::peer::{Call, LinkError, Reply, Request};
 use crate::runtime::now;
 use crate::shard::Router;
 use crate::shard::ledger::unavailable;
 use crate::transaction::{Command, Description, Scope};
 
 /// Enough for a flush on a busy disk, and well within the time that a client gives a produce.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a partition's broker wants of a transaction's coordinator.
 #[derive(Debug, Serialize, Deserialize)]
@@ -142,8 +145,28 @@ impl Router {
             wish,
         };
         // Apart, or every question would carry the memory of this future.
-        let answer = Box::pin(self.ask_another_broker(place.route(), &call)).await?;
+        let answer = Box::pin(self.call_leader(place.route(), &[call.ledger], &call)).await;
+        let answer = answer.map_err(|error| unreached(place.route(), &error))?;
         answer.map_err(Refusal::from)
+    }
+
+    /// Calls the leader of these partitions. One that is silent is waited for only until it leads none of them.
+    pub(super) async fn call_leader<C: Call>(
+        &self,
+        to: RouteHint,
+        partitions: &[TopicPartition],
+        call: &C,
+    ) -> Result<C::Answer, LinkError> {
+        let is_replaced = |image: &MetadataImage| {
+            let mut states = partitions.iter().map(|id| state_of(*id, image));
+            states.all(|state| state.is_some_and(|it| it.leader != Some(to.broker)))
+        };
+        let answer = pin!(self.shard.call(to, call, CALL_TIMEOUT));
+        let replaced = pin!(self.image_in_which(is_replaced));
+        match select(answer, replaced).await {
+            Either::Left((answer, _)) => answer,
+            Either::Right(_) => Err(LinkError::Closed("it leads no more".to_owned())),
+        }
     }
 
     /// Where no answer comes, the refusal is one after which clients try again.
@@ -153,10 +176,12 @@ impl Router {
         call: &C,
     ) -> Result<C::Answer, Refusal> {
         let answer = self.shard.call(to, call, CALL_TIMEOUT).await;
-        answer.map_err(|error| {
-            unavailable(&format!("broker {} cannot be reached: {error}", to.broker))
-        })
+        answer.map_err(|error| unreached(to, &error))
     }
+}
+
+fn unreached(to: RouteHint, error: &LinkError) -> Refusal {
+    unavailable(&format!("broker {} cannot be reached: {error}", to.broker))
 }
 
 /// Carries out the call of another broker's shard.

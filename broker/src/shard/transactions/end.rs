@@ -5,7 +5,7 @@ use std::fmt;
 use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use futures_util::future::join_all;
 
-use super::calls::{CALL_TIMEOUT, WriteMarkers};
+use super::calls::WriteMarkers;
 use super::rounds::Round;
 use crate::log::TopicPartition;
 use crate::partition::{Marker, Refusal};
@@ -69,7 +69,8 @@ impl Router {
             round: rounds.present(epoch),
             markers,
         };
-        let answer = self.shard.call(to, &call, CALL_TIMEOUT).await;
+        let partitions: Vec<_> = call.markers.iter().map(|(id, _)| *id).collect();
+        let answer = self.call_leader(to, &partitions, &call).await;
         if answer.as_ref().is_err_and(LinkError::may_have_arrived) {
             rounds.begin_next();
         }
