@@ -31,6 +31,26 @@ pub(super) struct Wish {
     pub(super) balance: bool,
 }
 
+/// Which replicas a balance may move.
+#[derive(Clone, Copy)]
+enum Round {
+    /// From a broker that has more than its share of the topic.
+    TopicSurplus,
+    /// To a broker that has two fewer of the topic.
+    TopicGap,
+    /// From a broker that has more than its share of all replicas.
+    Surplus,
+    Any,
+}
+
+/// What has to move in any case comes first. Otherwise a broker would give a replica away only to be filled up again.
+const ROUNDS: [Round; 4] = [
+    Round::TopicSurplus,
+    Round::TopicGap,
+    Round::Surplus,
+    Round::Any,
+];
+
 /// Gives the partitions their new replicas.
 ///
 /// # Errors
@@ -60,7 +80,9 @@ pub(super) fn place(
     for partition in &mut movable {
         planner.fulfil(partition, wish)?;
     }
-    while wish.balance && sweep(&mut movable, |partition| planner.even_out(partition)) {}
+    for round in ROUNDS.into_iter().filter(|_| wish.balance) {
+        while sweep(&mut movable, |partition| planner.even_out(partition, round)) {}
+    }
     if let ([only], [_, ..]) = (&mut movable[..], &wish.onto[..]) {
         only.replicas.clone_from(&wish.onto);
         return Ok(());
@@ -74,14 +96,16 @@ pub(super) fn place(
     Ok(())
 }
 
-/// True if a step changed something.
+/// Takes all steps that there are with one partition before it goes to the next, larger one. True if there was any.
 fn sweep<'a>(
     partitions: &mut [&mut Placed<'a>],
     mut step: impl FnMut(&mut Placed<'a>) -> bool,
 ) -> bool {
     let mut has_changed = false;
     for partition in partitions {
-        has_changed |= step(partition);
+        while step(partition) {
+            has_changed = true;
+        }
     }
     has_changed
 }
@@ -179,7 +203,7 @@ impl<'a, 'b> Planner<'a, 'b> {
     }
 
     /// Moves one replica if that makes the brokers more alike, and the partition no less spread over racks.
-    fn even_out(&mut self, partition: &mut Placed<'a>) -> bool {
+    fn even_out(&mut self, partition: &mut Placed<'a>, round: Round) -> bool {
         let topic = partition.topic;
         let steps = partition.replicas.iter().filter_map(|from| {
             let mut replicas = partition.replicas.clone();
@@ -187,12 +211,28 @@ impl<'a, 'b> Planner<'a, 'b> {
             let to = self.best_taker(topic, &replicas)?;
             replicas.push(to);
             let keeps_racks = self.racks(&replicas) >= self.racks(&partition.replicas);
-            let is_better = keeps_racks && self.replicas.is_evened(topic, *from, to);
+            let is_better = keeps_racks
+                && self.replicas.is_evened(topic, *from, to)
+                && self.is_due(round, topic, *from, to);
             is_better.then(|| (self.replicas.of(topic, *from), replicas))
         });
         let best = steps.max_by_key(|(load, _)| *load);
         best.map(|(_, replicas)| self.set(partition, replicas))
             .is_some()
+    }
+
+    fn is_due(&self, round: Round, topic: &'a str, from: BrokerId, to: BrokerId) -> bool {
+        let load = |broker: BrokerId| self.replicas.of(topic, broker);
+        let loads = self.takers.iter().map(|it| load(*it));
+        // Without this replica, it still has the average.
+        let has_surplus =
+            |count: isize, sum: isize| (count - 1) * self.takers.len() as isize >= sum;
+        match round {
+            Round::TopicSurplus => has_surplus(load(from).0, loads.map(|it| it.0).sum()),
+            Round::TopicGap => load(from).0 - load(to).0 > 1,
+            Round::Surplus => has_surplus(load(from).1, loads.map(|it| it.1).sum()),
+            Round::Any => true,
+        }
     }
 
     /// Another order of the replicas copies nothing.

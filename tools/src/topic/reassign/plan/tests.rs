@@ -73,6 +73,25 @@ fn a_new_broker_gets_its_share_from_the_smallest_partitions() {
 }
 
 #[test]
+fn several_new_brokers_share_the_smallest_partitions() {
+    let mut partitions = on_three(12);
+    place(&mut partitions, &brokers(&[""; 6]), &balance()).unwrap();
+    for new in 4..=6 {
+        assert_eq!(load(&partitions[..6], new).0, 6, "{partitions:?}");
+        assert_eq!(load(&partitions[6..], new).0, 0, "the largest stay");
+    }
+}
+
+#[test]
+fn a_broker_below_its_share_gives_nothing_away() {
+    let mut partitions = vec![placed("orders", &[2], 1); 3];
+    partitions.extend(vec![placed("orders", &[1], 10); 9]);
+    place(&mut partitions, &brokers(&[""; 3]), &balance()).unwrap();
+    assert_eq!([1, 2, 3].map(|broker| load(&partitions, broker).0), [4; 3]);
+    assert_eq!(load(&partitions[..3], 2).0, 3);
+}
+
+#[test]
 fn topics_of_one_partition_are_spread_too() {
     let mut partitions = ["a", "b", "c", "d", "e", "f"].map(|topic| placed(topic, &[1], 0));
     place(&mut partitions, &brokers(&[""; 3]), &balance()).unwrap();
