@@ -51,6 +51,7 @@ fn replicas_and_leaders_are_moved_by_the_numbers_of_nodes() {
     assert_eq!(create(&mut client, topic), ErrorCode::None);
 
     bad_moves_change_nothing(&mut client);
+    a_long_name_is_not_repeated_for_each_partition(&mut client);
     throttled_replicas_are_kept_by_broker(&cluster, &mut client);
     a_move_waits_for_its_broker_and_an_election_for_the_move(&mut cluster, &mut client);
     who_leaves_below_the_minimum_stays_eligible(&mut cluster, &mut client);
@@ -161,6 +162,26 @@ fn bad_moves_change_nothing(client: &mut KafkaClient) {
     assert_eq!(elect(client, PREFERRED), ErrorCode::ElectionNotNeeded);
     assert_eq!(elect(client, 7), ErrorCode::InvalidRequest);
     assert_eq!(brokers(&partition(client).replica_nodes), [1, 2]);
+}
+
+fn a_long_name_is_not_repeated_for_each_partition(client: &mut KafkaClient) {
+    let name = "x".repeat(30_000);
+    let request = ElectLeadersRequest {
+        topic_partitions: Some(vec![TopicPartitions {
+            topic: &name,
+            partitions: (0..1000).collect(),
+        }]),
+        ..Default::default()
+    };
+    let body = client.ask(KafkaApi::ElectLeaders, 2, &request);
+    assert!(body.len() < 100_000, "{} bytes", body.len());
+    let response = ElectLeadersResponse::decode(&body, 2).unwrap();
+    let results = &response.replica_election_results[0].partition_result;
+    assert_eq!(results.len(), 1000);
+    assert_eq!(
+        code(results[999].error_code),
+        ErrorCode::UnknownTopicOrPartition
+    );
 }
 
 fn throttled_replicas_are_kept_by_broker(cluster: &Cluster, client: &mut KafkaClient) {

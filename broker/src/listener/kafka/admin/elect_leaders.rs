@@ -1,6 +1,7 @@
 //! ElectLeaders (KIP-460). Kafka's clients take a success for a leader that leads, so the answer waits for the hand-overs.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use corelog_protocol::kafka::messages::elect_leaders::{
@@ -26,8 +27,8 @@ const UNCLEAN: i8 = 1;
 /// A hand-over takes half a second at most, and is tried again. Clients wait for 30 s.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// A partition as the client names it, and who is to lead it.
-type Decided = ((String, i32), Result<BrokerId, Refusal>);
+/// A topic as the client names it, and who is to lead each of these partitions.
+type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, Refusal>)>);
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ElectLeadersRequest<'_> = call.decode()?;
@@ -46,61 +47,69 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
         }
     };
     await_leaders(router, &mut decided).await;
-    let mut topics: BTreeMap<&str, Vec<PartitionResult<'_>>> = BTreeMap::new();
-    for ((topic, partition_id), result) in &decided {
-        let refusal = result.as_ref().err();
-        topics.entry(topic).or_default().push(PartitionResult {
-            partition_id: *partition_id,
-            error_code: call.code(refusal.map_or(ErrorCode::None, |it| it.code)),
-            error_message: refusal.map(|it| &*it.message),
+    let topics = decided.iter().map(|(topic, partitions)| {
+        let results = partitions.iter().map(|(partition_id, result)| {
+            let refusal = result.as_ref().err();
+            PartitionResult {
+                partition_id: *partition_id,
+                error_code: call.code(refusal.map_or(ErrorCode::None, |it| it.code)),
+                error_message: refusal.map(|it| &*it.message),
+            }
         });
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(topic, partition_result)| ReplicaElectionResult {
+        ReplicaElectionResult {
             topic,
-            partition_result,
-        });
+            partition_result: results.collect(),
+        }
+    });
     Ok(call.reply(&ElectLeadersResponse {
         replica_election_results: topics.collect(),
         ..Default::default()
     }))
 }
 
-async fn elect_named(router: &Router, asked: &[TopicPartitions<'_>], kind: i8) -> Vec<Decided> {
+async fn elect_named<'a>(
+    router: &Router,
+    asked: &[TopicPartitions<'a>],
+    kind: i8,
+) -> Vec<Decided<'a>> {
     let image = router.image();
-    let asked = || {
-        asked
-            .iter()
-            .flat_map(|it| it.partitions.iter().map(|index| (it.topic, *index)))
-    };
-    let wishes = asked().map(|(topic, index)| {
-        Ok(Election {
-            partition: named_partition(&image, topic, index)?,
-            leader: None,
-        })
-    });
-    let results = in_place(wishes.collect(), async |elections| {
+    let (mut wishes, mut named) = (Vec::new(), BTreeSet::new());
+    for topic in asked {
+        let found = image.topic(topic.topic).map(|it| &**it);
+        for index in &topic.partitions {
+            let partition = named_partition(found, *index, &mut named);
+            wishes.push(partition.map(|partition| Election {
+                partition,
+                leader: None,
+            }));
+        }
+    }
+    let results = in_place(wishes, async |elections| {
         let results = elect(router, Some(elections), kind).await?.into_iter();
         Ok(results
             .map(|(_, result)| result.map(|it| it.leader))
             .collect())
     });
-    let results = results.await;
-    asked()
-        .map(|(topic, index)| (topic.to_owned(), index))
-        .zip(results)
-        .collect()
+    let mut results = results.await.into_iter();
+    let mut decided: Vec<Decided<'a>> = Vec::new();
+    for topic in asked {
+        let partitions = topic.partitions.iter().copied().zip(&mut results);
+        decided.push((Cow::Borrowed(topic.topic), partitions.collect()));
+    }
+    decided
 }
 
 /// Only those are told that were elected for, or should have been.
-async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided>, Refusal> {
-    let results = elect(router, None, kind).await?.into_iter();
-    let decided = results.map(|(NamedPartition { topic, partition }, result)| {
+async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided<'static>>, Refusal> {
+    let mut topics: BTreeMap<Cow<'static, str>, Vec<_>> = BTreeMap::new();
+    for (NamedPartition { topic, partition }, result) in elect(router, None, kind).await? {
         let result = result.map(|it| it.leader).map_err(refusal);
-        ((topic, partition.get()), result)
-    });
-    Ok(decided.collect())
+        topics
+            .entry(Cow::Owned(topic))
+            .or_default()
+            .push((partition.get(), result));
+    }
+    Ok(topics.into_iter().collect())
 }
 
 async fn elect(
@@ -128,41 +137,48 @@ async fn elect(
 }
 
 /// Waits until the hand-overs are made or given up, and takes back the success of those that were not made.
-async fn await_leaders(router: &Router, decided: &mut [Decided]) {
+async fn await_leaders(router: &Router, decided: &mut [Decided<'_>]) {
     let are_over = |image: &MetadataImage| {
-        decided.iter().all(|(name, result)| {
-            let wished = result.as_ref().ok().zip(partition(image, name));
-            wished.is_none_or(|(leader, it)| it.successor != Some(*leader))
+        decided.iter().all(|(topic, partitions)| {
+            partitions.iter().all(|(index, result)| {
+                let Ok(leader) = result else { return true };
+                partition(image, topic, *index).is_none_or(|it| it.successor != Some(*leader))
+            })
         })
     };
     let _ = timeout(HAND_OVER_PATIENCE, router.image_in_which(are_over)).await;
     let image = router.image();
-    for (name, result) in decided {
-        let (Ok(leader), Some(partition)) = (&*result, partition(&image, name)) else {
-            continue;
-        };
-        if partition.successor == Some(*leader) {
-            let message = format!(
-                "the leader has not handed over to broker {leader} yet, and goes on trying"
-            );
-            *result = Err(Refusal::new(ErrorCode::RequestTimedOut, message));
-        } else if partition.leader != Some(*leader) {
-            let message =
-                format!("broker {leader} fell behind, or went away, before it led the partition");
-            *result = Err(Refusal::new(
-                ErrorCode::PreferredLeaderNotAvailable,
-                message,
-            ));
+    for (topic, partitions) in decided {
+        for (index, result) in partitions {
+            if let Ok(leader) = *result
+                && let Some(partition) = partition(&image, topic, *index)
+            {
+                *result = led_by(partition, leader);
+            }
         }
     }
 }
 
-fn partition<'a>(
-    image: &'a MetadataImage,
-    (topic, index): &(String, i32),
-) -> Option<&'a PartitionImage> {
+fn led_by(partition: &PartitionImage, leader: BrokerId) -> Result<BrokerId, Refusal> {
+    if partition.successor == Some(leader) {
+        let message =
+            format!("the leader has not handed over to broker {leader} yet, and goes on trying");
+        return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+    }
+    if partition.leader != Some(leader) {
+        let message =
+            format!("broker {leader} fell behind, or went away, before it led the partition");
+        return Err(Refusal::new(
+            ErrorCode::PreferredLeaderNotAvailable,
+            message,
+        ));
+    }
+    Ok(leader)
+}
+
+fn partition<'a>(image: &'a MetadataImage, topic: &str, index: i32) -> Option<&'a PartitionImage> {
     image
         .topic(topic)?
         .partitions
-        .get(usize::try_from(*index).ok()?)
+        .get(usize::try_from(index).ok()?)
 }

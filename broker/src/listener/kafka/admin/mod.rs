@@ -47,10 +47,12 @@ pub(super) use reassignments::{
 };
 pub(super) use unregister_broker::answer as unregister_broker;
 
-use corelog_protocol::{ErrorCode, PartitionIndex};
+use std::collections::BTreeSet;
+
+use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use crate::controller::{NamedPartition, TopicError};
-use crate::metadata::MetadataImage;
+use crate::metadata::TopicImage;
 use crate::partition::Refusal;
 
 /// Has those of the wishes carried out that make sense, all with one command, and puts every outcome in its place.
@@ -83,18 +85,24 @@ async fn in_place<W, T>(
     places.collect()
 }
 
-/// Only what exists goes to the controller, however much a request names.
+/// Only what exists goes to the controller, and once, however much a request names: `named` is what it has named so far.
+/// The refusals are constant, because a partition takes four bytes of a request and its topic's name may take 32 KiB.
 fn named_partition(
-    image: &MetadataImage,
-    topic: &str,
+    topic: Option<&TopicImage>,
     index: i32,
+    named: &mut BTreeSet<(TopicId, i32)>,
 ) -> Result<NamedPartition, Refusal> {
-    if !settings::find(image, topic)?.has_partition(index) {
-        let message = format!("topic `{topic}` has no partition {index}");
-        return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+    let unknown = |message: &'static str| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+    let topic = topic.ok_or_else(|| unknown("there is no such topic"))?;
+    if !topic.has_partition(index) {
+        return Err(unknown("the topic has no such partition"));
+    }
+    if !named.insert((topic.id, index)) {
+        let message = "the request names this partition twice";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     Ok(NamedPartition {
-        topic: topic.to_owned(),
+        topic: topic.name.to_string(),
         partition: PartitionIndex::new(index),
     })
 }

@@ -74,18 +74,23 @@ pub(in crate::listener::kafka) async fn alter(call: &Call) -> Result<Answer, Clo
     let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let image = router.image();
-    let asked = request.topics.iter();
-    let asked = asked.flat_map(|topic| topic.partitions.iter().map(|it| (topic.name, it)));
-    let wishes = asked.map(|(topic, asked)| {
-        let replicas = asked.replicas.as_ref();
-        Ok(Reassignment {
-            partition: named_partition(&image, topic, asked.partition_index)?,
-            replicas: replicas
-                .map(|it| brokers_of(call.nodes(&image), it))
-                .transpose()?,
-        })
-    });
-    let results = in_place(wishes.collect(), async |partitions| {
+    let (mut wishes, mut named) = (Vec::new(), BTreeSet::new());
+    for topic in &request.topics {
+        let found = image.topic(topic.name).map(|it| &**it);
+        for asked in &topic.partitions {
+            let partition = named_partition(found, asked.partition_index, &mut named);
+            wishes.push(partition.and_then(|partition| {
+                let replicas = asked.replicas.as_ref();
+                Ok(Reassignment {
+                    partition,
+                    replicas: replicas
+                        .map(|it| brokers_of(call.nodes(&image), it))
+                        .transpose()?,
+                })
+            }));
+        }
+    }
+    let results = in_place(wishes, async |partitions| {
         let command = Command::Reassign {
             partitions,
             may_change_factor: request.allow_replication_factor_change,
