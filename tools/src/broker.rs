@@ -9,7 +9,7 @@ use corelog_client::{Admin, BrokerId};
 
 use crate::admin::{connect, watched};
 use crate::args::{Format, Global};
-use crate::output;
+use crate::{output, replicas};
 
 const TRANSACTION_STATE: &str = "__transaction_state";
 
@@ -28,15 +28,17 @@ pub(crate) enum BrokerCommand {
     },
     /// Have the cluster forget a broker that does not run any more.
     ///
-    /// Its id is free again. A broker that has the only replica of some partition is not removed, unless that is given up.
+    /// Its id is free again, and other brokers take its replicas. A broker that has the only complete replica of some
+    /// partition is not removed, unless that is given up.
     /// A voter keeps its place in the quorum, which a new broker under its id takes over.
     Remove {
         /// The broker's id.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
         id: i32,
-        /// Give up the partitions of which it has the only replica: they begin anew, empty, on other brokers. Their
-        /// records are lost, and so are the offsets of the groups and the transactions that it coordinated. A
-        /// commit that was under way may be torn: kept in some partitions, and aborted in others.
+        /// Give up what only this broker holds: such partitions go on with what another replica has, or begin anew, empty.
+        /// Their other records are lost, and so are offsets of the groups and the transactions that it coordinated. A
+        /// commit that was under way may be torn: kept in some partitions, and aborted in others. Where no broker is left
+        /// to take a replica, the partition has one fewer.
         #[arg(long)]
         abandon_partitions: bool,
     },
@@ -74,7 +76,7 @@ async fn remove(
             0 => writeln!(out, "removed broker {id}")?,
             _ => writeln!(
                 out,
-                "removed broker {id}; partitions that begin anew, empty: {abandoned}"
+                "removed broker {id}; partitions that go on with what another replica has, or begin anew, empty: {abandoned}"
             )?,
         }
         if votes {
@@ -89,12 +91,20 @@ async fn remove(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns how many partitions begin anew.
+/// Returns how many partitions were given up.
 async fn abandon(admin: &Admin, broker: BrokerId) -> anyhow::Result<u32> {
     // Afterwards nothing says where they were. The topic is not there before the first transaction.
-    let listed = watched(admin.list_partitions(&[TRANSACTION_STATE])).await?;
-    let partitions = listed.iter().flatten().flatten();
-    let coordinators = partitions.filter(|it| it.replicas == [broker]).count();
+    let coordinators = match watched(admin.describe_replicas(Some(&[TRANSACTION_STATE]))).await {
+        Ok(found) => replicas::partitions(&found)
+            .filter(|it| it.is_only_held_by(broker))
+            .count(),
+        // Brokers that do not know the question have one replica of each partition.
+        Err(_) => {
+            let listed = watched(admin.list_partitions(&[TRANSACTION_STATE])).await?;
+            let partitions = listed.iter().flatten().flatten();
+            partitions.filter(|it| it.replicas == [broker]).count()
+        }
+    };
     let abandoned = watched(admin.abandon_broker(broker)).await?;
     if coordinators > 0 {
         output::tell(format_args!(

@@ -195,6 +195,20 @@ impl<'a> Partition<'a> {
         replicas.filter(move |it| !state.in_sync.contains(it) && !state.adding.contains(it))
     }
 
+    /// No other broker is known to hold all that was acknowledged.
+    pub(crate) fn is_only_held_by(self, broker: BrokerId) -> bool {
+        let mut holders = self
+            .state
+            .in_sync
+            .iter()
+            .chain(&self.state.eligible)
+            .peekable();
+        if holders.peek().is_none() {
+            return self.state.last_known_leader == Some(broker);
+        }
+        holders.all(|it| *it == broker)
+    }
+
     pub(crate) fn log_of(self, broker: BrokerId) -> Option<&'a ReplicaLog> {
         self.state.logs.iter().find(|log| log.broker == broker)
     }

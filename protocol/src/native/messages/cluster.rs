@@ -84,8 +84,8 @@ fields! {
     pub struct RemoveBrokerRequest: RemoveBrokerRequestArgs {
         /// The broker.
         pub id: BrokerId,
-        /// Partitions of which it has the only replica begin anew, empty, on other brokers. Otherwise they are a reason
-        /// to refuse.
+        /// Partitions of which it has the only complete replica go on with what another has, or begin anew, empty.
+        /// Otherwise they are a reason to refuse.
         pub abandon_partitions: bool,
     }
 
@@ -95,7 +95,7 @@ fields! {
         pub error: ErrorCode,
         /// The particulars, for a person.
         pub error_message: Option<String>,
-        /// How many partitions begin anew.
+        /// How many partitions were given up.
         pub abandoned: u32,
     }
 
