@@ -50,8 +50,10 @@ pub(super) async fn drain(
     } else {
         Drain::Leaders
     };
-    replicas::check_level(&admin.describe_replicas(Some(&[])).await?)?;
+    let before = admin.describe_replicas(None).await?;
+    replicas::check_level(&before)?;
     let warning = admin.validate_drain_broker(id, drain).await?;
+    let warning = warning.or_else(|| held_up(&before, id, drain));
     if let Some(warning) = &warning {
         output::tell(format_args!("corelog: warning: {warning}"));
         if !arguments.yes && !arguments.dry_run {
@@ -76,7 +78,9 @@ pub(super) async fn drain(
     };
     let left: Vec<Partition<'_>> = left(&last, id, drain).collect();
     // The operator was warned of those that nobody else can lead.
-    let is_foreseen = |it: &Partition<'_>| report.warning.is_some() && it.state.successor.is_none();
+    let is_foreseen = |it: &Partition<'_>| {
+        drain == Drain::Leaders && report.warning.is_some() && it.state.successor.is_none()
+    };
     let has_failed = waits && !left.iter().all(is_foreseen);
     let printed = output::print(format, &report, |out| {
         let has = format!(
@@ -95,6 +99,17 @@ pub(super) async fn drain(
         }
     });
     output::finish(printed, ExitCode::from(u8::from(has_failed)))
+}
+
+/// Replicas are copied from their leader, so a drain waits for as long as there is none.
+fn held_up(replicas: &Replicas, id: BrokerId, drain: Drain) -> Option<String> {
+    let offline = left(replicas, id, drain).filter(|it| it.state.leader.is_none());
+    let offline = replicas::named(offline);
+    (!offline.is_empty()).then(|| {
+        format!(
+            "these partitions have no leader, and the drain waits until they have one: {offline}"
+        )
+    })
 }
 
 /// What the drain is still to take from the broker.
