@@ -13,7 +13,7 @@ use crate::args::{ConfigCommand, ConfigOwner, Format, Global};
 use crate::existing;
 use crate::output;
 use crate::table::Table;
-use crate::topic::source_name;
+use crate::topic::{MIN_IN_SYNC, source_name, warn_if_all_are_needed};
 
 pub(crate) async fn run(command: &ConfigCommand, global: &Global) -> anyhow::Result<ExitCode> {
     let admin = connect(global).await?;
@@ -161,6 +161,14 @@ async fn alter(
     changes: Vec<ConfigChange>,
     format: Format,
 ) -> anyhow::Result<()> {
+    let minimum = changes.iter().find(|it| it.name == MIN_IN_SYNC);
+    if let Some(minimum) = minimum.and_then(|it| it.value.as_ref()?.parse::<usize>().ok()) {
+        let listed = admin.list_partitions(&[topic]).await?;
+        let partitions = listed.iter().flatten().flatten();
+        if let Some(replicas) = partitions.map(|it| it.replicas.len()).min() {
+            warn_if_all_are_needed(topic, minimum, replicas);
+        }
+    }
     admin.alter_topic_configs(topic, &changes).await?;
     let altered = serde_json::json!({ "name": topic, "changes": changes.len() });
     output::print(format, &altered, |out| writeln!(out, "altered {topic}"))

@@ -22,6 +22,8 @@ use crate::existing;
 use crate::output;
 use crate::table::Table;
 
+pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
+
 pub(crate) async fn run(command: &TopicCommand, global: &Global) -> anyhow::Result<ExitCode> {
     let admin = connect(global).await?;
     existing::explained(&admin, carry_out(command, &admin, global.format)).await
@@ -90,12 +92,10 @@ async fn create(
         match result {
             Ok(created) => {
                 let created = Created::from(created);
-                if created.needs_all_replicas() {
-                    output::tell(format_args!(
-                        "corelog: warning: `min.insync.replicas` asks for all {} replicas: one stopped broker stops all \
-                         produces at acks=all to {}",
-                        created.replication_factor, created.name
-                    ));
+                let minimum = created.configs.iter().find(|it| it.name == MIN_IN_SYNC);
+                if let Some(minimum) = minimum.and_then(|it| it.value.parse::<usize>().ok()) {
+                    let replicas = usize::from(created.replication_factor.unsigned_abs());
+                    warn_if_all_are_needed(&created.name, minimum, replicas);
                 }
                 output::print(format, &created, |out| {
                     writeln!(
@@ -149,14 +149,12 @@ async fn known(admin: &Admin, wanted: &NewTopic) -> Option<String> {
     })
 }
 
-impl Created {
-    fn needs_all_replicas(&self) -> bool {
-        let minimum = self
-            .configs
-            .iter()
-            .find(|it| it.name == "min.insync.replicas");
-        let minimum = minimum.and_then(|it| it.value.parse::<i16>().ok());
-        self.replication_factor > 1 && minimum.is_some_and(|it| it >= self.replication_factor)
+pub(crate) fn warn_if_all_are_needed(topic: &str, minimum: usize, replicas: usize) {
+    if replicas > 1 && minimum >= replicas {
+        output::tell(format_args!(
+            "corelog: warning: `{MIN_IN_SYNC}` asks for all {replicas} replicas: one stopped broker stops all produces \
+             at acks=all to {topic}"
+        ));
     }
 }
 

@@ -25,6 +25,7 @@ fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
     );
 
     bad_plans_move_nothing(&cluster);
+    a_minimum_of_all_replicas_is_warned_of(&cluster);
     a_drained_broker_leads_nothing_until_it_is_elected_again(&cluster);
     replicas_leave_a_broker_and_come_back_under_a_throttle(&cluster);
     assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..40));
@@ -75,6 +76,32 @@ fn bad_plans_move_nothing(cluster: &Cluster) {
     assert_eq!(planned["moves"].as_array().unwrap().len(), 3, "{planned}");
     assert_eq!(cluster.run(&["topic", "reassign"]), "nothing moves\n");
     until_brokers_have(cluster, "replicas", [3; 4]);
+}
+
+fn a_minimum_of_all_replicas_is_warned_of(cluster: &Cluster) {
+    let set = cluster.output(&[
+        "config",
+        "set",
+        "--topic",
+        "orders",
+        "min.insync.replicas=3",
+    ]);
+    let warning = String::from_utf8_lossy(&set.stderr);
+    assert!(warning.contains("asks for all 3 replicas"), "{set:?}");
+    let is_found = || {
+        cluster
+            .run(&["cluster", "describe"])
+            .contains("while any of their brokers is stopped")
+    };
+    assert!(eventually(is_found));
+    cluster.run(&[
+        "config",
+        "unset",
+        "--topic",
+        "orders",
+        "min.insync.replicas",
+    ]);
+    assert!(eventually(|| !is_found()));
 }
 
 fn a_drained_broker_leads_nothing_until_it_is_elected_again(cluster: &Cluster) {

@@ -11,6 +11,11 @@ pub(super) fn is_below_minimum(partition: Partition<'_>) -> bool {
     state.leader.is_some() && state.in_sync.len() < usize::from(state.min_in_sync)
 }
 
+fn needs_all_replicas(partition: Partition<'_>) -> bool {
+    let minimum = usize::from(partition.state.min_in_sync);
+    minimum > 1 && minimum >= partition.state.replicas.len()
+}
+
 /// The gravest first. A partition's only replica is told of with its broker.
 pub(super) fn findings(replicas: &Replicas) -> Vec<Finding> {
     let offline = |it: Partition<'_>| it.state.leader.is_none() && it.state.replicas.len() > 1;
@@ -42,6 +47,13 @@ pub(super) fn findings(replicas: &Replicas) -> Vec<Finding> {
         }),
         about(replicas, is_behind, |found| {
             ("are not fully replicated", catch_up(found))
+        }),
+        about(replicas, needs_all_replicas, |_| {
+            let remedy = "give them more replicas, or a lower `min.insync.replicas`";
+            (
+                "refuse produces at acks=all while any of their brokers is stopped",
+                remedy.to_owned(),
+            )
         }),
         about(
             replicas,
