@@ -44,8 +44,11 @@ final class Records {
         return config;
     }
 
+    /** Version 2 takes acks=1 unless it is told, and then has its answer before readers have the records. */
     static KafkaProducer<byte[], byte[]> producer(String... settings) {
-        return new KafkaProducer<>(config(settings), new ByteArraySerializer(), new ByteArraySerializer());
+        var config = config("acks", "all");
+        config.putAll(config(settings));
+        return new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
     }
 
     /** A consumer that begins with the first record and commits only what it is told to. */

@@ -54,7 +54,8 @@ def records_of(count):
 
 def send(topic, records, partition=0, **config):
     """Sends the records and returns their offsets."""
-    producer = client.producer(linger_ms=20, **config)
+    # Some take acks=1 unless they are told, and then have their answer before readers have the records.
+    producer = client.producer(linger_ms=20, **{"acks": "all", **config})
     answers = [
         producer.send(
             topic, value=record.value, key=record.key, headers=list(record.headers), partition=partition,
