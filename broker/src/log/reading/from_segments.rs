@@ -97,7 +97,8 @@ impl PartitionLog {
             let read = read_exactly(&self.resources, span, position, length).await?;
             ahead.here.push(read);
         }
-        let size = first_batch_size(&ahead.here, span, position, bounds.from)?;
+        let first = first_batch(&ahead.here, span, position, bounds.from)?;
+        let size = first.size;
         if bounds.is_first || size <= bounds.max_bytes {
             ahead.gather(size).await;
             if ahead.here.len() < size {
@@ -110,8 +111,12 @@ impl PartitionLog {
                 let read = read_exactly(&self.resources, span, position, size).await?;
                 ahead.here.push(read);
             }
+            if first.base_offset > bounds.from.get() {
+                // Only compacted logs come here, and every read would carry its size around.
+                Box::pin(self.check_behind_gap(span, &ahead.here, position, &first)).await?;
+            }
         }
-        let (bytes, next_offset) = whole_batches(&ahead.here, span, bounds);
+        let (bytes, next_offset) = whole_batches(&ahead.here, span, position, bounds);
         if bytes == 0 {
             // The next read begins here.
             self.read_ahead(span, ahead, (bounds.from, 0), window);
@@ -121,6 +126,46 @@ impl PartitionLog {
         self.read_aheads.note_batch(size);
         self.read_ahead(span, ahead, (next_offset, bytes), window);
         Ok(Found::Batches(pieces, next_offset))
+    }
+
+    /// A base offset that was damaged upwards looks like a gap. Only the batch behind it tells. `found` begins with
+    /// the batch at `position`.
+    async fn check_behind_gap(
+        &self,
+        span: &Span,
+        found: &Pieces,
+        position: u64,
+        hop: &Hop,
+    ) -> Result<(), ReadError> {
+        let end = position + hop.size as u64;
+        let next = match hop_at(found, hop.size) {
+            Some(next) => Some(next.base_offset),
+            None if end + HOP_BYTES as u64 <= span.end => {
+                let failed = |source| ReadError::Io {
+                    path: span.segment.path().to_owned(),
+                    source,
+                };
+                // Without a charge: nobody waits for memory while holding much.
+                let file = span.segment.file(&self.resources.storage).await;
+                let file = file.map_err(failed)?;
+                let header = file.read_at(end, HOP_BYTES).await.map_err(failed)?;
+                Hop::read(&header).map(|next| next.base_offset)
+            }
+            None => self.later_in_tail(span, end, Offset::new(hop.base_offset)),
+        };
+        match next.is_some_and(|next| next <= hop.last_offset) {
+            true => Err(out_of_order(span, position)),
+            false => Ok(()),
+        }
+    }
+
+    /// The base offset of the tail's first batch from `from` on, if that lies at `position` or behind it.
+    fn later_in_tail(&self, span: &Span, position: u64, from: Offset) -> Option<i64> {
+        let state = self.state();
+        let batch = state.tail().batch_from(from)?;
+        let (segment, in_segment) = state.tail().place_of(batch)?;
+        let is_later = Rc::ptr_eq(segment, &span.segment) && in_segment >= position;
+        is_later.then_some(batch.base_offset.get())
     }
 
     /// Where a reader goes on that found nothing from `from` up to the end of a segment's file.
@@ -185,7 +230,26 @@ impl PartitionLog {
             return Ok((span.end > 0).then_some(0));
         }
         self.shard_segments.indexes.load(&span.segment).await;
-        let mut position = span.segment.index.borrow().position_before(offset);
+        let before = Offset::new((offset.get() - 1).max(0));
+        let [earlier, named] =
+            [before, offset].map(|it| span.segment.index.borrow().position_before(it));
+        let found = self.hop_to(span, named, offset).await?;
+        // The index says that the batch there ends with the offset. The one before it shows who is right.
+        match earlier < named && found != Some(named) {
+            true => self.hop_to(span, earlier, offset).await,
+            false => Ok(found),
+        }
+    }
+
+    /// A batch whose base offset was damaged downwards is hopped over, and its offsets look like a gap. So where
+    /// batches on the way overlap, there is no gap.
+    async fn hop_to(
+        &self,
+        span: &Span,
+        mut position: u64,
+        offset: Offset,
+    ) -> Result<Option<u64>, ReadError> {
+        let (mut end, mut misplaced) = (span.segment.base_offset().get(), None);
         while position + BATCH_HEADER_BYTES as u64 <= span.end {
             let buffer = read_exactly(&self.resources, span, position, SEARCH_BYTES).await?;
             let mut at = 0;
@@ -193,9 +257,17 @@ impl PartitionLog {
                 let here = position + at as u64;
                 let hop =
                     Hop::read(header).ok_or_else(|| corrupt(span, here, "not a record batch"))?;
-                if hop.last_offset >= offset.get() {
-                    return Ok(Some(here));
+                if hop.base_offset < end {
+                    misplaced = Some(here);
                 }
+                if hop.last_offset >= offset.get() {
+                    let is_in_place = (end..=offset.get()).contains(&hop.base_offset);
+                    return match misplaced {
+                        Some(at) if !is_in_place => Err(out_of_order(span, at)),
+                        _ => Ok(Some(here)),
+                    };
+                }
+                end = hop.last_offset + 1;
                 at += hop.size;
             }
             if at == 0 {
@@ -203,7 +275,7 @@ impl PartitionLog {
             }
             position += at as u64;
         }
-        Ok(None)
+        misplaced.map_or(Ok(None), |at| Err(out_of_order(span, at)))
     }
 
     /// The segment, position and base offset of the batch on disk that holds `offset`, or of the first
@@ -327,13 +399,16 @@ fn corrupt(span: &Span, position: u64, reason: &str) -> ReadError {
     }
 }
 
-/// Bytes of the batch at `position`, which holds `from` or is the first behind it.
-fn first_batch_size(
-    found: &Pieces,
-    span: &Span,
-    position: u64,
-    from: Offset,
-) -> Result<usize, ReadError> {
+fn out_of_order(span: &Span, position: u64) -> ReadError {
+    corrupt(
+        span,
+        position,
+        "the offsets of a batch overlap those of its neighbour",
+    )
+}
+
+/// The batch at `position`, which holds `from` or is the first behind it.
+fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Result<Hop, ReadError> {
     let hop = hop_at(found, 0).ok_or_else(|| corrupt(span, position, "not a record batch"))?;
     if position + hop.size as u64 > span.end {
         return Err(corrupt(
@@ -361,19 +436,10 @@ fn first_batch_size(
         );
         return Err(corrupt(span, position, &reason));
     }
-    if hop.base_offset > from.get() && overlaps_the_next(found, 0, &hop) {
-        let reason = format!(
-            "a batch of offset {} where {from} was to come, and the next begins before its end",
-            hop.base_offset
-        );
-        return Err(corrupt(span, position, &reason));
+    if hop.last_offset >= belongs.end {
+        return Err(out_of_order(span, position));
     }
-    Ok(hop.size)
-}
-
-/// A base offset that was damaged upwards looks like a gap. Only the batch behind it tells, if that was read too.
-fn overlaps_the_next(found: &Pieces, at: usize, hop: &Hop) -> bool {
-    hop_at(found, at + hop.size).is_some_and(|next| next.base_offset <= hop.last_offset)
+    Ok(hop)
 }
 
 fn hop_at(found: &Pieces, at: usize) -> Option<Hop> {
@@ -381,8 +447,8 @@ fn hop_at(found: &Pieces, at: usize) -> Option<Hop> {
 }
 
 /// How many of the bytes found are whole batches within the bounds, and the offset behind them. It
-/// ends before a batch whose offset cannot be right: who goes on meets the error.
-fn whole_batches(found: &Pieces, span: &Span, bounds: &Bounds) -> (usize, Offset) {
+/// ends before a batch whose offset may be wrong: who goes on finds out. They begin at `position`.
+fn whole_batches(found: &Pieces, span: &Span, position: u64, bounds: &Bounds) -> (usize, Offset) {
     let (mut taken, mut next_offset) = (0, Offset::ZERO);
     while let Some(hop) = hop_at(found, taken)
         && (next_offset.get()..span.next_segment.get()).contains(&hop.base_offset)
@@ -391,8 +457,12 @@ fn whole_batches(found: &Pieces, span: &Span, bounds: &Bounds) -> (usize, Offset
         let fits =
             end <= found.len() && (end <= bounds.max_bytes || (taken == 0 && bounds.is_first));
         let follows_a_gap = taken > 0 && hop.base_offset > next_offset.get();
-        let is_misplaced = follows_a_gap && overlaps_the_next(found, taken, &hop);
-        if !fits || is_misplaced || hop.last_offset >= bounds.until.get() {
+        let ends_before_the_next = || match hop_at(found, end) {
+            Some(next) => hop.last_offset < next.base_offset,
+            None => position + end as u64 == span.segment.size(),
+        };
+        let is_in_doubt = follows_a_gap && !ends_before_the_next();
+        if !fits || is_in_doubt || hop.last_offset >= bounds.until.min(span.next_segment).get() {
             break;
         }
         taken = end;

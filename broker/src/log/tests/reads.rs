@@ -205,3 +205,29 @@ fn a_base_offset_that_is_damaged_upwards_is_not_taken_for_a_gap() {
         assert!(matches!(error, ReadError::Corrupt { .. }), "{error}");
     });
 }
+
+/// Whether the read brings the batch behind it or not, and wherever the search for it begins.
+#[test]
+fn no_flipped_bit_of_a_base_offset_passes_for_a_gap() {
+    let mut simulator = Simulator::new(1);
+    let (disk, files) = (storage(&simulator), simulator.disk());
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[config()]).await;
+        let log = &rig.logs[&0];
+        append(log, 100).await;
+        rig.shard.checkpoint_now().await.unwrap();
+        log.release_memory(0);
+        let segment = std::path::Path::new("data/topic-0/00000000000000000000.log");
+        let batch_bytes = log.size_bytes() / 100;
+        for offset in 1..16 {
+            let position = batch_bytes * offset as u64 + 7;
+            for (bit, max_bytes) in (0..5).flat_map(|bit| [(bit, 1), (bit, 1 << 20)]) {
+                files.flip_bit(segment, position, bit).unwrap();
+                let read = log.read(Offset::new(offset), log.log_end_offset(), max_bytes);
+                let is_found = matches!(read.await, Err(ReadError::Corrupt { .. }));
+                assert!(is_found, "bit {bit} of offset {offset}, {max_bytes} bytes");
+                files.flip_bit(segment, position, bit).unwrap();
+            }
+        }
+    });
+}
