@@ -35,6 +35,15 @@ pub(crate) fn next_offset(data: &FetchedData) -> Option<Offset> {
 /// As [`batch_end`], of whole batches in these pieces.
 pub(crate) fn batch_end_of<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Option<BatchEnd> {
     let mut last = None;
+    each_batch_end(pieces, |end| last = Some(end))?;
+    last
+}
+
+/// Shows the end of each of the whole batches in these pieces. `None` at bytes that are no batch.
+pub(super) fn each_batch_end<'a>(
+    pieces: impl Iterator<Item = &'a [u8]>,
+    mut look: impl FnMut(BatchEnd),
+) -> Option<()> {
     let mut head = [0; HEAD_BYTES];
     let mut head_filled = 0;
     let mut body_left = 0;
@@ -48,13 +57,13 @@ pub(crate) fn batch_end_of<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Option
             piece = &piece[skipped + taken..];
             if head_filled == HEAD_BYTES {
                 let (end, size) = read_head(&head)?;
-                last = Some(end);
+                look(end);
                 body_left = size.checked_sub(HEAD_BYTES)?;
                 head_filled = 0;
             }
         }
     }
-    last
+    Some(())
 }
 
 /// The batch's end, and its bytes.

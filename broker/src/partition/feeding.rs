@@ -8,6 +8,7 @@ use std::time::Duration;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
+use super::batch_end::each_batch_end;
 use super::canary::{Canary, is_planted};
 use super::follower::compare;
 use super::in_sync::{Agreed, Echo, InSync, LeaderMarks};
@@ -71,6 +72,7 @@ impl Partition {
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let marks = self.share_marks(follower, leader_epoch, from)?;
         let read = read.map_err(|error| refuse_read(&error));
+        let read = read.and_then(|read| shared.check_epochs(&read).map(|()| read));
         let read = read.inspect_err(|refusal| shared.note_if_damaged(refusal))?;
         Ok(marks.map(|()| read))
     }
@@ -121,9 +123,10 @@ impl Partition {
         let tenure = shared.replica.borrow().tenure();
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let read = read.map_err(|error| refuse_read(&error));
-        // It may be higher than the leader's, in a log from another cluster.
-        let latest_epoch = self.latest_epoch_in_log();
-        let checked = read.and_then(|read| check_stored(&read.to_bytes(), latest_epoch));
+        let checked = read.and_then(|read| {
+            shared.check_epochs(&read)?;
+            check_stored(&read.to_bytes())
+        });
         let still_leads = shared.replica.borrow().check_tenure(tenure);
         if let Err(refusal) = still_leads.and(checked) {
             shared.note_if_damaged(&refusal);
@@ -283,6 +286,27 @@ impl Shared {
         }
     }
 
+    /// No checksum covers a batch's epoch, but the log's list of epochs has one.
+    fn check_epochs(&self, read: &ReadBatches) -> Result<(), Refusal> {
+        let mut wrong = None;
+        let pieces = read.slices.iter().map(|slice| &**slice);
+        let walked = self.log.with_epochs(|epochs| {
+            each_batch_end(pieces, |end| {
+                let begun = epochs.partition_point(|(_, first)| *first < end.next_offset);
+                if end.leader_epoch != epochs[..begun].last().map(|(epoch, _)| *epoch) {
+                    wrong = wrong.or(Some(end.next_offset));
+                }
+            })
+        });
+        match (walked, wrong) {
+            (Some(()), None) => Ok(()),
+            (None, _) => Err(damaged("the log holds bytes that are no batch".to_owned())),
+            (_, Some(end)) => Err(damaged(format!(
+                "the batch before offset {end} has another leader epoch than was written"
+            ))),
+        }
+    }
+
     /// For a replica that has begun to lead others in that epoch.
     fn with_followers<T>(
         &self,
@@ -303,23 +327,25 @@ impl Shared {
     }
 }
 
-/// Reading has checked the offsets. No checksum covers the epochs.
-fn check_stored(batches: &[u8], latest_epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
-    let damaged = |reason| Refusal::new(ErrorCode::CorruptMessage, reason);
-    let mut last_epoch = None;
+fn check_stored(batches: &[u8]) -> Result<(), Refusal> {
+    let mut end = Offset::ZERO;
     for batch in split_batches(batches) {
         let batch = batch.map_err(|error| damaged(error.to_string()))?;
-        let (offset, epoch) = (batch.base_offset(), batch.partition_leader_epoch());
+        let offset = batch.base_offset();
         let verified = batch.verify_crc();
         verified.map_err(|error| damaged(format!("the batch at offset {offset}: {error}")))?;
-        if !(last_epoch..=latest_epoch).contains(&epoch) {
+        if offset < end {
             return Err(damaged(format!(
-                "the leader epochs are out of order at offset {offset}"
+                "a batch of offset {offset} follows one that ends at {end}"
             )));
         }
-        last_epoch = epoch;
+        end = batch.next_offset();
     }
     Ok(())
+}
+
+fn damaged(reason: String) -> Refusal {
+    Refusal::new(ErrorCode::CorruptMessage, reason)
 }
 
 fn no_replica(broker: BrokerId) -> Refusal {

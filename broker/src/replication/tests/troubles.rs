@@ -111,8 +111,8 @@ async fn with_flipped_bit(world: &World, byte: u64) -> (Node, Node) {
 
 #[test]
 fn a_flipped_bit_is_not_copied_and_its_replica_is_found_out() {
-    // In the base offset, the leader epoch, the magic, and a record.
-    for byte in [5, 15, 16, 50_000] {
+    // In the base offset, upwards and downwards; in the leader epoch, the magic, and a record.
+    for byte in [5, 7, 15, 16, 50_000] {
         World::run(1, async |world| {
             let (leader, follower) = with_flipped_bit(&world, byte).await;
             follower.assign(Roles::WITHOUT_FOLLOWER).await;
@@ -122,6 +122,22 @@ fn a_flipped_bit_is_not_copied_and_its_replica_is_found_out() {
             assert_eq!(follower.shard.damaged.ids(), []);
         });
     }
+}
+
+/// Epoch 8 may well follow epoch 0 in the log of a later leader.
+#[test]
+fn a_flipped_epoch_that_looks_right_is_not_copied() {
+    World::run(1, async |world| {
+        let (leader, follower) = with_flipped_bit(&world, 15).await;
+        let later = Roles {
+            leader_epoch: 9,
+            ..LEFT
+        };
+        leader.assign(later).await;
+        follower.assign(later).await;
+        until("the finding", || leader.shard.damaged.contains(id(0))).await;
+        assert!(follower.ends()[0].get() <= 12);
+    });
 }
 
 #[test]
