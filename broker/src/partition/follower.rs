@@ -172,7 +172,7 @@ impl Follower {
         Ok(first.filter(|first| *first < log.log_end && log.log_start == log.log_end))
     }
 
-    /// The batches of a share are in the log.
+    /// The batches of a share are in the log, as far as the disk had room.
     pub(super) fn took<B>(&mut self, share: &Share<B>) {
         self.high_watermark = self.high_watermark.max(share.high_watermark);
     }

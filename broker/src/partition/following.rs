@@ -14,7 +14,7 @@ use super::replica::Tenure;
 use super::replication::{Position, Reached, Share, Step, Verdict};
 use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
-use crate::log::Berth;
+use crate::log::{AppendError, Berth};
 use crate::runtime::oneshot;
 
 /// Where the log stands behind a step.
@@ -157,7 +157,12 @@ impl Shared {
             batches if batches.is_empty() => Ok(()),
             batches => self.log.append_as_is(&batches).await.map(drop),
         };
-        appended.map_err(|error| refuse_append(&error))?;
+        let appended = match appended {
+            // What the leader deletes may be the only room that this disk will get.
+            Err(error @ AppendError::DiskFull { .. }) => Err(refuse_append(&error)),
+            Err(error) => return Err(refuse_append(&error)),
+            Ok(()) => Ok(()),
+        };
         let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
         if self.log.end_offset_at(Durability::Sync) < inherited_end {
             self.log.ask_for_flush();
@@ -166,14 +171,17 @@ impl Shared {
         self.replica.borrow_mut().follower()?.took(&share);
         self.advance();
         let start = share.log_start_offset.min(share.high_watermark);
-        let start = start.min(self.log.log_end_offset());
+        let start = start.min(match appended {
+            Ok(()) => self.log.log_end_offset(),
+            Err(_) => self.high_watermark(),
+        });
         if start > self.log.log_start_offset() {
             // Only one that catches up waits here, for its own disk.
             self.wait_until(tenure, || self.high_watermark() >= start)
                 .await?;
             self.move_log_start(start).await?;
         }
-        Ok(())
+        appended
     }
 
     fn as_follower<T>(

@@ -77,6 +77,24 @@ fn a_follower_without_room_leaves_at_once_and_comes_back_by_itself() {
 }
 
 #[test]
+fn a_follower_without_room_deletes_what_its_leader_has_deleted() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world).await;
+        leader.produce(0, Acks::All, 3, 10).await;
+        follower.machine.disk().leave_room(Some(0));
+        leader.produce(0, Acks::Leader, 12, 500_000).await;
+        assert_eq!(leader.next_proposal().await.leaving, [TWO]);
+        leader.assign(LEFT).await;
+        let start = Offset::new(2);
+        let delete = async move |it: &Shard| it.logs[0].advance_log_start(start).await.unwrap();
+        assert_eq!(leader.run(delete).await, start);
+        let log = &follower.shard.logs[0];
+        until("the deletion", || log.log_start_offset() == start).await;
+        assert_ne!(follower.ends(), leader.ends());
+    });
+}
+
+#[test]
 fn a_silent_stream_is_dialled_anew() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world).await;
