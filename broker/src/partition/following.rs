@@ -10,11 +10,12 @@ use super::delete_records::refuse_rearrangement;
 use super::follower::{Follower, Mending};
 use super::leader_epochs::LeaderEpochs;
 use super::mailbox::QueuedStep;
+use super::reading::refuse_read;
 use super::replica::Tenure;
 use super::replication::{Position, Reached, Share, Step, Verdict};
 use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
-use crate::log::{AppendError, Berth};
+use crate::log::{AppendError, Berth, ReadError, RearrangeError};
 use crate::runtime::oneshot;
 
 /// Where the log stands behind a step.
@@ -128,7 +129,10 @@ impl Shared {
             self.metrics.truncated_records.add(cut.unsigned_abs());
         }
         self.advance();
-        mended.map_err(|error| refuse_rearrangement(&error))
+        mended.map_err(|error| match &error {
+            RearrangeError::Read(read @ ReadError::Corrupt { .. }) => refuse_read(read),
+            _ => refuse_rearrangement(&error),
+        })
     }
 
     fn set_aside(&self, kept: Offset) -> Refusal {

@@ -54,7 +54,7 @@ struct Member {
 enum State {
     RestsUntil(Instant),
     Attempts(u64),
-    /// It has refused the leader's verdict.
+    /// It has refused the leader's verdict, or is too damaged to obey it.
     SetAside,
 }
 
@@ -267,12 +267,20 @@ impl Followed {
     fn refused(&mut self, number: u64, pending: Pending, refusal: &Refusal) {
         let Attempt { id, partition, .. } = &self.attempts[&number];
         let (id, home) = (*id, Rc::clone(&self.following.home));
-        if partition.has_refused_to_cut() {
+        let has_diverged = partition.has_refused_to_cut();
+        // Its own log could not be read for a cut, and never will.
+        let is_damaged =
+            refusal.code == ErrorCode::CorruptMessage && matches!(pending, Pending::Question);
+        if has_diverged || is_damaged {
             self.end(number, Cause::GivesUp);
             self.members
                 .entry(id)
                 .and_modify(|member| member.state = State::SetAside);
-            home.parts.damaged.note(id, Harm::Diverged);
+            if has_diverged {
+                home.parts.damaged.note(id, Harm::Diverged);
+            } else {
+                home.note_damaged(id, &refusal.message);
+            }
             return;
         }
         let cause = match (refusal.code, pending) {
