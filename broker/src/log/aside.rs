@@ -30,6 +30,9 @@ impl Aside {
 impl ShardLog {
     /// Moves the folder of a partition, opened or not, out of the way, and returns where it is now. The partition is
     /// empty from then on, and can be opened as a new one.
+    ///
+    /// The folder moves before a checkpoint says so: a start would empty it. One that finds no folder where records
+    /// should be sets the partition aside again.
     pub(crate) async fn set_aside(
         &self,
         id: TopicPartition,
@@ -45,18 +48,24 @@ impl ShardLog {
         let storage = &self.resources().storage;
         let created = storage.create_dir_all(Path::new(ASIDE_FOLDER)).await;
         created.map_err(LogError::io("create", Path::new(ASIDE_FOLDER)))?;
-        if self.logs().get(id).is_none() {
-            // A start that finds no folder where records should be sets that aside again.
-            self.move_folder(&from, &to).await?;
-            self.declare_empty(id).await?;
-            return Ok(to);
+        if self.logs().get(id).is_some() {
+            // What the tail holds belongs to the copy.
+            self.checkpoint_now().await?;
         }
-        // What the tail holds belongs to the copy.
-        self.checkpoint_now().await?;
-        if let Some(log) = self.declare_empty(id).await? {
+        if let Some(log) = self.logs().put_to_rest(id) {
+            let resources = self.resources();
+            let last_group = resources.commits.formed();
+            log.mark_deleted();
+            resources.commits.flush_through(last_group).await?;
+            log.compaction.ended().await;
+            // A checkpoint under way may still write to its files.
+            drop(resources.checkpoints.turn().await);
             let _released = folder::release(&log).await;
             self.move_folder(&from, &to).await?;
+        } else {
+            self.move_folder(&from, &to).await?;
         }
+        self.declare_empty(id).await?;
         Ok(to)
     }
 

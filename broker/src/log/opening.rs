@@ -350,6 +350,12 @@ impl Opening<'_> {
             }
         };
         if !is_ours && !is_adopted {
+            // The active segment may be empty, and then nothing else would show that the folder has gone.
+            let has_segments = entries.iter().any(|it| base_offset_of(&it.name).is_some());
+            if !has_segments && start.log_start < start.segment_base {
+                let reason = format!("the segments of {} are missing", folder.display());
+                return Err(self.suspect(reason));
+            }
             folder::claim(storage, id, folder).await?;
         }
         if start.transactions.is_unknown()

@@ -10,8 +10,8 @@ use crate::log::TopicPartition;
 #[derive(Default)]
 pub(crate) struct OpenLogs {
     open: RefCell<BTreeMap<TopicPartition, Rc<PartitionLog>>>,
-    /// Partitions that have left in this run, each with the last group that may speak of it.
-    given_up: RefCell<BTreeMap<TopicPartition, u64>>,
+    /// Partitions that have left in this run, each with what checkpoints say of it.
+    given_up: RefCell<BTreeMap<TopicPartition, PartitionStart>>,
 }
 
 impl OpenLogs {
@@ -39,22 +39,28 @@ impl OpenLogs {
 
     /// Removes the log of a partition that may come back. No group behind `last_group` speaks of it.
     pub(crate) fn give_up(&self, id: TopicPartition, last_group: u64) -> Option<Rc<PartitionLog>> {
-        self.given_up.borrow_mut().insert(id, last_group);
+        let empty = PartitionStart {
+            applied_sequence: last_group,
+            ..PartitionStart::empty()
+        };
+        self.given_up.borrow_mut().insert(id, empty);
         self.remove(id)
     }
 
-    /// What a checkpoint says of those that were given up: they are empty. Without that a start would go by
-    /// what `start.checkpoint` says of their old logs.
+    /// Removes a log whose files are to be kept. Until it is [given up](Self::give_up), checkpoints say of it what
+    /// the last one did.
+    pub(crate) fn put_to_rest(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+        let log = self.remove(id)?;
+        let mut start = log.state().checkpointed().clone();
+        start.high_watermark = log.high_watermark().min(start.next_offset);
+        self.given_up.borrow_mut().insert(id, start);
+        Some(log)
+    }
+
+    /// What a checkpoint says of those that are not open any more. Without that a start would go by what
+    /// `start.checkpoint` says of their old logs.
     pub(crate) fn given_up(&self) -> Vec<(TopicPartition, PartitionStart)> {
-        let empty = |applied_sequence| PartitionStart {
-            applied_sequence,
-            ..PartitionStart::empty()
-        };
-        let given_up = self.given_up.borrow();
-        given_up
-            .iter()
-            .map(|(id, last)| (*id, empty(*last)))
-            .collect()
+        self.given_up.borrow().clone().into_iter().collect()
     }
 
     /// Leaves none.

@@ -184,6 +184,39 @@ fn a_suspect_partition_that_leaves_and_comes_back_is_suspect_no_more() {
     assert_eq!(ends(&simulator.run(start_both(&disk))), [2, 1]);
 }
 
+/// A replica that has diverged may be the last copy of committed records.
+#[test]
+fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
+    for steps in 1.. {
+        let (mut simulator, disk, rig) = running(steps);
+        let set_aside = async move {
+            assert!(rig.logs[&1].roll_idle());
+            let aside = rig.shard.set_aside(partition(1), FOLDER, Aside::Diverged);
+            aside.await.unwrap();
+        };
+        let is_done = simulator.run_steps(steps, set_aside).is_some();
+        simulator.crash();
+        let configs = [LogConfig::default(), LogConfig::default()];
+        let rig = simulator.run(super::rig::start_any(disk, small_options(), &configs));
+        let files = simulator.disk().files();
+        let holders: Vec<_> = files
+            .iter()
+            .map(|(path, _)| path)
+            .filter(|path| path.ends_with("00000000000000000000.log"))
+            .filter(|path| path.to_string_lossy().contains(FOLDER))
+            .collect();
+        assert_eq!(holders.len(), 1, "after {steps} steps");
+        let end = rig.logs.get(&1).map(|log| log.log_end_offset().get());
+        match holders[0].starts_with("quarantine") {
+            true => assert!(matches!(end, None | Some(0)), "after {steps} steps"),
+            false => assert_eq!(end, Some(2), "after {steps} steps"),
+        }
+        if is_done {
+            break;
+        }
+    }
+}
+
 #[test]
 fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
     for why in [Aside::Damaged, Aside::Diverged] {
