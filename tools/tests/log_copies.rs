@@ -94,6 +94,28 @@ fn a_log_that_was_cut_back_into_a_gap_is_well() {
 }
 
 #[test]
+fn a_segment_that_was_closed_after_a_cut_into_a_gap_is_well() {
+    let folder = folder_after(async |log| {
+        copy_with_a_gap(log).await;
+        log.truncate(Offset::new(35)).await.unwrap();
+        assert!(log.roll_idle());
+        log.append_as_is(&batches(35, 55, 4)).await.unwrap();
+    });
+    // Nothing says yet that this log has gaps.
+    assert_damage(
+        folder.path(),
+        "00000000000000000035.log",
+        "from 20 up to 35",
+    );
+    let compacted = folder
+        .path()
+        .join("data/events-0/cleaner-offset-checkpoint");
+    fs::write(compacted, "0\n1\nevents 0 0\n").unwrap();
+    let (code, report) = verify(folder.path());
+    assert_eq!(code, 0, "{report:#}");
+}
+
+#[test]
 fn offsets_that_are_missing_before_the_log_start_are_no_damage() {
     let folder = folder_after(async |log| {
         log.append_as_is(&batches(0, 20, 1)).await.unwrap();

@@ -431,6 +431,10 @@ impl PartitionCheck<'_> {
                 if self.is_compacted && !self.is_compacted_by_us {
                     let why = "another broker compacted it, or a segment is not there";
                     (to, false, why)
+                } else if self.is_compacted_by_us && only_ends_an_epoch(&place.epochs, from, to) {
+                    let why =
+                        "it was cut back into a gap for a new leader, or a segment is not there";
+                    (to, false, why)
                 } else {
                     let why = "a segment is not there, which only a backup can bring back";
                     (to, true, why)
@@ -500,6 +504,12 @@ impl PartitionCheck<'_> {
         }
         None
     }
+}
+
+/// A follower cuts its log where an epoch begins. If that lies in a gap, its segment ends before the next one begins.
+fn only_ends_an_epoch(epochs: &[(LeaderEpoch, Offset)], from: Offset, to: Offset) -> bool {
+    let next = epochs.iter().find(|(_, first)| *first >= from);
+    next.is_some_and(|(_, first)| *first == to)
 }
 
 fn read_records(path: &Path, batch: &Batch) -> Result<(), String> {
