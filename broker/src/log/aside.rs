@@ -95,11 +95,14 @@ impl ShardLog {
     /// Durably. One that is missing is no error.
     async fn move_folder(&self, from: &Path, to: &Path) -> Result<(), LogError> {
         let storage = &self.resources().storage;
+        // The move must not outlive the name of the folder that it leads to.
+        let synced = storage.sync_dir(Path::new("")).await;
+        synced.map_err(LogError::io("sync", Path::new(".")))?;
         match storage.rename(from, to).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             moved => moved.map_err(LogError::io("move", from))?,
         }
-        for parent in [ASIDE_FOLDER, "", DATA_FOLDER].map(Path::new) {
+        for parent in [ASIDE_FOLDER, DATA_FOLDER].map(Path::new) {
             let synced = storage.sync_dir(parent).await;
             synced.map_err(LogError::io("sync", parent))?;
         }

@@ -201,6 +201,7 @@ fn no_power_cut_loses_a_replica_that_is_being_set_aside() {
         let files = simulator.disk().files();
         let holders: Vec<_> = files
             .iter()
+            .filter(|(_, length)| *length > 0)
             .map(|(path, _)| path)
             .filter(|path| path.ends_with("00000000000000000000.log"))
             .filter(|path| path.to_string_lossy().contains(FOLDER))
