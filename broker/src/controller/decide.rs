@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
+pub(super) use self::elections::end_lone_recoveries;
 pub(super) use self::leaders::rebalance;
 pub(super) use self::reassignments::grow_internal_topics;
 use self::words::{PartitionsInWords, brokers_in_words};

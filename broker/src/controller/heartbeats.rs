@@ -17,6 +17,7 @@ use futures_util::future::select;
 use super::active::no_member;
 use super::calls::{AskingHeartbeat, Heard, Heartbeat, Voucher};
 use super::canary::{Canary, is_planted};
+use super::decide::end_lone_recoveries;
 use super::member::Controller;
 use super::node::identify;
 use super::quorum::Role;
@@ -287,6 +288,7 @@ impl Controller {
     pub(super) async fn watch_sessions(self) {
         let config = &self.own.config;
         let (mut watch, mut role, mut looked) = (self.quorum.watch(), None, now());
+        let mut searched = None;
         loop {
             let heard = self.heard.notified();
             let was = role.replace(self.quorum.role());
@@ -307,10 +309,30 @@ impl Controller {
                 // What fails is still due at the next look.
                 let _ = self.submit(Work::Sessions).await;
             }
+            if leads {
+                self.end_recoveries(&mut searched).await;
+            }
             let next =
                 (leads && !self.is_at_rest()).then(|| now() + config.broker_heartbeat_interval);
             let (changed, time) = (watch.changed(), until(next));
             select(heard, select(pin!(changed), pin!(time))).await;
+        }
+    }
+
+    /// Of partitions with one replica. Each image is `searched` once, when all brokers have applied it.
+    async fn end_recoveries(&self, searched: &mut Option<i64>) {
+        let image = self.image();
+        let is_due = *searched != Some(image.offset)
+            && self
+                .sessions
+                .borrow()
+                .all_have_applied(&image, image.offset);
+        if !is_due {
+            return;
+        }
+        if end_lone_recoveries(&image).is_empty() || self.submit(Work::EndRecoveries).await.is_ok()
+        {
+            *searched = Some(image.offset);
         }
     }
 

@@ -14,7 +14,7 @@ use super::calls::Register;
 use super::cluster::ControllerError;
 use super::command::{Command, Outcome};
 use super::decide::brokers::{self, RegistrationError};
-use super::decide::{Rules, decide, grow_internal_topics, rebalance};
+use super::decide::{Rules, decide, end_lone_recoveries, grow_internal_topics, rebalance};
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{Sessions, Verdict};
 use super::{tally, warnings};
@@ -32,6 +32,8 @@ pub(super) enum Work {
     RegisterAlone(BrokerRegistration),
     /// Whatever the sessions ask for when its turn has come.
     Sessions,
+    /// Those of partitions with one replica, if all brokers have seen them.
+    EndRecoveries,
 }
 
 pub(super) struct Job {
@@ -153,6 +155,10 @@ impl Turns {
                 brokers::register(image, call.registration.clone(), call.last_run)?
             }
             Work::RegisterAlone(broker) => brokers::register_alone(image, broker.clone()),
+            Work::EndRecoveries if self.sessions.borrow().all_have_applied(image, image.offset) => {
+                end_lone_recoveries(image)
+            }
+            Work::EndRecoveries => Vec::new(),
             Work::Sessions => {
                 let verdicts = self.sessions.borrow().verdicts(image, now());
                 return verdicts

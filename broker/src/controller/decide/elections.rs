@@ -32,6 +32,14 @@ pub(super) fn settle_all(image: &MetadataImage) -> Vec<MetadataRecord> {
     revise_all(image, |it| it.replicas.len() > 1, |it| it.settle(&brokers))
 }
 
+/// A partition of one replica has no follower to wait for: its recovery ends once the brokers have seen it.
+pub(crate) fn end_lone_recoveries(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let is_over = |it: &PartitionImage| {
+        it.recovering_since.is_some() && it.replicas.len() == 1 && it.leader.is_some()
+    };
+    revise_all(image, is_over, |it| it.recovering_since = None)
+}
+
 impl Revision<'_> {
     pub(super) fn settle(&mut self, brokers: &Brokers) {
         if self.replicas.len() > 1 {
@@ -57,16 +65,22 @@ impl Revision<'_> {
         }
     }
 
-    /// A partition's only replica holds all there is, whatever it has lost.
+    /// A partition's only replica holds all there is, whatever it has lost. If it is left of several and was not
+    /// known to hold all, that is an unclean election.
     fn settle_alone(&mut self, only: BrokerId, brokers: &Brokers) {
         let leader = brokers.is_live(only).then_some(only);
-        if self.leader != leader {
+        let is_unclean = self.had_several_replicas() && self.holders().all(|it| it != only);
+        if self.leader != leader || is_unclean {
             self.lead(leader);
+        }
+        if is_unclean {
+            self.recovering_since = Some(self.leader_epoch);
         }
         **self = PartitionImage {
             leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
+            recovering_since: self.recovering_since,
             is_handed_over: self.is_handed_over,
             ..PartitionImage::on(&[only])
         };

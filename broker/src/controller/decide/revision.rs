@@ -50,6 +50,10 @@ impl<'a> Revision<'a> {
         TopicError::named(&self.topic.name, code, message)
     }
 
+    pub(super) fn had_several_replicas(&self) -> bool {
+        self.before.replicas.len() > 1
+    }
+
     /// There will be a record, and so a new partition epoch, whatever else changes.
     pub(super) fn touch(&mut self) {
         self.state.partition_epoch = self.before.partition_epoch.wrapping_add(1);

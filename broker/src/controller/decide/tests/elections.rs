@@ -209,6 +209,24 @@ fn an_unclean_election_needs_a_person_or_the_setting() {
 }
 
 #[test]
+fn an_unclean_election_that_leaves_one_replica_is_marked_too() {
+    let mut elected = Rig::on(&[1, 2], &[]);
+    elected.leave(2);
+    for broker in [1, 3, 4] {
+        elected.fence(broker);
+    }
+    let mut abandoned = elected.clone();
+    elected.reassign(Some(&[2])).unwrap();
+    elected.elect(true, None).unwrap();
+    assert_eq!(abandoned.remove(1, true), Ok(1));
+    for mut rig in [elected, abandoned] {
+        assert_eq!(rig.state(), "2 leads [2] sync [2] recovering");
+        rig.apply(&end_lone_recoveries(&rig.image));
+        assert_eq!(rig.state(), "2 leads [2] sync [2]");
+    }
+}
+
+#[test]
 fn a_damaged_replica_leaves_everything_unless_it_is_the_last() {
     let mut rig = Rig::on(&[1, 2, 3], &[]);
     rig.damage(3).unwrap();

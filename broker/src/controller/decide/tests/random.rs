@@ -21,7 +21,7 @@ struct Model {
     has: BTreeMap<BrokerId, u64>,
     /// The last unclean election that was seen.
     recovered: Option<LeaderEpoch>,
-    /// No replica was known to hold all. If just one is left after that, it has no follower to tell of the loss.
+    /// No replica was known to hold all. What a partition's only replica loses is not marked.
     may_lose: bool,
 }
 
@@ -148,6 +148,7 @@ impl Model {
             let _ = self.rig.hand_over_as(self.rig.seen());
             self.check_and_commit();
         }
+        self.rig.apply(&end_lone_recoveries(&self.rig.image));
         let (it, state) = (self.rig.partition(), self.rig.state());
         assert_eq!(it.leader, Some(it.replicas[0]), "{state}");
         assert_eq!(it.in_sync_replicas.len(), it.replicas.len(), "{state}");
