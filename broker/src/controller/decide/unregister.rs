@@ -84,13 +84,20 @@ fn decide(
     Ok((records, abandoned))
 }
 
-/// The broker goes at once. Who takes its place does not count as being added, so the minimum stays what it was.
+/// The broker goes at once. Who takes its place counts as being added only if it did: so the minimum stays what it
+/// was, and a reassignment keeps the old replicas until the new one is in sync.
 fn replace(revision: &mut Revision<'_>, id: BrokerId, target: Replicas) {
     let going = revision.removing.iter().copied();
     let going: Replicas = going
         .filter(|it| *it != id && !target.contains(it))
         .collect();
+    let was_added = revision.adding.contains(&id);
+    let added = target.iter().copied();
+    let added: Replicas = added
+        .filter(|it| was_added && !revision.replicas.contains(it))
+        .collect();
     revision.assign(target.iter().chain(&going).copied().collect());
+    revision.adding.extend(added);
     revision.removing = going;
     // With nothing to go back to, or nothing to go on to, the reassignment is over.
     if revision.replication_factor() == 0 || target.is_empty() {

@@ -266,6 +266,24 @@ fn a_removed_broker_is_replaced_or_else_fewer_replicas_must_be_accepted() {
 }
 
 #[test]
+fn a_move_whose_new_broker_is_removed_keeps_the_old_replica_until_another_has_copied_it() {
+    let mut rig = Rig::on(&[1, 2], &[]);
+    rig.drain(2, Drain::Replicas).unwrap();
+    assert_eq!(
+        rig.state(),
+        "1 leads [1,3,2] sync [1,2] adding [3] removing [2]"
+    );
+    rig.fence(3);
+    assert_eq!(rig.remove(3, false), Ok(0));
+    assert_eq!(
+        rig.state(),
+        "1 leads [1,4,2] sync [1,2] adding [4] removing [2]"
+    );
+    rig.join(4);
+    assert_eq!(rig.state(), "1 leads [1,4] sync [1,4]");
+}
+
+#[test]
 fn a_partition_whose_last_complete_replica_is_abandoned_goes_on_with_what_another_has() {
     let mut rig = Rig::on(&[1, 2], &[]);
     rig.leave(2);
