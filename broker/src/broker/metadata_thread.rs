@@ -34,8 +34,8 @@ pub(super) struct MetadataSetup {
     pub(super) door: Door,
     /// Dropped when the start is given up.
     pub(super) go_on: remote::ReplyReceiver<()>,
-    /// Sent before the last step of the stop, if every shard has flushed and closed its logs.
-    pub(super) logs_closed: remote::ReplyReceiver<()>,
+    /// From each shard before the last step of the stop, if it has flushed all that its logs held.
+    pub(super) logs_flushed: Vec<remote::ReplyReceiver<()>>,
     pub(super) started: remote::ReplySender<Result<(), StartError>>,
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
         sockets,
         door,
         go_on,
-        logs_closed,
+        logs_flushed,
         started,
     } = setup;
     let accepting = sockets.into_iter().map(|socket| {
@@ -101,7 +101,8 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
     });
     let done = answer_shards(&node, &mesh).await;
     drop(starting);
-    if let Some((runs, Ok(()))) = last_runs.zip(logs_closed.now_or_never()) {
+    let is_clean = (logs_flushed.into_iter()).all(|it| matches!(it.now_or_never(), Some(Ok(()))));
+    if let Some(runs) = last_runs.filter(|_| is_clean) {
         runs.note_stop().await;
     }
     let closed = match node.controller() {

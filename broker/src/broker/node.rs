@@ -68,8 +68,6 @@ pub(super) struct Conductor {
     /// The shards that have started, and so must be stopped.
     ready: Vec<ShardId>,
     start: Option<Start>,
-    /// Tells the metadata thread that the stop was clean.
-    logs_closed: Option<remote::ReplySender<()>>,
     has_served: bool,
 }
 
@@ -139,8 +137,11 @@ impl Parts {
         roles.extend(founds.into_iter().map(Role::Other));
         let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
         let seated = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
+        let mut logs_flushed = Vec::new();
         let setups = seated.map(|(((mesh, arrivals), role), id)| {
             let (started, start) = remote::channel();
+            let (flushed, is_flushed) = remote::channel();
+            logs_flushed.push(is_flushed);
             let setup = ShardSetup {
                 id: ShardId::new(id),
                 shards,
@@ -155,13 +156,13 @@ impl Parts {
                 progress: self.progress.clone(),
                 role,
                 started,
+                flushed,
             };
             (setup, start)
         });
         let (setups, starts) = setups.unzip();
 
         let (go_on, goes_on) = remote::channel();
-        let (tell_closed, logs_closed) = remote::channel();
         let (started, metadata_start) = remote::channel();
         Ok(Assembled {
             metadata: MetadataSetup {
@@ -185,7 +186,7 @@ impl Parts {
                 sockets,
                 door,
                 go_on: goes_on,
-                logs_closed,
+                logs_flushed,
                 started,
             },
             shards: setups,
@@ -193,7 +194,6 @@ impl Parts {
                 mesh,
                 metadata_seat: metadata_seat(shards),
                 ready: Vec::new(),
-                logs_closed: Some(tell_closed),
                 has_served: false,
                 start: Some(Start {
                     shards: starts,
@@ -266,7 +266,7 @@ impl Conductor {
 
     /// Takes all threads through every step of the stop; they end with the last. Returns what went wrong.
     /// `begins` is told each step.
-    pub(super) async fn stop(mut self, begins: impl Fn(StopPhase)) -> Vec<String> {
+    pub(super) async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
         let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
         // A start that came to nothing leads nothing, whatever the metadata says of the one before.
@@ -283,12 +283,6 @@ impl Conductor {
         let mut errors = Vec::new();
         for (phase, seats) in steps {
             begins(phase);
-            if let Some(closed) = self
-                .logs_closed
-                .take_if(|_| phase == StopPhase::Exit && errors.is_empty())
-            {
-                let _ = closed.send(());
-            }
             let done = join_all(seats.iter().map(|seat| self.step(*seat, phase))).await;
             errors.extend(done.into_iter().flatten());
         }

@@ -56,6 +56,8 @@ pub(super) struct ShardSetup {
     pub(super) progress: Progress,
     pub(super) role: Role,
     pub(super) started: remote::ReplySender<Result<(), ShardError>>,
+    /// Tells the metadata thread that the stop has flushed all that the logs held.
+    pub(super) flushed: remote::ReplySender<()>,
 }
 
 /// A start that reads the journals for longer says how to shorten that.
@@ -122,6 +124,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
         progress,
         role,
         started,
+        flushed,
     } = setup;
     let mut options = ListenerOptions::from(&*config);
     files.bound(&mut options);
@@ -213,6 +216,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     shard.raise_leader_epochs();
     let _ = started.send(Ok(()));
 
+    let mut flushed = Some(flushed);
     while let Some(StopRequest { phase, done }) = stops.recv().await {
         let stopped = match phase {
             StopPhase::Leaders => Ok(()),
@@ -220,7 +224,14 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
                 join(listeners.native.stop(), listeners.kafka.stop()).await;
                 Ok(())
             }
-            StopPhase::Logs => shard.close_logs().await,
+            StopPhase::Logs => {
+                let closed = shard.close_logs().await;
+                let is_whole = closed.is_ok() && !shard.has_log_failed();
+                if let Some(flushed) = flushed.take().filter(|_| is_whole) {
+                    let _ = flushed.send(());
+                }
+                closed
+            }
             StopPhase::Exit => {
                 shard.end();
                 Ok(())

@@ -140,6 +140,11 @@ impl Shard {
         self.0.close_logs().await
     }
 
+    /// Also after a stop that found no room on the disk, which is no error, and may lose what was only in memory.
+    pub(crate) fn has_log_failed(&self) -> bool {
+        self.0.log.failure().is_some()
+    }
+
     /// Nothing of this shard starts a task any more: its executor is about to end.
     pub(crate) fn end(&self) {
         self.0.close_forwarders();
