@@ -36,18 +36,23 @@ impl LastRuns {
     }
 
     /// Notes this run, and returns how earlier ones ended: the last, which may have registered unbeknown to this
-    /// folder's metadata, and the one that is `registered` there.
+    /// folder's metadata, and the one that is `registered` there. After a failure of the disk, what was only
+    /// written is as uncertain as after a power cut.
     pub(super) async fn begin(
         &self,
         own: Incarnation,
         registered: Option<Incarnation>,
+        has_disk_failed: bool,
     ) -> Vec<LastRun> {
         let bytes = self
             .storage
             .read_file(Path::new(FILE), FILE_BYTES_MAX)
             .await;
         let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
-        let mut noted = text.lines().filter_map(Run::parse);
+        let mut noted = text.lines().filter_map(Run::parse).map(|run| Run {
+            boot: run.boot.filter(|_| !has_disk_failed),
+            ..run
+        });
         let last = noted.next();
         let earlier = last
             .into_iter()
@@ -140,7 +145,7 @@ mod tests {
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
         Simulator::new(0).run(async move {
             let registered = Some(Incarnation::new(registered));
-            let earlier = runs.begin(Incarnation::new(own), registered).await;
+            let earlier = runs.begin(Incarnation::new(own), registered, false).await;
             if stops {
                 runs.note_stop().await;
             }
@@ -161,6 +166,20 @@ mod tests {
         assert_eq!(start(&disk, 3, 2, false), [(2, RunEnd::Killed)]);
         disk.power_cut();
         assert_eq!(start(&disk, 4, 3, false), [(3, RunEnd::PowerLost)]);
+    }
+
+    #[test]
+    fn a_run_whose_disk_failed_counts_as_one_that_lost_power_at_later_starts_too() {
+        let disk = SimulatedDisk::new(0);
+        start(&disk, 1, 0, false);
+        let runs = LastRuns::new(Storage::simulated(disk.clone()));
+        let earlier =
+            Simulator::new(0).run(async move { runs.begin(Incarnation::new(2), None, true).await });
+        assert_eq!(earlier[0].end, RunEnd::PowerLost);
+        assert_eq!(
+            start(&disk, 3, 1, false),
+            [(2, RunEnd::Killed), (1, RunEnd::PowerLost)]
+        );
     }
 
     /// What the killed run had not flushed goes with the power, also while later starts come to nothing.

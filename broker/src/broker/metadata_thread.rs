@@ -18,6 +18,7 @@ use super::pulses::Pulses;
 use super::{ShardError, StartError};
 use crate::config::ConfigError;
 use crate::controller::{Controller, ControllerError, EnterError, Node, Own};
+use crate::log::failure_mark;
 use crate::metadata::{BrokerRegistration, MetadataImage};
 use crate::peer::{self, Arrivals, Door};
 use crate::runtime::latest::Publisher;
@@ -142,6 +143,8 @@ async fn begin(
     } else {
         import.leave();
     }
+    // Before the replay, which removes the mark.
+    let has_disk_failed = !is_alone && failure_mark::exists(&storage).await.unwrap_or(true);
     let image = controller.image();
     let opened = image.offset;
     controller.publish(move |image| start.publisher.publish(image));
@@ -172,7 +175,9 @@ async fn begin(
             .brokers
             .get(&registration.id)
             .map(|it| it.incarnation);
-        let earlier = last_runs.begin(own.incarnation, registered).await;
+        let earlier = last_runs
+            .begin(own.incarnation, registered, has_disk_failed)
+            .await;
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
@@ -195,7 +200,7 @@ async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
         .filter(|_| own.shards > 0 && !last_runs.has_begun())
     {
         controller.until(|image| image.brokers.len() > 1).await;
-        last_runs.begin(own.incarnation, None).await;
+        last_runs.begin(own.incarnation, None, false).await;
     }
 }
 

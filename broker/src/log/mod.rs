@@ -62,8 +62,8 @@ pub use reading::{LogSlice, Portion, ReadBatches, Room};
 pub(crate) use recovery::{Absence, recover_with_absences};
 pub use recovery::{KnownTopics, Recovered, Suspect, recover, recover_telling};
 pub(crate) use recovery::{LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts};
-pub(crate) use resources::LEAST_HELD_BACK;
 pub use resources::{FlushPace, Lending, Loan, LogStats};
+pub(crate) use resources::{LEAST_HELD_BACK, failure_mark};
 pub use shard_log::ShardLog;
 
 use corelog_protocol::{PartitionIndex, TopicId};
