@@ -9,7 +9,7 @@ use super::paths::DATA_FOLDER;
 use super::{LogError, LogFailure, ShardLog, TopicPartition};
 use crate::runtime::unix_millis;
 
-const ASIDE_FOLDER: &str = "quarantine";
+pub(super) const ASIDE_FOLDER: &str = "quarantine";
 
 /// Why a replica was set aside. Its folder's name ends in that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

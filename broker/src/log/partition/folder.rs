@@ -21,7 +21,7 @@ pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const LARGEST_SMALL_FILE: usize = 1 << 20;
 
 /// The topic id that a folder says it belongs to; empty when it is unreadable.
-async fn owner_of(storage: &Storage, folder: &Path) -> Result<Option<String>, LogError> {
+pub(crate) async fn owner_of(storage: &Storage, folder: &Path) -> Result<Option<String>, LogError> {
     let part = (folder.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE);
     let read = storage.read_parts(vec![part]).await.pop();
     owner_in(folder, read.expect("one for each part"))

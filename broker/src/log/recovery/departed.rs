@@ -1,15 +1,17 @@
 //! Partitions that have left this broker while their topic lives on.
 //!
 //! No id of a deleted topic tells of them, and `start.checkpoint` and the journals of the run in which they
-//! left still name them. They are not lost records, so the start forgets them.
+//! left still name them. They are not lost records, so the start forgets them. It has not heard the controller
+//! yet, and its metadata may be an older copy: so it deletes none of their files.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::log::aside::ASIDE_FOLDER;
 use crate::log::partition::folder;
 use crate::log::paths::DATA_FOLDER;
-use crate::log::{RecoveryError, TopicPartition};
-use crate::runtime::Storage;
+use crate::log::{LogError, RecoveryError, TopicPartition};
+use crate::runtime::{Storage, unix_millis};
 
 /// What the metadata says of a partition that this broker does not hold, and whose topic it knows.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub(crate) enum Absence {
     NotInTopic { folder: String },
 }
 
-/// Those of `strangers` that have left. Their folders are durably gone when this returns: once no checkpoint
+/// Those of `strangers` that have left. Their folders are durably out of the way when this returns: once no checkpoint
 /// names a partition, what its folder holds would be taken over if it came back.
 pub(super) async fn finish_departures(
     storage: &Storage,
@@ -33,7 +35,7 @@ pub(super) async fn finish_departures(
     for id in strangers {
         let is_gone = match absence(id) {
             Some(Absence::Elsewhere { folder }) => {
-                let removed = folder::remove_unopened(storage, id, &data.join(folder)).await;
+                let removed = set_aside(storage, id, &folder).await;
                 if let Err(error) = &removed {
                     tracing::error!(
                         partition = %id,
@@ -60,4 +62,29 @@ pub(super) async fn finish_departures(
         synced.map_err(RecoveryError::io("sync", data))?;
     }
     Ok(departed)
+}
+
+/// Moves the partition's folder to `quarantine`, if it has one. The caller syncs the folder that it was in.
+async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
+    let from = Path::new(DATA_FOLDER).join(name);
+    if folder::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
+        return folder::remove_unopened(storage, id, &from).await;
+    }
+    let aside = Path::new(ASIDE_FOLDER);
+    let to = aside.join(format!("{name}.{}.elsewhere", unix_millis()));
+    let created = storage.create_dir_all(aside).await;
+    created.map_err(LogError::io("create", aside))?;
+    let moved = storage.rename(&from, &to).await;
+    moved.map_err(LogError::io("move", &from))?;
+    for parent in [aside, Path::new("")] {
+        let synced = storage.sync_dir(parent).await;
+        synced.map_err(LogError::io("sync", parent))?;
+    }
+    tracing::warn!(
+        partition = name,
+        path = %to.display(),
+        "the metadata places the partition on other brokers, so its files here are set aside: delete them, unless \
+         this start had an older copy of the metadata"
+    );
+    Ok(())
 }

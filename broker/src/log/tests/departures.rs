@@ -169,6 +169,18 @@ fn records_of_a_partition_that_old_metadata_does_not_know_are_kept() {
 }
 
 #[test]
+fn files_of_a_partition_that_old_metadata_places_elsewhere_are_set_aside() {
+    let (mut simulator, disk, rig) = running(2);
+    drop(rig);
+    simulator.crash();
+    let found = simulator.run(recover_without_it(&disk, elsewhere));
+    assert!(!found.knows(partition(1)));
+    simulator.crash();
+    assert!(!has_files_in(&simulator, "data/topic-1"));
+    assert!(has_files_in(&simulator, "quarantine/topic-1."));
+}
+
+#[test]
 fn a_suspect_partition_that_leaves_and_comes_back_is_suspect_no_more() {
     let (mut simulator, disk, rig) = running(3);
     drop(rig);
