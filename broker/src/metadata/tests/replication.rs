@@ -66,6 +66,16 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
             "partitions_changed",
             MetadataRecord::PartitionsChanged { id: TOPIC, changes },
         ),
+        (
+            "topic_created",
+            MetadataRecord::TopicCreated {
+                id: TOPIC,
+                name: "t".to_owned(),
+                internal: false,
+                configs: BTreeMap::new(),
+                partitions: vec![with_every_field(), plain()],
+            },
+        ),
     ]
 }
 
