@@ -74,12 +74,13 @@ async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<
     let to = aside.join(format!("{name}.{}.elsewhere", unix_millis()));
     let created = storage.create_dir_all(aside).await;
     created.map_err(LogError::io("create", aside))?;
+    // Else a power cut could keep the move and lose the folder that it leads to.
+    let synced = storage.sync_dir(Path::new("")).await;
+    synced.map_err(LogError::io("sync", Path::new(".")))?;
     let moved = storage.rename(&from, &to).await;
     moved.map_err(LogError::io("move", &from))?;
-    for parent in [aside, Path::new("")] {
-        let synced = storage.sync_dir(parent).await;
-        synced.map_err(LogError::io("sync", parent))?;
-    }
+    let synced = storage.sync_dir(aside).await;
+    synced.map_err(LogError::io("sync", aside))?;
     tracing::warn!(
         partition = name,
         path = %to.display(),
