@@ -4,7 +4,8 @@ mod cluster;
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use corelog_protocol::{Acks, Compression, Durability};
 
 use crate::cores::CoreChoice;
@@ -245,6 +246,19 @@ pub(crate) enum Command {
 }
 
 impl Args {
+    /// Refuses what contradicts itself by a value, which the attributes above cannot say.
+    pub(crate) fn checked(self) -> Result<Self, clap::Error> {
+        let acks = self.acks.unwrap_or(Acks::All);
+        let is_cluster = self.of_cluster.cluster.is_some();
+        let promises = acks == Acks::All || (acks == Acks::Leader && is_cluster);
+        if self.verify && !promises {
+            let why =
+                format!("--acks {acks} promises nothing to verify: use all, or 1 with --cluster");
+            return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
+        }
+        Ok(self)
+    }
+
     /// Seconds that a whole run or a verification shall take.
     pub(crate) fn duration_s(&self) -> u64 {
         const DURATION_S: u64 = 30;
@@ -262,12 +276,10 @@ pub(crate) enum Format {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use clap::CommandFactory;
-
     use super::*;
 
     fn parse(arguments: &[&str]) -> Result<Args, clap::Error> {
-        Args::try_parse_from([&["corelog-bench"], arguments].concat())
+        Args::try_parse_from([&["corelog-bench"], arguments].concat())?.checked()
     }
 
     #[test]
@@ -309,7 +321,7 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_refused() {
-        let refused: [&[&str]; 18] = [
+        let refused: [&[&str]; 20] = [
             &["--records", "10", "--duration", "10"],
             &["--records", "0"],
             &["--duration", "1"],
@@ -333,6 +345,8 @@ mod tests {
                 "--brokers",
                 "a:1",
             ],
+            &["--acks", "1", "--verify"],
+            &["--acks", "0", "--verify", "--cluster", "3"],
             &["--workload", "produce", "--verify"],
             &["--workload", "produce", "--transactions"],
             &["--keys", "4", "--verify", "--transactions"],

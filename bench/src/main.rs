@@ -56,7 +56,7 @@ fn main() -> ExitCode {
     if let Some(code) = verify::serve_if_called() {
         return code;
     }
-    let args = Args::parse();
+    let args = Args::parse().checked().unwrap_or_else(|error| error.exit());
     let is_cluster = args.of_cluster.cluster.is_some();
     // The embedded broker and the clients log; only what needs attention is shown.
     start_logging(if args.verify && (args.transactions || is_cluster) {

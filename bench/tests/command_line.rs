@@ -51,6 +51,16 @@ fn a_value_out_of_range_is_refused_with_its_range() {
 }
 
 #[test]
+fn verifying_one_broker_at_acks_1_is_a_wrong_command_line() {
+    let folder = folder();
+    let output = bench(folder.path(), &["--verify", "--acks", "1"])
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(stderr(&output).contains("or 1 with --cluster"));
+}
+
+#[test]
 fn a_broker_that_does_not_answer_is_an_error_with_its_address() {
     let free_port = {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -89,11 +89,6 @@ impl VerifyPlan {
             "--verify speaks Corelog's own protocol: name the brokers without kafka://"
         );
         let cluster = ClusterPlan::new(args, available_cores)?;
-        let acks = args.acks.unwrap_or(Acks::All);
-        ensure!(
-            acks == Acks::All || (acks == Acks::Leader && cluster.is_some()),
-            "--acks {acks} promises nothing to verify: use all, or 1 with --cluster"
-        );
         ensure!(
             cluster.is_none() || args.transactions || args.churn_every.is_none(),
             "--churn-every is for one broker, or for --transactions: leave it out with --cluster"
@@ -126,7 +121,7 @@ impl VerifyPlan {
         let plan = Self {
             brokers: args.brokers.as_ref().map(|it| it.list().to_owned()),
             cluster,
-            acks,
+            acks: args.acks.unwrap_or(Acks::All),
             partitions: args.partitions.unwrap_or(PARTITIONS),
             producers,
             group: args.group.map_or(group, usize::from),
@@ -169,11 +164,6 @@ impl VerifyPlan {
             "--partitions {}: each of {} jobs (--group) and a zombie need one to read",
             self.partitions,
             self.group
-        );
-        ensure!(
-            self.acks == Acks::All,
-            "--acks {}: transactions need all",
-            self.acks
         );
         for (flag, every, default) in [
             ("--kill-every", &mut self.kill_every, KILL_EVERY_S),
@@ -230,8 +220,6 @@ mod tests {
     fn what_cannot_be_verified_is_refused_by_name() {
         for (arguments, named) in [
             (&["--keys", "2", "--producers", "3"][..], "--keys 2"),
-            (&["--acks", "1"], "--acks 1"),
-            (&["--acks", "0", "--cluster", "3"], "--acks 0"),
             (&["--cluster", "3", "--churn-every", "1"], "--churn-every"),
             (&["--cluster", "3", "--cut-every", "60"], "--cut-every 60"),
             (&["--record-size", "8"], "--record-size 8"),
