@@ -55,7 +55,7 @@ pub(crate) enum FaultKind {
     ProducerFailed,
     /// A record is in the log, and a reader was never given it.
     Unseen,
-    /// A partition's end is below what was told before, or acknowledged or read a while before.
+    /// A partition's end is below what was told before; or acknowledged or read, unless an election explains that.
     EndWentBack,
     /// A group's offset is below one that was confirmed or told before.
     CommitLost,

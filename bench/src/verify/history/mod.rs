@@ -15,10 +15,12 @@ mod verdict;
 use std::fmt;
 use std::time::Duration;
 
-use corelog_protocol::Acks;
+use corelog_protocol::{Acks, LeaderEpoch};
 
 use super::faults::{FaultKind, Faults};
-use ends::Ends;
+use ends::{EndQuestion, Ends, OldEnd};
+
+pub(super) use ends::Succession;
 
 /// No reader is believed that begins so far behind all that was read: the table of reads would grow by it.
 const LARGEST_LEAP: usize = 1 << 20;
@@ -102,10 +104,11 @@ struct Reader {
     next: Vec<Option<usize>>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Partition {
     reads: Vec<Option<Read>>,
     ends: Ends,
+    old_ends: Vec<OldEnd>,
     /// The group's members were given all below this.
     given_to_group: usize,
     /// The highest commit that was confirmed, or that anybody has been shown.
@@ -116,9 +119,29 @@ struct Partition {
     commit_in_doubt: Option<usize>,
     /// The log when all is over; `None` for what is no record of this run.
     last: Vec<Option<RecordId>>,
+    /// The epoch of its newest record, and the offsets at which it has risen.
+    epoch: LeaderEpoch,
+    epoch_starts: Vec<usize>,
 }
 
-/// What was known of a partition when a question was asked. No answer may be below it.
+impl Partition {
+    fn new(succession: Succession) -> Self {
+        Self {
+            reads: Vec::new(),
+            ends: Ends::new(succession),
+            old_ends: Vec::new(),
+            given_to_group: 0,
+            committed: 0,
+            commit_sent: 0,
+            commit_in_doubt: None,
+            last: Vec::new(),
+            epoch: LeaderEpoch::ZERO,
+            epoch_starts: Vec::new(),
+        }
+    }
+}
+
+/// What was known of the group's offset when it was asked for. No answer may be below it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Known {
     partition: usize,
@@ -135,11 +158,16 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(partitions: usize, producers: usize, acks: Acks) -> Self {
+    pub(super) fn new(
+        partitions: usize,
+        producers: usize,
+        acks: Acks,
+        succession: Succession,
+    ) -> Self {
         Self {
             acks,
             sends: vec![Vec::new(); producers],
-            partitions: vec![Partition::default(); partitions],
+            partitions: vec![Partition::new(succession); partitions],
             readers: Vec::new(),
             faults: Faults::default(),
         }
@@ -232,18 +260,27 @@ impl History {
     }
 
     /// Before the end of a partition is asked for.
-    pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> Known {
-        let offset = self.partitions[partition].ends.due(at);
-        Known { partition, offset }
+    pub(super) fn ask_end(&mut self, partition: usize, at: Moment) -> EndQuestion {
+        let ends = &mut self.partitions[partition].ends;
+        ends.ripen(at);
+        let known = ends.clone();
+        EndQuestion { partition, known }
     }
 
-    pub(super) fn tell_end(&mut self, known: Known, end: usize, at: Moment) {
-        let Known { partition, offset } = known;
-        if end < offset {
-            let what = || format!("partition {partition}, at {at}: {end}, after it was {offset}");
+    pub(super) fn tell_end(&mut self, question: EndQuestion, end: usize, at: Moment) {
+        let EndQuestion { partition, known } = question;
+        let (state, due) = (&mut self.partitions[partition], known.due());
+        if end < due {
+            let what = || format!("partition {partition}, at {at}: {end}, after it was {due}");
             self.faults.note(FaultKind::EndWentBack, what);
+        } else if let Some(passed_at) = known.passed_at(end) {
+            state.old_ends.push(OldEnd {
+                end,
+                told_at: at,
+                passed_at,
+            });
         }
-        self.partitions[partition].ends.tell(end);
+        state.ends.tell(end);
     }
 
     pub(super) fn commit(&mut self, partition: usize, offset: usize) {
@@ -289,9 +326,19 @@ impl History {
     }
 
     /// The next record of the log that is there in the end.
-    pub(super) fn find(&mut self, (partition, offset): (usize, usize), record: Option<RecordId>) {
+    pub(super) fn find(
+        &mut self,
+        (partition, offset): (usize, usize),
+        record: Option<RecordId>,
+        epoch: Option<LeaderEpoch>,
+    ) {
         let record = record.filter(|it| self.was_sent_to(partition, *it));
-        let last = &mut self.partitions[partition].last;
+        let state = &mut self.partitions[partition];
+        if let Some(epoch) = epoch.filter(|it| *it > state.epoch) {
+            state.epoch = epoch;
+            state.epoch_starts.push(offset);
+        }
+        let last = &mut state.last;
         let due = last.len();
         let told =
             |what: &str| format!("partition {partition}, offset {offset}, in the end: {what}");

@@ -17,7 +17,7 @@ enum Step {
     /// By a member of the group.
     Given(usize, char),
     Rebalance,
-    /// Two seconds pass.
+    /// A second passes.
     Later,
     End(usize),
     Commit(usize),
@@ -52,7 +52,12 @@ const SOUND: [Step; 21] = [
 const SOUND_LOG: &str = "abAc";
 
 fn play(acks: Acks, steps: &[Step], log: &str) -> History {
-    let mut history = History::new(1, 2, acks);
+    play_with(Succession::Election, acks, steps, log)
+}
+
+/// A `|` in the log is where a new leader has begun.
+fn play_with(succession: Succession, acks: Acks, steps: &[Step], log: &str) -> History {
+    let mut history = History::new(1, 2, acks, succession);
     let has = |is: fn(&Step) -> bool| steps.iter().any(is);
     let alone = has(|it| matches!(it, Polled(..))).then(|| history.add_reader(ReaderKind::Alone));
     let member = has(|it| matches!(it, Given(..))).then(|| history.add_reader(ReaderKind::Member));
@@ -82,7 +87,7 @@ fn play(acks: Acks, steps: &[Step], log: &str) -> History {
                 let known = history.ask_end(0, at);
                 history.tell_end(known, end, at);
             }
-            Later => waited += 2_000,
+            Later => waited += 1_000,
             Commit(offset) => {
                 history.commit(0, offset);
                 history.confirm_commit(0, offset);
@@ -94,8 +99,13 @@ fn play(acks: Acks, steps: &[Step], log: &str) -> History {
             Committed(offset) => history.tell_committed(history.ask_committed(0), offset, at),
         }
     }
-    for (offset, name) in log.chars().enumerate() {
-        history.find((0, offset), sent.get(&name).copied());
+    let mut offset = 0;
+    for (epoch, names) in (0..).zip(log.split('|')) {
+        for name in names.chars() {
+            let epoch = Some(LeaderEpoch::new(epoch));
+            history.find((0, offset), sent.get(&name).copied(), epoch);
+            offset += 1;
+        }
     }
     history
 }
@@ -228,8 +238,6 @@ fn a_record_that_never_reaches_a_reader_is_unseen() {
 fn an_end_that_a_deposed_leader_tells_went_back() {
     assert_eq!(spoilt(End(4), &[End(4), End(3)]), [EndWentBack]);
     assert_eq!(spoilt(End(4), &[Later, End(3)]), [EndWentBack]);
-    // The leader before may still be certain.
-    assert_eq!(spoilt(End(4), &[End(3)]), []);
     assert_eq!(spoilt(End(4), &[End(5)]), [EndWentBack]);
     // One replica's acknowledgement is ahead of the end.
     assert_eq!(
@@ -240,6 +248,26 @@ fn an_end_that_a_deposed_leader_tells_went_back() {
         ),
         []
     );
+}
+
+#[test]
+fn an_end_below_an_acknowledgement_is_allowed_only_in_the_second_after_an_election() {
+    let judged = |succession, questions: &[Step], log: &str| {
+        let before = [Sent('a'), Acked('a', 0), Sent('b'), Acked('b', 1)];
+        let steps = [&before[..], questions, &[Sent('c'), Acked('c', 2)][..]].concat();
+        let verdict = play_with(succession, Acks::All, &steps, log).judge();
+        let kinds: Vec<FaultKind> = verdict.faults.counts.into_keys().collect();
+        (kinds, verdict.old_ends)
+    };
+    let (allowed, fault) = ((Vec::<FaultKind>::new(), 1), (vec![EndWentBack], 0));
+    let elected = Succession::Election;
+    assert_eq!(judged(elected, &[End(1)], "a|bc"), allowed);
+    // The new leader has committed what the old one wrote.
+    assert_eq!(judged(elected, &[End(1)], "ab|c"), allowed);
+    assert_eq!(judged(elected, &[End(1)], "abc"), fault);
+    assert_eq!(judged(elected, &[Later, End(1)], "a|bc"), fault);
+    assert_eq!(judged(elected, &[End(2), End(1)], "a|bc"), fault);
+    assert_eq!(judged(Succession::HandOver, &[End(1)], "a|bc"), fault);
 }
 
 #[test]

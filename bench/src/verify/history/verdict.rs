@@ -14,6 +14,8 @@ pub(crate) struct Verdict {
     pub(crate) in_the_log: u64,
     /// Records that stand twice at acks=1, where no broker can tell a retry from a new record.
     pub(crate) written_again: u64,
+    /// Told by a leader that had just been replaced.
+    pub(crate) old_ends: u64,
     /// From a send to its acknowledgement.
     pub(crate) longest_wait: Duration,
     pub(crate) faults: Faults,
@@ -36,6 +38,7 @@ impl History {
         for partition in 0..self.partitions.len() {
             self.judge_reads(partition, &mut verdict.faults);
             self.judge_times(partition, &mut verdict.faults);
+            self.judge_old_ends(partition, &mut verdict);
         }
         verdict
     }
@@ -152,6 +155,31 @@ impl History {
             let read = read.filter(|it| it.record == record).map(|it| it.at);
             let shown = acknowledged.into_iter().chain(read).map(|at| (at, offset));
             first_shown = shown.chain(first_shown).min();
+        }
+    }
+
+    /// Only a new leader can have gone past the end that the old one told. Its epoch then begins at that end or behind it,
+    /// and all records before its epoch were sent before it showed anything.
+    fn judge_old_ends(&self, partition: usize, verdict: &mut Verdict) {
+        let state = &self.partitions[partition];
+        for old in &state.old_ends {
+            let starts = &state.epoch_starts;
+            let next = starts.get(starts.partition_point(|start| *start < old.end));
+            // The last leader may have written nothing.
+            let next = next.copied().unwrap_or(state.last.len());
+            let before = next
+                .checked_sub(1)
+                .and_then(|it| self.last_at(partition, it));
+            if before.is_none_or(|it| self.send_of(it).at <= old.passed_at) {
+                verdict.old_ends += 1;
+                continue;
+            }
+            verdict.faults.note(FaultKind::EndWentBack, || {
+                format!(
+                    "partition {partition}, at {}: {}, though the same leader had shown more at {}",
+                    old.told_at, old.end, old.passed_at
+                )
+            });
         }
     }
 

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, ClusterPlan, OwnMounts};
 use super::faults::FaultKind;
-use super::history::{History, Moment};
+use super::history::{History, Moment, Succession};
 use super::{LOOK, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
@@ -117,15 +117,25 @@ async fn verify(
         .map(Cluster::servers)
         .or(plan.brokers.as_deref());
     let partitions = usize::try_from(plan.partitions).context("partitions")?;
+    let is_gentle = cluster.is_some() && of_cluster.is_gentle();
+    let succession = match is_gentle {
+        true => Succession::HandOver,
+        false => Succession::Election,
+    };
     let run = Arc::new(Run {
         plan: plan.clone(),
         servers: servers.context("there are no brokers")?.to_owned(),
         topic: format!("corelog-bench-verify-{:08x}", rand::random::<u32>()),
         epoch,
-        is_gentle: cluster.is_some() && of_cluster.is_gentle(),
+        is_gentle,
         over: AtomicBool::new(false),
         caught_up: AtomicBool::new(false),
-        history: Mutex::new(History::new(partitions, plan.producers, plan.acks)),
+        history: Mutex::new(History::new(
+            partitions,
+            plan.producers,
+            plan.acks,
+            succession,
+        )),
         retries: AtomicU64::new(0),
         errors: AtomicU64::new(0),
         commits: AtomicU64::new(0),

@@ -209,7 +209,11 @@ pub(super) async fn read_all(run: &Run) -> Result<Vec<usize>> {
         let mut history = run.history();
         for record in &records {
             let (partition, offset) = place(record);
-            history.find((partition, offset), id_in(&payloads, record));
+            history.find(
+                (partition, offset),
+                id_in(&payloads, record),
+                record.leader_epoch,
+            );
             reached[partition] = offset + 1;
             moved = Instant::now();
         }

@@ -38,6 +38,8 @@ pub(crate) struct ReplicatedReport {
     commits: u64,
     /// For ends and committed offsets.
     questions: u64,
+    /// Ends below an acknowledgement or a poll, told in the second after an election.
+    old_ends: u64,
     /// That reached a reader's caller.
     errors: u64,
     pub(super) cluster: Option<ClusterReport>,
@@ -90,6 +92,7 @@ impl ReplicatedReport {
             failovers_ms: failovers.into_iter().map(millis).collect(),
             commits: count(&run.commits),
             questions: count(&run.questions),
+            old_ends: verdict.old_ends,
             errors: count(&run.errors),
             cluster: None,
             elapsed_s: 0.0,
@@ -135,9 +138,10 @@ impl fmt::Display for ReplicatedReport {
         }
         writeln!(
             out,
-            "\nread        {} commits, {} questions for ends and commits; {} errors",
+            "\nread        {} commits, {} questions for ends and commits, {} ends of a deposed leader; {} errors",
             Thousands(self.commits),
             Thousands(self.questions),
+            self.old_ends,
             self.errors
         )?;
         if let Some(longest) = self.failovers_ms.last() {
