@@ -25,6 +25,8 @@ fn verified(arguments: &str) -> Value {
     assert_eq!(report["acknowledged"], report["sent"]);
     assert_eq!(report["cluster"]["replicas"], 9);
     assert!(report["cluster"]["batches_compared"].as_u64().unwrap() > 0);
+    assert!(report["cluster"]["compacted_replicas"].as_u64().unwrap() >= 18);
+    assert!(report["cluster"]["keys_compared"].as_u64().unwrap() >= 3);
     report
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::MutexGuard;
 use super::network::{Link, Trouble};
 use super::node::{self, Node};
 use super::plan::Disturbance;
-use super::{Cluster, Kill, LOOK};
+use super::{Cluster, Kill, LOOK, REPLICAS};
 use crate::interrupt;
 
 /// Seconds that a disturbance lasts: too short for a broker's session to end, or long enough.
@@ -25,8 +25,6 @@ const DEAD: std::ops::Range<f64> = 0.0..2.0;
 const DELAY_MS: std::ops::Range<u64> = 5..400;
 /// One of so many kills is of all brokers at once.
 const KILLS_FOR_ALL: u32 = 10;
-/// Of each partition.
-const REPLICAS: usize = 3;
 /// How long a kill waits to be told who leads.
 const ASKING: Duration = Duration::from_millis(500);
 

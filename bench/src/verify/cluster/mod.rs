@@ -9,8 +9,9 @@
 //! | `node` | a broker's process |
 //! | `network`, `disk` | the links between brokers, and their file systems |
 //! | `disturbances` | kills, pauses, cuts, stalled and full disks, restarts and drains |
-//! | `replicas` | whether all copies are equal in the end |
+//! | `replicas`, `compacted` | whether all copies are equal in the end |
 
+mod compacted;
 mod disk;
 mod disturbances;
 mod kernel;
@@ -28,12 +29,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use corelog_client::{Admin, ClientConfig, PartitionInfo};
+use corelog_client::{Admin, ClientConfig, Consumer, PartitionInfo, TopicPartition};
 use corelog_protocol::Durability;
 use serde::Serialize;
 use tokio::sync::Mutex;
 
-use super::faults::Faults;
+use super::faults::{FaultKind, Faults};
 use super::{LOOK, VerifyPlan};
 use crate::interrupt;
 use crate::quantity::Thousands;
@@ -42,6 +43,7 @@ use disk::Disk;
 use network::Network;
 use node::Node;
 use plan::Disturbance;
+use replicas::Replicas;
 
 pub(crate) use disk::OwnMounts;
 pub(crate) use node::serve_if_called;
@@ -51,6 +53,8 @@ pub(crate) use plan::ClusterPlan;
 const PATIENCE: Duration = Duration::from_secs(120);
 /// How long one question of the operator may take: the broker that is asked may be paused.
 const QUESTION: Duration = Duration::from_secs(5);
+/// Of each partition.
+const REPLICAS: usize = 3;
 /// Of a broker's own disk, beside the records.
 const DISK_BYTES: u64 = 1 << 30;
 
@@ -98,9 +102,12 @@ pub(crate) struct Kill {
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct ClusterReport {
     disturbances: BTreeMap<Disturbance, u64>,
-    /// Those of all partitions that were compared.
+    /// Those of the load's topic.
     replicas: usize,
     batches_compared: u64,
+    /// Those of compacted topics, the cluster's own among them.
+    compacted_replicas: usize,
+    keys_compared: u64,
 }
 
 impl Cluster {
@@ -202,15 +209,17 @@ impl Cluster {
         .await
     }
 
-    /// Stops all brokers and compares their files of a topic, which nobody writes to or compacts.
+    /// Stops all brokers and compares their files. Nobody writes to or compacts `topic`; all others are compacted.
     pub(crate) async fn stop_and_compare(
         &self,
         topic: &str,
         faults: &mut Faults,
     ) -> Result<ClusterReport> {
         self.wait_until_in_sync().await?;
-        let mut partitions = self.partitions(false).await?;
-        partitions.retain(|(name, _)| name == topic);
+        let partitions = self.partitions(true).await?;
+        let ends = self.ends_of(&partitions).await?;
+        // Who is in sync now has all below these ends.
+        self.wait_until_in_sync().await?;
         self.note("stop of all");
         let mut nodes = Vec::new();
         for node in &self.nodes {
@@ -220,22 +229,57 @@ impl Cluster {
         }
         for node in &mut nodes {
             node.wait().await?;
+            replicas::find_diverged(node.id, &node.data_dir(), faults)?;
         }
         let mut report = ClusterReport {
             disturbances: self.diary().counts.clone(),
             replicas: 0,
             batches_compared: 0,
+            compacted_replicas: 0,
+            keys_compared: 0,
         };
-        for (_, partition) in partitions {
-            let name = format!("{topic}-{}", partition.partition);
+        for ((of_topic, partition), end) in partitions.iter().zip(ends) {
+            let name = format!("{of_topic}-{}", partition.partition);
             let holds = |id| partition.replicas.iter().any(|it| it.get() == id);
             let holders = nodes.iter().filter(|node| holds(node.id));
             let folders = holders.map(|node| (node.id, node.data_dir().join("data").join(&name)));
             let folders: Vec<_> = folders.collect();
-            report.replicas += folders.len();
-            report.batches_compared += replicas::compare(&folders, faults)?;
+            let count = folders.len();
+            if count < REPLICAS {
+                faults.note(FaultKind::NotTested, || {
+                    format!("{name} has {count} replicas")
+                });
+            }
+            let copies = Replicas { name, end, folders };
+            if of_topic == topic {
+                report.replicas += count;
+                report.batches_compared += replicas::compare(&copies, faults)?;
+            } else {
+                report.compacted_replicas += count;
+                report.keys_compared += compacted::compare(&copies, faults)?;
+            }
+        }
+        if report.batches_compared == 0 || report.keys_compared == 0 {
+            let what =
+                || format!("nothing of {topic}, or of the cluster's own topics, was compared");
+            faults.note(FaultKind::NotTested, what);
         }
         Ok(report)
+    }
+
+    async fn ends_of(&self, partitions: &[(String, PartitionInfo)]) -> Result<Vec<i64>> {
+        let config = ClientConfig::new().set("bootstrap.servers", &self.servers);
+        let consumer = Consumer::new(&config).await;
+        let consumer = consumer.context("cannot reach the brokers")?;
+        let asked: Vec<_> = partitions
+            .iter()
+            .map(|(topic, it)| TopicPartition::new(topic.as_str(), it.partition))
+            .collect();
+        let told = consumer.end_offsets(&asked).await;
+        let told = told.context("the leaders do not tell their ends")?;
+        let ends = asked.iter().map(|it| told.get(it).map(|end| end.get()));
+        let ends: Option<Vec<i64>> = ends.collect();
+        ends.context("a leader does not tell its end")
     }
 
     /// The partitions of all topics, each with its topic's name.
@@ -312,10 +356,12 @@ impl fmt::Display for ClusterReport {
         }
         writeln!(
             out,
-            "{:width$}{} compared, in {} batches",
+            "{:width$}{} compared, in {} batches; {} of compacted and internal topics, in {} keys",
             "replicas",
             self.replicas,
-            Thousands(self.batches_compared)
+            Thousands(self.batches_compared),
+            self.compacted_replicas,
+            Thousands(self.keys_compared)
         )
     }
 }

@@ -19,23 +19,64 @@ struct Batch {
     is_marker: bool,
 }
 
-/// Compares the folders that these brokers have of one partition, and returns the batches of each.
-pub(super) fn compare(replicas: &[(i32, PathBuf)], faults: &mut Faults) -> Result<u64> {
-    let mut first: Option<(i32, Vec<Batch>)> = None;
-    for (broker, folder) in replicas {
-        let name = folder.file_name().unwrap_or_default().display();
-        let batches = match batches_in(folder)? {
-            Ok(batches) => batches,
-            Err(damage) => {
-                let what = || format!("{name} on broker {broker}: {damage}");
-                faults.note(FaultKind::ReplicasDiffer, what);
-                continue;
-            }
-        };
-        let Some((other, others)) = &first else {
-            first = Some((*broker, batches));
-            continue;
-        };
+/// The folders of one partition, on brokers that have stopped.
+pub(super) struct Replicas {
+    pub(super) name: String,
+    /// What its leader told last. All replicas were in sync after that.
+    pub(super) end: i64,
+    /// By broker.
+    pub(super) folders: Vec<(i32, PathBuf)>,
+}
+
+impl Replicas {
+    /// What `take` makes of each broker's batches. A replica that is damaged or short is a fault, and left out.
+    pub(super) fn read<T: Default>(
+        &self,
+        faults: &mut Faults,
+        mut take: impl FnMut(&mut T, &BatchView<'_>) -> Result<(), String>,
+    ) -> Result<Vec<(i32, T)>> {
+        let mut all = Vec::new();
+        for (broker, folder) in &self.folders {
+            let mut held = T::default();
+            let wrong = match read_folder(folder, |batch| take(&mut held, batch))? {
+                Ok(end) if end >= self.end => {
+                    all.push((*broker, held));
+                    continue;
+                }
+                Ok(end) => format!("it ends at {end}, and its leader told {}", self.end),
+                Err(damage) => damage,
+            };
+            let what = || format!("{} on broker {broker}: {wrong}", self.name);
+            faults.note(FaultKind::ReplicasDiffer, what);
+        }
+        Ok(all)
+    }
+}
+
+/// Compares a partition that nobody writes to or compacts, and returns the batches of each replica.
+pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
+    let mut all = replicas.read::<Vec<Batch>>(faults, |batches, batch| {
+        batches.push(Batch {
+            base_offset: batch.base_offset().get(),
+            next_offset: batch.next_offset().get(),
+            leader_epoch: batch.partition_leader_epoch().map(|it| it.get()),
+            checksum: crc32c::crc32c(batch.bytes()),
+            is_marker: batch.is_control(),
+        });
+        Ok(())
+    })?;
+    for (_, batches) in &mut all {
+        // A coordinator that takes over while the brokers stop may send its markers again.
+        while batches
+            .pop_if(|it| it.is_marker && it.base_offset >= replicas.end)
+            .is_some()
+        {}
+    }
+    let Some(((other, others), rest)) = all.split_first() else {
+        return Ok(0);
+    };
+    let name = &replicas.name;
+    for (broker, batches) in rest {
         let mut places = 0..batches.len().max(others.len());
         if let Some(place) = places.find(|it| batches.get(*it) != others.get(*it)) {
             let (here, there) = (words(batches.get(place)), words(others.get(place)));
@@ -43,15 +84,35 @@ pub(super) fn compare(replicas: &[(i32, PathBuf)], faults: &mut Faults) -> Resul
             faults.note(FaultKind::ReplicasDiffer, what);
         }
     }
-    Ok(first.map_or(0, |(_, batches)| batches.len() as u64))
+    Ok(others.len() as u64)
+}
+
+/// A replica that was asked to give up committed records is copied anew, and then equal to the others. What it had stays
+/// in its broker's folder.
+pub(super) fn find_diverged(broker: i32, data_dir: &Path, faults: &mut Faults) -> Result<()> {
+    let aside = data_dir.join("quarantine");
+    if !aside.exists() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(&aside).with_context(|| format!("cannot list {}", aside.display()))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "diverged") {
+            let what = || format!("broker {broker} has set {} aside", path.display());
+            faults.note(FaultKind::ReplicasDiffer, what);
+        }
+    }
+    Ok(())
 }
 
 fn words(batch: Option<&Batch>) -> String {
     batch.map_or_else(|| "no more".to_owned(), |batch| format!("{batch:?}"))
 }
 
-/// The inner error says what is damaged.
-fn batches_in(folder: &Path) -> Result<Result<Vec<Batch>, String>> {
+/// Returns where the batches end. The inner error says what is damaged.
+fn read_folder(
+    folder: &Path,
+    mut take: impl FnMut(&BatchView<'_>) -> Result<(), String>,
+) -> Result<Result<i64, String>> {
     let Ok(files) = fs::read_dir(folder) else {
         return Ok(Err("it has no folder".to_owned()));
     };
@@ -60,7 +121,7 @@ fn batches_in(folder: &Path) -> Result<Result<Vec<Batch>, String>> {
         .collect::<Result<Vec<_>>>()?;
     segments.retain(|path| path.extension().is_some_and(|it| it == "log"));
     segments.sort();
-    let mut batches = Vec::new();
+    let mut end = 0;
     for segment in segments {
         let name = segment.display();
         let bytes = fs::read(&segment).with_context(|| format!("cannot read {name}"))?;
@@ -68,51 +129,66 @@ fn batches_in(folder: &Path) -> Result<Result<Vec<Batch>, String>> {
         // The active segment may end in zeros.
         while rest.iter().any(|byte| *byte != 0) {
             let parsed = BatchView::parse(rest);
-            let batch = match parsed.and_then(|it| it.0.verify_crc().map(|()| it.0)) {
+            let checked = parsed.and_then(|it| it.0.verify_crc().map(|()| it.0));
+            let checked = checked.map_err(|error| error.to_string());
+            let batch = match checked.and_then(|it| take(&it).map(|()| it)) {
                 Ok(batch) => batch,
                 Err(error) => {
                     let position = bytes.len() - rest.len();
                     return Ok(Err(format!("{name}, byte {position}: {error}")));
                 }
             };
-            batches.push(Batch {
-                base_offset: batch.base_offset().get(),
-                next_offset: batch.next_offset().get(),
-                leader_epoch: batch.partition_leader_epoch().map(|it| it.get()),
-                checksum: crc32c::crc32c(batch.bytes()),
-                is_marker: batch.is_control(),
-            });
+            end = batch.next_offset().get();
             rest = &rest[batch.size_in_bytes()..];
         }
     }
-    // A coordinator that takes over while the brokers stop may send its markers again.
-    while batches.pop_if(|batch| batch.is_marker).is_some() {}
-    Ok(Ok(batches))
+    Ok(Ok(end))
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use tempfile::TempDir;
 
     use super::*;
 
     const BATCH: &[u8] = include_bytes!("../../../../protocol/tests/fixtures/batch_none.bin");
 
-    /// What is told of two replicas with these segments.
-    fn told(one: &[&[u8]], other: &[&[u8]]) -> Vec<String> {
-        let folders = [one, other].map(|segments| {
-            let folder = tempfile::tempdir().unwrap();
+    /// Two replicas with these segments.
+    pub(in crate::verify::cluster) fn on_disk(
+        one: &[&[u8]],
+        other: &[&[u8]],
+        end: i64,
+    ) -> (TempDir, Replicas) {
+        let (root, mut folders) = (tempfile::tempdir().unwrap(), Vec::new());
+        for (broker, segments) in [(1, one), (2, other)] {
+            let folder = root.path().join(format!("broker-{broker}"));
+            fs::create_dir(&folder).unwrap();
             for (number, bytes) in segments.iter().enumerate() {
-                fs::write(folder.path().join(format!("{number:020}.log")), bytes).unwrap();
+                fs::write(folder.join(format!("{number:020}.log")), bytes).unwrap();
             }
-            folder
-        });
-        let replicas: Vec<_> = (1..)
-            .zip(folders.iter().map(|it| it.path().to_owned()))
-            .collect();
+            folders.push((broker, folder));
+        }
+        let name = "orders-0".to_owned();
+        (root, Replicas { name, end, folders })
+    }
+
+    fn told(one: &[&[u8]], other: &[&[u8]]) -> Vec<String> {
+        let (_folder, replicas) = on_disk(one, other, 0);
         let mut faults = Faults::default();
         compare(&replicas, &mut faults).unwrap();
         faults.told
+    }
+
+    #[test]
+    fn replicas_that_are_equally_short_and_one_that_was_set_aside_are_found() {
+        let (folder, replicas) = on_disk(&[], &[], 1);
+        let mut faults = Faults::default();
+        compare(&replicas, &mut faults).unwrap();
+        fs::create_dir_all(folder.path().join("quarantine/orders-0.17.diverged")).unwrap();
+        find_diverged(1, folder.path(), &mut faults).unwrap();
+        assert_eq!(faults.counts[&FaultKind::ReplicasDiffer], 3);
     }
 
     #[test]
