@@ -109,6 +109,8 @@ struct Partition {
     reads: Vec<Option<Read>>,
     ends: Ends,
     old_ends: Vec<OldEnd>,
+    /// Behind the highest offset that a producer was told, at any `acks`.
+    acknowledged: usize,
     /// The group's members were given all below this.
     given_to_group: usize,
     /// The highest commit that was confirmed, or that anybody has been shown.
@@ -130,6 +132,7 @@ impl Partition {
             reads: Vec::new(),
             ends: Ends::new(succession),
             old_ends: Vec::new(),
+            acknowledged: 0,
             given_to_group: 0,
             committed: 0,
             commit_sent: 0,
@@ -192,10 +195,19 @@ impl History {
     pub(super) fn settle(&mut self, record: RecordId, outcome: Outcome) {
         let send = &mut self.sends[usize::from(record.producer)][record.number as usize];
         send.outcome = outcome;
-        if let (Outcome::Acknowledged { offset, at }, Acks::All) = (outcome, self.acks) {
-            let ends = &mut self.partitions[send.partition].ends;
-            ends.show(offset as usize + 1, at);
+        if let Outcome::Acknowledged { offset, at } = outcome {
+            let (state, end) = (&mut self.partitions[send.partition], offset as usize + 1);
+            state.acknowledged = state.acknowledged.max(end);
+            if self.acks == Acks::All {
+                state.ends.show(end, at);
+            }
         }
+    }
+
+    /// Whether the leaders have more to commit than these ends, as they may for a moment at acks=1.
+    pub(super) fn is_acknowledged_beyond(&self, ends: &[usize]) -> bool {
+        let mut partitions = self.partitions.iter().zip(ends);
+        self.acks != Acks::All && partitions.any(|(state, end)| state.acknowledged > *end)
     }
 
     pub(super) fn add_reader(&mut self, kind: ReaderKind) -> ReaderId {

@@ -271,6 +271,13 @@ fn an_end_below_an_acknowledgement_is_allowed_only_in_the_second_after_an_electi
 }
 
 #[test]
+fn the_last_reader_waits_for_what_the_leader_alone_has_acknowledged() {
+    let history = play(Acks::Leader, &[Sent('a'), Acked('a', 0)], "");
+    assert!(history.is_acknowledged_beyond(&[0]));
+    assert!(!history.is_acknowledged_beyond(&[1]));
+}
+
+#[test]
 fn a_commit_that_a_new_coordinator_lacks_is_lost() {
     assert_eq!(spoilt(Committed(2), &[Committed(0)]), [CommitLost]);
 }

@@ -190,10 +190,18 @@ async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
 pub(super) async fn read_all(run: &Run) -> Result<Vec<usize>> {
     let mut consumer = from_the_beginning(run, run.config()).await?;
     let partitions = run.partitions();
-    let told = consumer.end_offsets(&partitions).await;
-    let told = told.context("the leaders do not tell their ends")?;
-    let end = |partition| told.get(partition).copied().map_or(0, position);
-    let ends: Vec<usize> = partitions.iter().map(end).collect();
+    let began = Instant::now();
+    let ends = loop {
+        let told = consumer.end_offsets(&partitions).await;
+        let told = told.context("the leaders do not tell their ends")?;
+        let end = |partition| told.get(partition).copied().map_or(0, position);
+        let ends: Vec<usize> = partitions.iter().map(end).collect();
+        let is_early = run.history().is_acknowledged_beyond(&ends);
+        if !is_early || began.elapsed() > CATCHING_UP {
+            break ends;
+        }
+        tokio::time::sleep(TURN).await;
+    };
     let payloads = Payloads::new(run.plan.record_size);
     let (mut reached, mut moved) = (vec![0; ends.len()], Instant::now());
     while reached
