@@ -108,6 +108,13 @@ impl VerifyPlan {
             keys >= producers,
             "--keys {keys}: each of {producers} producers needs a key of its own"
         );
+        let partitions = args.partitions.unwrap_or(PARTITIONS);
+        let places = producers * partitions.unsigned_abs() as usize;
+        ensure!(
+            cluster.is_none() || args.transactions || keys >= places,
+            "--keys {keys}: each of {producers} producers needs a key in each of {partitions} partitions, \
+             so give {places} or more"
+        );
         let rate = args.rate.unwrap_or(rate);
         let records = rate.saturating_mul(args.duration_s());
         let bytes = records.saturating_mul(record_size.0 as u64 + OVERHEAD);
@@ -122,7 +129,7 @@ impl VerifyPlan {
             brokers: args.brokers.as_ref().map(|it| it.list().to_owned()),
             cluster,
             acks: args.acks.unwrap_or(Acks::All),
-            partitions: args.partitions.unwrap_or(PARTITIONS),
+            partitions,
             producers,
             group: args.group.map_or(group, usize::from),
             keys,
@@ -222,6 +229,7 @@ mod tests {
             (&["--keys", "2", "--producers", "3"][..], "--keys 2"),
             (&["--cluster", "3", "--churn-every", "1"], "--churn-every"),
             (&["--cluster", "3", "--cut-every", "60"], "--cut-every 60"),
+            (&["--cluster", "3", "--partitions", "400"], "1200 or more"),
             (&["--record-size", "8"], "--record-size 8"),
             (&["--record-size", "2MiB"], "--record-size 2 MiB"),
             (&["--rate", "1000000", "--duration", "300"], "--rate"),

@@ -188,6 +188,13 @@ impl Cluster {
         self.diary().kills.clone()
     }
 
+    /// Whether that is sure from what befell it: all brokers were restarted, or many were killed.
+    pub(crate) fn has_moved_leaders(&self) -> bool {
+        const MANY: usize = 40;
+        let diary = self.diary();
+        diary.counts.contains_key(&Disturbance::Restart) || diary.kills.len() >= MANY
+    }
+
     /// Waits until every partition has a leader, and all its replicas in sync.
     pub(crate) async fn wait_until_in_sync(&self) -> Result<()> {
         for node in &self.nodes {

@@ -14,6 +14,8 @@ pub(crate) struct Verdict {
     pub(crate) in_the_log: u64,
     /// Records that stand twice at acks=1, where no broker can tell a retry from a new record.
     pub(crate) written_again: u64,
+    /// In the log, of all partitions, without each one's first.
+    pub(crate) new_epochs: u64,
     /// Told by a leader that had just been replaced.
     pub(crate) old_ends: u64,
     /// From a send to its acknowledgement.
@@ -46,6 +48,7 @@ impl History {
     /// Each record once, and those of a producer in its order. A key has one producer and one partition, so that is
     /// every key's order too.
     fn judge_log(&self, partition: usize, places: &mut Places, verdict: &mut Verdict) {
+        verdict.new_epochs += self.partitions[partition].epoch_starts.len() as u64;
         let mut newest = vec![0; self.sends.len()];
         for (offset, record) in (0..).zip(&self.partitions[partition].last) {
             let Some(record) = *record else { continue };

@@ -53,7 +53,8 @@ struct Run {
     retries: AtomicU64,
     errors: AtomicU64,
     commits: AtomicU64,
-    questions: AtomicU64,
+    ends_told: AtomicU64,
+    commits_told: AtomicU64,
 }
 
 impl Run {
@@ -139,7 +140,8 @@ async fn verify(
         retries: AtomicU64::new(0),
         errors: AtomicU64::new(0),
         commits: AtomicU64::new(0),
-        questions: AtomicU64::new(0),
+        ends_told: AtomicU64::new(0),
+        commits_told: AtomicU64::new(0),
     });
     create_topic(&run, cluster.is_some()).await?;
     let (duration, is_enough) = (plan.duration, Arc::new(AtomicBool::new(false)));
@@ -159,8 +161,12 @@ async fn verify(
     }
     let mut report = ReplicatedReport::of(&run, of_cluster, cluster.as_ref());
     if let Some(cluster) = &cluster {
-        let compared = cluster.stop_and_compare(&run.topic, &mut report.faults);
-        report.cluster = Some(compared.await?);
+        let found = &mut report.faults;
+        let compared = cluster.stop_and_compare(&run.topic, found).await;
+        if let Err(error) = &compared {
+            ensure!(found.is_empty(), "{error:#}\nUntil then:\n{found}");
+        }
+        report.cluster = Some(compared?);
     }
     report.elapsed_s = epoch.elapsed().as_secs_f64();
     Ok(report)

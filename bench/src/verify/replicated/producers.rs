@@ -56,7 +56,8 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
     let mut in_flight = FuturesUnordered::new();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-    while !run.over.load(Ordering::Relaxed) {
+    let (mut due, mut is_last) = (0, false);
+    while !is_last {
         tokio::select! {
             Some((record, answer)) = in_flight.next() => {
                 settle(&run, record, answer);
@@ -64,13 +65,20 @@ async fn produce(run: Arc<Run>, producer: Producer, number: u16) -> Result<()> {
             }
             _ = ticks.tick() => {}
         }
-        let due = (began.elapsed().as_secs_f64() * rate) as u64;
+        is_last = run.over.load(Ordering::Relaxed);
+        due = (began.elapsed().as_secs_f64() * rate) as u64;
         while sent < due && in_flight.len() < IN_FLIGHT {
             let key = keys.next().context("a producer has keys")?;
             let (record, delivery) = send(&run, &producer, &mut payloads, number, key).await?;
             in_flight.extend(delivery.map(|it| async move { (record, it.await) }));
             sent += 1;
         }
+    }
+    if sent < due / 2 {
+        let what = format!(
+            "producer {number} could send {sent} of {due} records: lower --rate, or disturb less"
+        );
+        run.fault(FaultKind::NotTested, what);
     }
     while let Some((record, answer)) = in_flight.next().await {
         settle(&run, record, answer);

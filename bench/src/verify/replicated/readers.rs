@@ -155,7 +155,7 @@ async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
                 Ok(ends) => {
                     let end = ends.get(&partition).copied().map_or(0, position);
                     run.history().tell_end(known, end, run.now());
-                    run.questions.fetch_add(1, Ordering::Relaxed);
+                    run.ends_told.fetch_add(1, Ordering::Relaxed);
                 }
                 Err(error) => note_error(&run, error.is_retriable(), error).await,
             }
@@ -177,7 +177,7 @@ async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
                     let committed = offsets.get(partition).map_or(0, |it| position(it.offset));
                     run.history().tell_committed(known, committed, run.now());
                 }
-                run.questions.fetch_add(1, Ordering::Relaxed);
+                run.commits_told.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => note_error(&run, error.is_retriable(), error).await,
         }

@@ -29,6 +29,8 @@ pub(crate) struct ReplicatedReport {
     records: u64,
     /// Of those, second copies by a retry at acks=1.
     written_again: u64,
+    /// How often a partition's records went on in a higher leader epoch.
+    new_epochs: u64,
     /// Batches sent again.
     retries: u64,
     /// From a send to its acknowledgement.
@@ -66,12 +68,18 @@ impl ReplicatedReport {
         for (happened, what) in [
             (verdict.acknowledged, "no record was acknowledged"),
             (count(&run.commits), "no commit was confirmed"),
+            (count(&run.ends_told), "no end was told"),
+            (count(&run.commits_told), "no committed offset was told"),
         ] {
             if happened == 0 {
                 verdict
                     .faults
                     .note(FaultKind::NotTested, || what.to_owned());
             }
+        }
+        if verdict.new_epochs == 0 && cluster.is_some_and(Cluster::has_moved_leaders) {
+            let what = || "no record was written by a new leader".to_owned();
+            verdict.faults.note(FaultKind::NotTested, what);
         }
         Self {
             version: env!("CARGO_PKG_VERSION"),
@@ -87,11 +95,12 @@ impl ReplicatedReport {
             acknowledged: verdict.acknowledged,
             records: verdict.in_the_log,
             written_again: verdict.written_again,
+            new_epochs: verdict.new_epochs,
             retries: count(&run.retries),
             longest_wait_ms: millis(verdict.longest_wait),
             failovers_ms: failovers.into_iter().map(millis).collect(),
             commits: count(&run.commits),
-            questions: count(&run.questions),
+            questions: count(&run.ends_told) + count(&run.commits_told),
             old_ends: verdict.old_ends,
             errors: count(&run.errors),
             cluster: None,
@@ -128,12 +137,17 @@ impl fmt::Display for ReplicatedReport {
             self.longest_wait_ms,
             Thousands(self.retries)
         )?;
-        write!(out, "log         {} records", Thousands(self.records))?;
+        write!(
+            out,
+            "log         {} records, {} new leader epochs",
+            Thousands(self.records),
+            Thousands(self.new_epochs)
+        )?;
         if self.written_again > 0 {
             let again = Thousands(self.written_again);
             write!(
                 out,
-                "; {again} of them twice, by retries without a producer's id"
+                "; {again} records twice, by retries without a producer's id"
             )?;
         }
         writeln!(
