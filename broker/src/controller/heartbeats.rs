@@ -29,7 +29,7 @@ use crate::peer::{LinkError, Seat};
 use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 
 /// Before a node that has closed its connection, and is neither there nor gone, is dialled again. It doubles.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
 
 /// Whatever `broker.heartbeat.interval.ms` says, the voters are asked so often: leases must not run out in between.
 const ASK_INTERVAL: Duration = LEASE.checked_div(4).expect("not by zero");
@@ -275,7 +275,8 @@ impl Controller {
                 Ok(there) if there.incarnation == incarnation => return,
                 Ok(_) | Err(LinkError::Refused(_)) => {
                     self.sessions.borrow_mut().note_gone(broker, incarnation);
-                    return self.heard.notify_waiters();
+                    self.heard.notify_waiters();
+                    return self.quorum.note_gone(broker).await;
                 }
                 // A process that is ending may still have its port.
                 Err(_) => sleep(pause).await,

@@ -4,18 +4,26 @@
 //! Invariant: while this node is the only member, neither sets a timer, and openraft's clock stands still.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_protocol::BrokerId;
 use openraft::ServerState;
+use openraft::raft::TransferLeaderRequest;
 use openraft::rt::WatchReceiver;
 
 use super::node::{HEARTBEAT, LEASE, Node};
 use super::{Role, members};
+use crate::controller::store::Vote;
 use crate::runtime::{self, Instant};
 
 /// Once the lease of a leader that is not heard has run out, each voter waits up to so much longer before it
 /// stands for election. openraft alone would wait for a whole election time-out.
 const CAMPAIGN_SPREAD: Duration = Duration::from_millis(300);
+
+/// When a leader's process has ended, the voters stand for election in turns of this length: enough for a vote to be
+/// asked for, so that they seldom split it.
+const TURN: Duration = Duration::from_millis(15);
 
 /// What the watching task remembers.
 struct Watcher {
@@ -158,6 +166,36 @@ pub(super) async fn tend_members(node: Rc<Node>) {
 }
 
 impl Node {
+    /// If that broker leads, its lease is not waited for. Each voter finds out by itself that it is gone, and a
+    /// candidate asks first whether it would win: so it takes a majority of them to be wrong.
+    pub(super) async fn replace(&self, gone: BrokerId) {
+        let (vote, members) = {
+            let report = self.report();
+            (report.vote, Arc::clone(&report.membership_config))
+        };
+        let leader = Vote::from(vote).node;
+        if !vote.committed || members.membership().get_node(&leader) != Some(&gone) {
+            return;
+        }
+        let others: Vec<_> = members.voter_ids().filter(|it| *it != leader).collect();
+        let Some(place) = others.iter().position(|it| *it == self.number) else {
+            return;
+        };
+        // A hand-over to somebody else is openraft's way to end a lease.
+        let ended = TransferLeaderRequest::new(vote, leader, None);
+        if self.raft.handle_transfer_leader(ended).await.is_err() {
+            return;
+        }
+        let began = runtime::now();
+        let turns = (place as u32..).step_by(others.len());
+        for after in turns.map(|it| TURN * it).take_while(|it| *it < HEARTBEAT) {
+            runtime::sleep_until(began + after).await;
+            if self.report().vote != vote || self.raft.trigger().elect(true).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Asks the voter that has come furthest to lead, if one has caught up. This node then leads no more.
     pub(super) async fn hand_over(&self, term: u64) -> bool {
         let Ok(_turn) = self.take_turn(term).await else {

@@ -191,6 +191,11 @@ impl Quorum {
         self.node.change_members(expel).await
     }
 
+    /// That broker's process has ended. If it led, an election is begun at once.
+    pub(crate) async fn note_gone(&self, broker: BrokerId) {
+        self.node.replace(broker).await;
+    }
+
     /// Whether calls of this kind are for [`Quorum::answer`].
     pub(crate) fn answers(kind: u16) -> bool {
         (1..20).contains(&kind)

@@ -95,3 +95,11 @@ scenes! {
     disks::a_disk_that_never_answers, apart:
         controller::ShardsNotVouchedFor => "the next leader";
 }
+
+#[test]
+fn a_killed_controller_is_replaced_before_its_lease_ends() {
+    for seed in seeds(2) {
+        story::play(seed, Plan::together, quorum::the_controller_is_killed)
+            .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}

@@ -1,6 +1,7 @@
 //! Scenes about the metadata's voters.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use corelog_protocol::{Acks, PartitionIndex};
 
@@ -9,18 +10,34 @@ use super::super::clients::client::Client;
 use super::super::clients::{admin, operator};
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
-use super::super::plan::id_of;
+use super::super::plan::{Node, id_of};
 use super::stage::{Stage, within};
-use crate::runtime::spawn;
+use crate::runtime::{now, spawn};
 
-/// KAFKA-15489. The controller is cut off from the other voters. Its broker leads a partition, and hears from it
-/// that all is well.
-pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
+async fn led_by_the_controller(cluster: &Rc<Cluster>) -> (Stage, Node) {
     let mut stage = Stage::set(cluster, "sync").await;
     let controller = cluster.model().metadata.controller().unwrap();
     let mut places = (0..3).map(|index| (stage.place.0, PartitionIndex::new(index)));
     let led = places.find(|it| cluster.state(*it).unwrap().leader == Some(id_of(controller)));
     stage.place = led.unwrap();
+    (stage, controller)
+}
+
+/// Its port is closed, so nobody waits for a time-out.
+pub(super) async fn the_controller_is_killed(cluster: &Rc<Cluster>) {
+    let (stage, controller) = led_by_the_controller(cluster).await;
+    let killed = now();
+    stage.kill(controller);
+    stage.until_deposed(controller).await;
+    if killed.elapsed() > Duration::from_millis(400) {
+        cluster.fail(format!("the next leader took {:?}", killed.elapsed()));
+    }
+}
+
+/// KAFKA-15489. The controller is cut off from the other voters. Its broker leads a partition, and hears from it
+/// that all is well.
+pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
+    let (mut stage, controller) = led_by_the_controller(cluster).await;
     stage.list_end(controller).await;
     stage.isolate(controller);
     // Whichever side is asked, what is answered holds.
