@@ -17,8 +17,12 @@ pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<Strin
 }
 
 fn of_minimum(topic: &TopicImage) -> Option<String> {
-    let factor = topic.replication_factor();
-    (factor > 1 && usize::from(topic.config.min_insync_replicas) >= factor).then(|| {
+    let mut partitions = topic.partitions.iter();
+    let factor = partitions.find_map(|partition| {
+        let factor = partition.replication_factor();
+        (factor > 1 && topic.min_in_sync(partition) >= factor).then_some(factor)
+    });
+    factor.map(|factor| {
         format!(
             "`min.insync.replicas` asks for all {factor} replicas: one stopped broker stops all acks=all produces of \
              topic `{}`",

@@ -127,6 +127,7 @@ impl MetadataImage {
                     internal: *internal,
                     config: Arc::clone(&self.topic_defaults.config),
                     configs: configs.clone(),
+                    has_safe_minimum: false,
                     partitions: partitions.clone(),
                 };
                 self.topic_defaults.give(&mut topic)?;

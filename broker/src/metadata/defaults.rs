@@ -11,9 +11,9 @@ use crate::config::{
     BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
 };
 
-/// Where nobody has set `min.insync.replicas`, topics of so many replicas or more have [`SAFE_MINIMUM`]: else one
+/// Where nobody has set `min.insync.replicas`, partitions of so many replicas or more have [`SAFE_MINIMUM`]: else one
 /// broker alone could acknowledge acks=all.
-const SAFE_FACTOR: usize = 3;
+pub(super) const SAFE_FACTOR: usize = 3;
 const SAFE_MINIMUM: u16 = 2;
 
 /// What this broker was started with to give its topics.
@@ -48,7 +48,9 @@ impl TopicDefaults {
     /// Works out the topic's settings in force.
     pub(super) fn give(&self, topic: &mut TopicImage) -> Result<(), ApplyError> {
         topic.config = resolve(&self.config, &topic.name, &topic.configs)?;
-        if let Some(minimum) = self.safe_minimum(&topic.configs, topic.replication_factor()) {
+        let minimum = self.safe_minimum(&topic.configs, topic.replication_factor());
+        topic.has_safe_minimum = minimum.is_some();
+        if let Some(minimum) = minimum {
             Arc::make_mut(&mut topic.config).min_insync_replicas = minimum;
         }
         topic.drop_overtaken_eligible();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use corelog_protocol::{PartitionIndex, TopicId};
 
 use super::PartitionImage;
+use super::defaults::SAFE_FACTOR;
 use crate::config::TopicConfig;
 
 /// One topic.
@@ -19,6 +20,8 @@ pub(crate) struct TopicImage {
     pub configs: BTreeMap<String, String>,
     /// All settings in force.
     pub config: Arc<TopicConfig>,
+    /// Nobody has set `min.insync.replicas`: what `config` says is for the partitions that have replicas enough.
+    pub(super) has_safe_minimum: bool,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
 }
@@ -50,18 +53,22 @@ impl TopicImage {
         format!("{}-{partition}", self.name)
     }
 
-    /// That of the partition with the fewest replicas.
+    /// That of the partition with the most replicas.
     pub(crate) fn replication_factor(&self) -> usize {
         let partitions = self.partitions.iter();
         let factors = partitions.map(PartitionImage::replication_factor);
-        factors.min().unwrap_or(0)
+        factors.max().unwrap_or(0)
     }
 
     /// How many replicas of this partition of it must be in sync for anything to be committed. A leader may ask
     /// for more, never for fewer: the eligible replicas count on it.
     pub(crate) fn min_in_sync(&self, partition: &PartitionImage) -> usize {
+        let factor = partition.replication_factor();
+        if self.has_safe_minimum && factor < SAFE_FACTOR {
+            return 1;
+        }
         let wanted = usize::from(self.config.min_insync_replicas);
-        wanted.min(partition.replication_factor()).max(1)
+        wanted.min(factor).max(1)
     }
 
     /// Where the in-sync set has the minimum, the high watermark moves without the eligible replicas.

@@ -17,7 +17,7 @@ pub struct Assignment<'a> {
     /// Raised by every change of the partition, also of its in-sync set.
     pub partition_epoch: i32,
     pub replicas: &'a [BrokerId],
-    /// So many of them it had before the reassignment that is under way. No more than that need be in sync.
+    /// No more than so many need be in sync: at most those that it had before the reassignment that is under way.
     pub replication_factor: usize,
     pub in_sync_replicas: &'a [BrokerId],
     /// A leader was elected that may lack committed records: followers give up what it lacks.

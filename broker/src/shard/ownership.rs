@@ -130,7 +130,11 @@ impl Owner {
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
             replicas: &state.replicas,
-            replication_factor: state.replication_factor(),
+            // As a bound for the minimum, which may be lower for this partition than for its topic.
+            replication_factor: match owned.topic.min_in_sync(state) {
+                minimum if minimum < usize::from(owned.topic.config.min_insync_replicas) => minimum,
+                _ => state.replication_factor(),
+            },
             in_sync_replicas: &state.in_sync_replicas,
             is_recovering: state.recovering_since.is_some(),
         }

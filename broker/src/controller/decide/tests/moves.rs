@@ -314,3 +314,19 @@ fn the_clusters_own_topics_grow_with_the_cluster() {
     }
     assert_eq!(rig.state(), "1 leads [1] sync [1]");
 }
+
+#[test]
+fn a_partition_that_shrinks_lowers_no_minimum_but_its_own() {
+    let mut rig = Rig::of(3);
+    let created = rig.create(NewTopic {
+        assignment: Some(vec![ids(&[1, 2, 3]); 2]),
+        ..topic("t")
+    });
+    created.unwrap();
+    rig.reassign(Some(&[1, 2])).unwrap();
+    assert_eq!(rig.state(), "1 leads [1,2] sync [1,2]");
+    let held = rig.image.topic("t").unwrap();
+    let minimums = [0, 1].map(|at: usize| held.min_in_sync(&held.partitions[at]));
+    assert_eq!(minimums, [1, 2]);
+    assert_eq!(held.config.min_insync_replicas, 2);
+}
