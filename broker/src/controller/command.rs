@@ -12,7 +12,7 @@ pub(crate) use self::replicas::{
     SeenPartition,
 };
 use crate::config::ConfigDescription;
-use crate::metadata::SettingsOwner;
+use crate::metadata::{Incarnation, SettingsOwner};
 
 /// What the controller can be asked to change. Both dialects translate into this.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -69,6 +69,8 @@ pub(crate) enum Command {
     /// all that is committed. The leader epoch rises, so that nothing counts that it had told its leader.
     ReplicaDamaged {
         broker: BrokerId,
+        /// The start that says so. A later one may have other files.
+        incarnation: Incarnation,
         partitions: Vec<(TopicId, PartitionIndex)>,
     },
     ElectLeaders {

@@ -214,9 +214,11 @@ pub(crate) fn decide(
         } => unregister::unregister(image, *id, *abandon_partitions),
         Command::ChangeInSync { proposals } => in_sync::change_in_sync(image, proposals),
         Command::HandedOver { partitions } => leaders::handed_over(image, partitions),
-        Command::ReplicaDamaged { broker, partitions } => {
-            in_sync::replica_damaged(image, *broker, partitions)
-        }
+        Command::ReplicaDamaged {
+            broker,
+            incarnation,
+            partitions,
+        } => in_sync::replica_damaged(image, *broker, *incarnation, partitions),
         Command::ElectLeaders {
             elections,
             unclean,

@@ -67,6 +67,7 @@ impl ShardState {
     ) -> Result<Vec<TopicPartition>, ControllerError> {
         let command = Command::ReplicaDamaged {
             broker: self.broker_id,
+            incarnation: self.owner().incarnation,
             partitions: ids.iter().map(|id| (id.topic_id, id.partition)).collect(),
         };
         let Outcome::ReplicaDamaged(results) = self.control(command).await? else {

@@ -9,7 +9,7 @@ use super::Decision;
 use super::availability::{Availability, Brokers};
 use super::revision::{Revision, Revisions};
 use crate::controller::command::{InSyncProposal, Outcome, SeenPartition};
-use crate::metadata::{MetadataImage, Replicas};
+use crate::metadata::{Incarnation, MetadataImage, Replicas};
 
 pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]) -> Decision {
     let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
@@ -54,11 +54,16 @@ pub(super) fn as_seen<'a>(
 pub(super) fn replica_damaged(
     image: &MetadataImage,
     broker: BrokerId,
+    incarnation: Incarnation,
     partitions: &[(TopicId, PartitionIndex)],
 ) -> Decision {
+    let registered = image.brokers.get(&broker).map(|it| it.incarnation);
     let brokers = Brokers::of(image).with(broker, Availability::Fenced);
     let mut revisions = Revisions::new(image);
     let outcomes = partitions.iter().map(|&(topic_id, index)| {
+        if registered != Some(incarnation) {
+            return Err(ErrorCode::StaleBrokerEpoch);
+        }
         let mut revision = revisions.begin(topic_id, index)?;
         if !revision.replicas.contains(&broker) {
             return Ok(());

@@ -238,6 +238,16 @@ fn a_damaged_replica_leaves_everything_unless_it_is_the_last() {
     assert_eq!(rig.state(), "2 leads [1,2,3] sync [2]");
 }
 
+#[test]
+fn the_late_word_of_an_earlier_start_takes_no_replica_out() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    let earlier = rig.image.brokers[&id(3)].incarnation;
+    rig.restart(3, RunEnd::PowerLost);
+    rig.join(3);
+    assert_eq!(rig.damage_as(3, earlier), Err(ErrorCode::StaleBrokerEpoch));
+    assert_eq!(rig.state(), "1 leads [1,2,3] sync [1,2,3]");
+}
+
 /// It was told that the others hold all, and has put its files away.
 #[test]
 fn a_damaged_leader_is_not_the_last_known_one() {

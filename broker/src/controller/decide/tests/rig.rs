@@ -189,8 +189,17 @@ impl Rig {
     }
 
     pub(super) fn damage(&mut self, broker: i32) -> Result<(), ErrorCode> {
+        self.damage_as(broker, self.image.brokers[&id(broker)].incarnation)
+    }
+
+    pub(super) fn damage_as(
+        &mut self,
+        broker: i32,
+        incarnation: Incarnation,
+    ) -> Result<(), ErrorCode> {
         let command = Command::ReplicaDamaged {
             broker: id(broker),
+            incarnation,
             partitions: vec![(self.seen().topic_id, PartitionIndex::ZERO)],
         };
         match self.run(&command) {
