@@ -76,12 +76,10 @@ impl Hold {
         self.since
     }
 
-    pub(crate) fn successor(&self) -> BrokerId {
-        self.successor
-    }
-
-    /// Gives the lead up for as long as the controller may take the offer. `None`: the successor lacks something.
-    pub(crate) fn offer(&self) -> Option<Offer> {
+    /// Gives the lead up for as long as the controller may take the offer. `None`: the successor lacks something,
+    /// or is not the one that is `wished` by now. An offer names none: the controller takes that of the partition epoch.
+    pub(crate) fn offer(&self, wished: BrokerId) -> Option<Offer> {
+        (wished == self.successor).then_some(())?;
         let replica = self.shared.replica.borrow();
         replica.check_tenure(self.tenure).ok()?;
         self.has_all().then_some(())?;

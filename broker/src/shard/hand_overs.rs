@@ -125,11 +125,8 @@ async fn attempt(
 async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
     let mut offered = Vec::new();
     for attempt in attempts {
-        // An offer names no successor: the controller takes the one of the partition epoch, which may be another by now.
         let wished = shard.wished_hand_over(attempt.id).map(|(_, it)| it);
-        let offer = (attempt.hold.borrow().as_ref())
-            .filter(|hold| Some(hold.successor()) == wished)
-            .and_then(Hold::offer);
+        let offer = (attempt.hold.borrow().as_ref()).and_then(|hold| hold.offer(wished?));
         match offer {
             Some(offer) => offered.push((attempt, offer)),
             None => attempt.answered.set(),

@@ -265,7 +265,7 @@ fn the_lead_is_offered_only_to_a_successor_that_has_all() {
         let hold = led.partition().hold_for(FIRST).await.unwrap();
         let held = led.send(Acks::Leader);
         sleep(MOMENT).await;
-        assert_eq!((hold.offer(), led.log_end()), (None, 1));
+        assert_eq!((hold.offer(FIRST), led.log_end()), (None, 1));
         drop(hold);
         held.await.result.unwrap();
 
@@ -273,7 +273,8 @@ fn the_lead_is_offered_only_to_a_successor_that_has_all() {
         led.has(FIRST, 2);
         let hold = led.partition().hold_for(FIRST).await.unwrap();
         let held = led.send(Acks::All);
-        assert_eq!(hold.offer().unwrap().leader_epoch, EPOCH);
+        assert_eq!(hold.offer(SECOND), None, "it was not waited for");
+        assert_eq!(hold.offer(FIRST).unwrap().leader_epoch, EPOCH);
         assert_eq!(led.list(OffsetQuery::Latest).await, NOT_LEADER);
         let next = RouteHint {
             broker: FIRST,
@@ -294,7 +295,7 @@ fn an_unanswered_offer_leaves_doubt_until_the_partition_has_changed() {
         };
         let offer = async || {
             led.followers_confirm();
-            led.partition().hold_for(FIRST).await?.offer()
+            led.partition().hold_for(FIRST).await?.offer(FIRST)
         };
         led.partition().offer_refused(offer().await.unwrap());
         assert!(is_certain());
