@@ -8,7 +8,7 @@ use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 use super::append_rules::Writer;
 use super::batches::Batches;
-use super::enlisting::admit;
+use super::enlisting::{admit, check_newcomer};
 use super::mailbox::{Origin, QueuedProduce};
 use super::producers::{Held, judge};
 use super::replica::{Appended, Retry, Tenure};
@@ -56,6 +56,9 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         return;
     };
     let held = if checked.has_sequences {
+        if !is_transactional && let Err(refusal) = check_newcomer(shared, &command.batches) {
+            return shared.refuse_producer(reply, refusal);
+        }
         let judge = |producers: &mut Producers| judge(producers, &command.batches);
         match shared.log.with_producers(judge) {
             Ok(held) => held,

@@ -197,6 +197,39 @@ pub(super) fn admit(shared: &Rc<Shared>, produce: QueuedProduce) -> Option<Queue
     None
 }
 
+/// For a produce outside of transactions. A producer that the log does not know may begin anywhere, but not at its
+/// first try: the batch before may have been refused a moment before this replica began to lead, and could never
+/// follow (KAFKA-15591). Producers try again in order. To insist on zero would end those that were forgotten, or whose
+/// topic was made again.
+pub(super) fn check_newcomer(shared: &Shared, batches: &[u8]) -> Result<(), Refusal> {
+    if shared.replica.borrow().is_alone() {
+        return Ok(());
+    }
+    let first = split_batches(batches).flatten().next();
+    let stamp =
+        first.and_then(|it| Some((it.producer_id()?, it.producer_epoch()?, it.base_sequence()?)));
+    let Some((id, epoch, sequence)) = stamp else {
+        return Ok(());
+    };
+    if shared.log.with_producers(|all| all.get(id).is_some()) {
+        return Ok(());
+    }
+    let producer = Identity { id, epoch };
+    let begun = shared.enlistings.borrow_mut().begins(producer, sequence);
+    begun.map_err(|lowest| {
+        let code = match lowest == sequence {
+            // Clients send the batch again, and look for no other leader.
+            true => ErrorCode::NotEnoughReplicas,
+            false => ErrorCode::OutOfOrderSequenceNumber,
+        };
+        let reason = format!(
+            "this partition does not know {producer}: send the batch at sequence {lowest} again, behind any \
+             earlier one that is not acknowledged"
+        );
+        Refusal::new(code, reason)
+    })
+}
+
 /// The producer whose enlisting the produce has to wait for, if any. It is asked about.
 fn awaited(
     shared: &Rc<Shared>,

@@ -81,6 +81,20 @@ impl<W> Enlistings<W> {
         *lowest
     }
 
+    /// The same for a producer without transactions, of which nothing else tells where it begins: it may at zero, or
+    /// with the lowest sequence that it has offered before. Otherwise the lowest by now comes out.
+    pub(super) fn begins(
+        &mut self,
+        producer: Identity,
+        sequence: Sequence,
+    ) -> Result<(), Sequence> {
+        if sequence != Sequence::ZERO && self.newcomers.get(&producer) != Some(&sequence) {
+            return Err(self.offered(producer, sequence));
+        }
+        self.newcomers.remove(&producer);
+        Ok(())
+    }
+
     /// Takes the coordinator's answer. Who waited for it comes out; `None` if the question is void.
     pub(super) fn answered(
         &mut self,

@@ -226,6 +226,23 @@ fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
     });
 }
 
+/// The first batch was refused before this replica led. One that was forgotten begins above zero.
+#[test]
+fn the_second_batch_of_an_unknown_producer_does_not_overtake_its_first() {
+    for first in [0, 7] {
+        lead(Beginning::Undisputed, |led| async move {
+            led.voters_vouch();
+            for sequence in [first + 1, first].into_iter().filter(|it| *it > 0) {
+                let early = led.partition().produce(numbered(sequence)).await;
+                assert_eq!(early.error_code(), ErrorCode::NotEnoughReplicas);
+            }
+            led.commit(numbered(first)).await;
+            led.commit(numbered(first + 1)).await;
+            assert_eq!(led.log_end(), 2);
+        });
+    }
+}
+
 #[test]
 fn a_produce_waits_for_a_late_heartbeat() {
     lead(Beginning::Undisputed, |led| async move {
