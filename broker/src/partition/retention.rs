@@ -15,12 +15,16 @@ impl Partition {
     /// Closes an active segment whose time is up, and moves the log's start over the segments that
     /// the topic's retention lets go. A follower's start follows its leader's instead. Says whether files
     /// wait for a checkpoint to let them go.
+    ///
+    /// On a full disk a replica waits for no other: it may take room to elect a leader, or to get a follower back.
     pub(crate) async fn enforce_retention(&self) -> Result<bool, Refusal> {
         let shared = &self.shared;
         let log = &shared.log;
         log.roll_if_due().await;
-        if shared.replica.borrow().decides_log_start() {
-            self.delete_old_segments().await?;
+        let is_alone = shared.replica.borrow().is_alone();
+        let is_pressed = !is_alone && log.is_disk_full().await;
+        if is_pressed || shared.replica.borrow().decides_log_start() {
+            self.delete_old_segments(is_pressed).await?;
         }
         let start = log.log_start_offset();
         let segments = log.segments();
@@ -29,7 +33,7 @@ impl Partition {
             .is_some_and(|oldest| oldest.is_closed && oldest.end_offset <= start))
     }
 
-    async fn delete_old_segments(&self) -> Result<(), Refusal> {
+    async fn delete_old_segments(&self, is_pressed: bool) -> Result<(), Refusal> {
         let shared = &self.shared;
         let log = &shared.log;
         // Ending a transaction takes room, so on a full disk an open one must not keep retention from making some.
@@ -65,7 +69,16 @@ impl Partition {
             }
         }
         // What the followers have not deleted yet goes in the next round.
-        let log_start = shared.propose_log_start(log_start);
+        let confirmed = shared.propose_log_start(log_start);
+        // Until its epoch has begun, a leader's log may be cut.
+        let is_beginning = {
+            let replica = shared.replica.borrow();
+            replica.decides_log_start() && replica.epoch_start().is_none()
+        };
+        let log_start = match is_pressed && !is_beginning {
+            true => log_start.min(self.marks().high_watermark),
+            false => confirmed,
+        };
         if log_start > extent.log_start {
             shared.move_log_start(log_start).await?;
         }

@@ -357,6 +357,32 @@ fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
 }
 
 #[test]
+fn on_a_full_disk_retention_waits_neither_for_followers_nor_for_a_leader() {
+    let other = Leader::Other(RouteHint {
+        broker: FIRST,
+        shard: ShardId::new(0),
+    });
+    for (leader, in_sync) in [(Leader::This, &ALL[..1]), (other, &ALL[..])] {
+        lead(Beginning::Undisputed, |led| async move {
+            led.commit(produce(1)).await;
+            led.assign(leader, in_sync, 2, Beginning::Earlier);
+            let brief = TopicConfig {
+                retention_ms: Some(Duration::from_secs(1)),
+                ..config("sync")
+            };
+            let shared = &led.partition().shared;
+            shared.retention.set((&brief).into());
+            sleep(Duration::from_secs(60)).await;
+            led.partition().enforce_retention().await.unwrap();
+            assert_eq!(shared.log.log_start_offset().get(), 0);
+            led.rig.disk.leave_room(Some(0));
+            led.partition().enforce_retention().await.unwrap();
+            assert_eq!(shared.log.log_start_offset().get(), 1);
+        });
+    }
+}
+
+#[test]
 fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
     lead(Beginning::Undisputed, |led| async move {
         let leader = RouteHint {
