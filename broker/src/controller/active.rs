@@ -7,7 +7,7 @@ use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::calls::{AskingHeartbeat, Execute, Executed, Heartbeat, Join, Register, ViewCluster};
 use super::cluster::{ControllerError, VoterChange};
-use super::command::{Command, Outcome};
+use super::command::{Command, NewTopic, Outcome};
 use super::decide::brokers::{check_directory, check_level};
 use super::decide::unregister::refuse_running;
 use super::forming::VOTERS;
@@ -16,12 +16,15 @@ use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
 use super::store::{Member, NodeNumber};
 use super::turn::Work;
+use crate::metadata::is_internal;
 use crate::peer::{Call, Reply, Request};
 use crate::runtime::{now, timeout};
 
 /// Whoever has made a topic may go to any broker next. One that takes longer to learn of it is not waited for.
 /// Where sessions are long because the machines are slow, it is a sixth of one.
 const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
+/// The brokers of a new cluster register within this of the first. A node that has not by then may be no broker.
+const GATHERING: Duration = Duration::from_secs(3);
 
 impl Controller {
     pub(super) async fn answer(&self, request: Request) -> Reply {
@@ -77,6 +80,13 @@ impl Controller {
                 offset: self.image().offset,
             });
         }
+        if let Command::CreateTopics {
+            topics,
+            validate_only: false,
+        } = &command
+        {
+            self.gather_brokers(topics).await;
+        }
         let done = self.submit(Work::Command(command)).await?;
         let (mut outcome, offset) = (done.outcome.expect("a command has an outcome"), done.offset);
         if let Some(member) = removed {
@@ -87,6 +97,45 @@ impl Controller {
             let _ = timeout(patience, self.spread(offset)).await;
         }
         Ok(Executed { outcome, offset })
+    }
+
+    /// A topic keeps the replicas that it is made with, so in a new cluster it waits for the nodes that have joined
+    /// and not registered yet. The cluster's own topics grow later.
+    async fn gather_brokers(&self, topics: &[NewTopic]) {
+        let default = usize::from(self.own.config.default_replication_factor);
+        let factor = |topic: &NewTopic| match topic.replication_factor {
+            Some(factor) => usize::try_from(factor).unwrap_or(0),
+            None => default,
+        };
+        let placed = topics
+            .iter()
+            .filter(|it| it.assignment.is_none() && !is_internal(&it.name));
+        let wanted = placed.map(factor).max().unwrap_or(0);
+        let is_short = || {
+            let (image, members) = (self.image(), self.quorum.members());
+            let is_missing = |it: &Member| !image.brokers.contains_key(&it.broker);
+            image.replicates()
+                && image.brokers.len() < wanted
+                && members.nodes.values().any(is_missing)
+        };
+        let mut watch = self.quorum.watch();
+        if let Some(founded) = self.founded.get()
+            && is_short()
+        {
+            let gathered = async {
+                while is_short() {
+                    watch.changed().await;
+                }
+            };
+            let _ = timeout(GATHERING.saturating_sub(founded.elapsed()), gathered).await;
+        }
+        if is_short() {
+            tracing::warn!(
+                "a new topic is to have {wanted} replicas, and only {} of the cluster's nodes are registered as \
+                 brokers: if it is made with fewer, add the rest with `corelog topic reassign --replication-factor`",
+                self.image().brokers.len()
+            );
+        }
     }
 
     async fn spread(&self, offset: i64) {
@@ -184,6 +233,9 @@ impl Controller {
         }
         self.check_formed()?;
         let image = self.image();
+        if image.brokers.is_empty() {
+            self.founded.set(Some(now()));
+        }
         let before = image.brokers.get(&broker);
         if let Some(before) = before.filter(|it| it.incarnation != registration.incarnation)
             && !before.fenced

@@ -29,7 +29,7 @@ use crate::config::ListenAddress;
 use crate::metadata::{BrokerRegistration, LastRun, MetadataImage};
 use crate::metrics::Decided;
 use crate::peer::{Call, Peers, Seat};
-use crate::runtime::{Event, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
+use crate::runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
 /// How long a command looks for a controller: several elections.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -64,6 +64,8 @@ pub(crate) struct Shared {
     pub(super) troubled: Notify,
     /// The broker stops, and its heartbeats say so.
     pub(super) is_leaving: Event,
+    /// When the first broker of a new cluster has registered, if that was here.
+    pub(super) founded: Cell<Option<Instant>>,
     /// A listed node belongs to another cluster.
     pub(super) other_cluster: RefCell<Option<String>>,
     jobs: RefCell<Option<queue::Sender<Job>>>,
@@ -108,6 +110,7 @@ impl Controller {
             vouched: Notify::new(),
             troubled: Notify::new(),
             is_leaving: Event::new(),
+            founded: Cell::default(),
             other_cluster: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),
             turns: RefCell::new(Some(spawn(turns.take(waiting)))),
