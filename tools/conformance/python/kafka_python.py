@@ -127,7 +127,7 @@ def admin_among(cluster, brokers):
 
 
 def moves_replicas_and_the_leader():
-    """Version 2 has no calls for this but the election, and neither version has one that adds a voter."""
+    """Version 3 has no call that adds a voter."""
     moved = TopicPartition("moved", 0)
     with OwnCluster(4, "auto.leader.rebalance.enable=false") as cluster:
         admin = KafkaAdminClient(bootstrap_servers=cluster.address)
@@ -155,8 +155,30 @@ def moves_replicas_and_the_leader():
         admin.close()
 
 
+def moves_the_leader_back():
+    """Version 2 elects leaders. It has no calls that reassign, or that are about the quorum."""
+    with OwnCluster(3, "auto.leader.rebalance.enable=false") as cluster:
+        admin = KafkaAdminClient(bootstrap_servers=cluster.address)
+        admin.create_topics([NewTopic("moved", -1, -1, replica_assignments={0: [1, 2, 3]})])
+
+        def has(leader, replicas):
+            (found,) = admin.describe_topics(["moved"])[0]["partitions"]
+            return (found["leader"], found["replicas"], sorted(found["isr"])) == (leader, replicas, [1, 2, 3])
+
+        def elect():
+            ((_, (result,)),) = admin.perform_leader_election(0, {"moved": [0]}).replication_election_results
+            return for_code(result[1]).__name__
+
+        equal(elect(), "ElectionNotNeededError")
+        cluster.corelog("topic", "reassign", "moved", "--replicas", "3,1,2")
+        eventually(lambda: has(1, [3, 1, 2]), "another replica is the first")
+        equal(elect(), "NoError")
+        eventually(lambda: has(3, [3, 1, 2]), "the first replica leads")
+        admin.close()
+
+
 kafka_interface.client = Version3() if kafka.__version__.startswith("3.") else Version2()
-if BROKERS >= 3 and kafka.__version__.startswith("3."):
-    check(moves_replicas_and_the_leader)
+if BROKERS >= 3:
+    check(moves_replicas_and_the_leader if kafka.__version__.startswith("3.") else moves_the_leader_back)
 check_transactions(OfKafkaInterface(kafka_interface.client, guards_offsets=hasattr(KafkaConsumer, "group_metadata")))
 run(kafka.__version__)

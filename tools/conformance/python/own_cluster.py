@@ -37,8 +37,11 @@ class OwnCluster:
         if not line:
             raise RuntimeError(f"the cluster did not start: {self.process.stderr.read()[-500:]}")
         told = json.loads(line)
-        self.address = told["kafka"]
+        self.address, self.native = told["kafka"], told["native"]
         self.pids = {broker["id"]: broker["pid"] for broker in told["brokers"]}
+
+    def corelog(self, *arguments):
+        subprocess.run([os.environ["CORELOG"], "--brokers", self.native, *arguments], check=True, stdout=subprocess.DEVNULL)
 
     def kill(self, broker):
         """SIGKILL; waits until the command has told of it."""
