@@ -4,8 +4,9 @@ mod drain;
 
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use clap::Subcommand;
-use corelog_client::{Admin, BrokerId};
+use corelog_client::{Admin, AdminError, BrokerId, ErrorCode, RequestError};
 
 use crate::admin::{connect, watched};
 use crate::args::{Format, Global};
@@ -91,8 +92,32 @@ async fn remove(
     Ok(ExitCode::SUCCESS)
 }
 
+/// The controller does not know how far replicas reach. It might choose an empty one, and the others would delete what they have.
+async fn check_none_can_be_elected(admin: &Admin, broker: BrokerId) -> anyhow::Result<()> {
+    let found = match watched(admin.describe_replica_logs(None)).await {
+        Ok(found) => found,
+        Err(AdminError::Request(RequestError::Broker {
+            code: ErrorCode::UnsupportedVersion,
+            ..
+        })) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    let open = replicas::partitions(&found).filter(|it| {
+        let has_another = it.state.logs.iter().any(|log| log.broker != broker);
+        has_another && it.state.leader.is_none() && it.is_only_held_by(broker)
+    });
+    let open = replicas::named(open);
+    ensure!(
+        open.is_empty(),
+        "nothing was changed: other brokers have records of {open}. First run `corelog topic elect --unclean`, which shows \
+         what is lost and elects the replicas that reach furthest"
+    );
+    Ok(())
+}
+
 /// Returns how many partitions were given up.
 async fn abandon(admin: &Admin, broker: BrokerId) -> anyhow::Result<u32> {
+    check_none_can_be_elected(admin, broker).await?;
     // Afterwards nothing says where they were. The topic is not there before the first transaction.
     let coordinators = match watched(admin.describe_replicas(Some(&[TRANSACTION_STATE]))).await {
         Ok(found) => replicas::partitions(&found)

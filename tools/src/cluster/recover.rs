@@ -224,7 +224,8 @@ impl Plan {
             writeln!(
                 out,
                 "For each of brokers {}: if its folder is left, run `corelog cluster recover --join --data-dir DIR`\n\
-                 before it starts; if not, run `corelog broker remove ID --abandon-partitions`.",
+                 before it starts; if not, run `corelog topic elect --unclean`, and then\n\
+                 `corelog broker remove ID --abandon-partitions`.",
                 listed(&self.other_members)
             )?;
         }

@@ -185,6 +185,10 @@ fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, folder:
         &["topic", "elect", "audit", "--unclean"],
         "from offset 5 on",
     );
+    cluster.refuses(
+        &["broker", "remove", "4", "--abandon-partitions"],
+        "other brokers have records of audit-0",
+    );
     let elected = cluster.run(&["topic", "elect", "audit", "--unclean", "--yes"]);
     assert_eq!(elected, "audit-0 is led by broker 3\n");
     assert_eq!(cluster.lines_of("audit"), Vec::from_iter(0..5));

@@ -65,10 +65,14 @@ fn decide(
             revision.last_known_leader =
                 others.min_by_key(|it| (revision.adding.contains(it), brokers.get(*it)));
         }
-        let target = target_without(revision, id, &mut placement).unwrap_or_else(|| {
+        let mut target = target_without(revision, id, &mut placement).unwrap_or_else(|| {
             weakened.add(revision.topic);
             revision.target().filter(|it| *it != id).collect()
         });
+        if revision.leader.is_none() && !is_lost {
+            // A new replica stays empty for now, and an unclean election goes by this order.
+            target.sort_by_key(|it| !revision.replicas.contains(it));
+        }
         replace(revision, id, target);
         revision.settle(&brokers);
     });

@@ -298,6 +298,17 @@ fn a_partition_whose_last_complete_replica_is_abandoned_goes_on_with_what_anothe
 }
 
 #[test]
+fn the_empty_replacement_of_one_lost_broker_does_not_lead_when_the_next_is_abandoned() {
+    let mut rig = Rig::on(&[1, 2, 3], &[]);
+    rig.leave(3);
+    rig.fence(1);
+    rig.fence(2);
+    assert_eq!(rig.remove(1, true), Ok(0));
+    assert_eq!(rig.remove(2, true), Ok(1));
+    assert_eq!(rig.state(), "3 leads [3,4] sync [3] recovering");
+}
+
+#[test]
 fn the_clusters_own_topics_grow_with_the_cluster() {
     let replicas = |rig: &Rig| {
         let partitions = rig.image.topic(OFFSETS_TOPIC).unwrap().partitions.iter();
