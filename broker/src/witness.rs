@@ -25,6 +25,8 @@ pub(crate) enum Sight {
     Marks {
         log: Rc<PartitionLog>,
         marks: Marks,
+        /// Only a start up to this is told to readers.
+        told_start: Offset,
         leads: bool,
     },
     /// A log takes a batch, from a producer or from its leader.

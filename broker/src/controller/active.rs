@@ -16,7 +16,7 @@ use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
 use super::store::{Member, NodeNumber};
 use super::turn::Work;
-use crate::metadata::is_internal;
+use crate::metadata::{DirectoryId, is_internal};
 use crate::peer::{Call, Reply, Request};
 use crate::runtime::{now, timeout};
 
@@ -153,6 +153,10 @@ impl Controller {
     async fn expel(&self, member: Member, outcome: Outcome) -> Result<Outcome, ControllerError> {
         let broker = member.broker;
         match &outcome {
+            // A new disk has joined under the id of the one that is given up.
+            Outcome::UnregisterBroker(Ok(_)) if self.answers(broker, member.directory).await => {
+                Ok(outcome)
+            }
             Outcome::UnregisterBroker(Ok(_)) => {
                 if let Err(error) = self.quorum.expel(member).await {
                     tracing::warn!(
@@ -177,11 +181,15 @@ impl Controller {
         if broker == self.own.config.broker_id || self.sessions.borrow().lives(broker, now()) {
             return true;
         }
+        let registered = self.image().brokers.get(&broker).map(|it| it.directory);
+        let folder = registered.unwrap_or(member.directory);
+        self.answers(broker, folder).await
+    }
+
+    async fn answers(&self, broker: BrokerId, folder: DirectoryId) -> bool {
         let Some(address) = self.address_of(broker) else {
             return false;
         };
-        let registered = self.image().brokers.get(&broker).map(|it| it.directory);
-        let folder = registered.unwrap_or(member.directory);
         let there = identify(&self.peers, &address).await;
         there.is_ok_and(|it| (it.broker, it.directory) == (broker, folder))
     }

@@ -76,7 +76,9 @@ impl Shared {
         if in_sync.ask_for_log_start(wanted) {
             self.news.notify_waiters();
         }
-        in_sync.confirmed_log_start()
+        let confirmed = in_sync.confirmed_log_start();
+        replica.settle_start(confirmed);
+        confirmed
     }
 
     /// Makes `start` the log's start, durably, and readers go by it.

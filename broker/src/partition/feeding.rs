@@ -88,6 +88,7 @@ impl Partition {
         let (shared, log) = (&self.shared, &self.shared.log);
         let high_watermark = self.marks().high_watermark;
         let epoch_start = shared.replica.borrow().epoch_start();
+        let settled_start_offset = shared.replica.borrow().settled_start();
         shared.with_followers(leader_epoch, |in_sync| {
             let agreed = in_sync
                 .agreed(follower)
@@ -106,6 +107,7 @@ impl Partition {
                 high_watermark,
                 epoch_start_offset: epoch_start.expect("who takes followers has begun"),
                 log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
+                settled_start_offset,
                 dropped_tombstones_end,
             })
         })

@@ -185,6 +185,8 @@ impl Shared {
                 .await?;
             self.move_log_start(start).await?;
         }
+        let settled = share.settled_start_offset.min(self.log.log_start_offset());
+        self.replica.borrow_mut().settle_start(settled);
         appended
     }
 

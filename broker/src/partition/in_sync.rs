@@ -263,15 +263,19 @@ impl InSync {
         self.log_start.map_or(own, |asked| asked.max(own))
     }
 
-    /// How much of what was asked for all who count have deleted. Nothing below the minimum, where one that has
-    /// left may lead next.
+    /// How much of what was asked for all who count have deleted.
     pub(super) fn confirmed_log_start(&self) -> Offset {
+        (self.log_start).map_or(Offset::ZERO, |asked| asked.min(self.lowest_log_start()))
+    }
+
+    /// Of all who count. Zero below the minimum, where one that has left may lead next.
+    pub(super) fn lowest_log_start(&self) -> Offset {
         if self.shortage().is_some() {
             return Offset::ZERO;
         }
         let starts = self.counted().map(|it| it.map(|it| it.log_start_offset));
         starts
-            .fold(self.log_start, Option::min)
+            .fold(Some(Offset::new(i64::MAX)), Option::min)
             .unwrap_or(Offset::ZERO)
     }
 

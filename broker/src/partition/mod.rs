@@ -436,6 +436,7 @@ impl Shared {
         crate::witness::show(crate::witness::Sight::Marks {
             log: Rc::clone(&self.log),
             marks: replica.marks(),
+            told_start: replica.settled_start(),
             leads: replica.epoch_start().is_some(),
         });
         self.news.notify_waiters();

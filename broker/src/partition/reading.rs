@@ -98,12 +98,15 @@ impl Partition {
             let until = replica.check_query(command.leader_epoch, command.isolation);
             until.and_then(|until| {
                 shared.check_certain()?;
-                if !matches!(
-                    command.query,
-                    OffsetQuestion::Listed(OffsetQuery::Earliest) | OffsetQuestion::EpochEnd(_)
-                ) {
-                    replica.check_end_is_known()?;
-                    shared.check_not_quiet()?;
+                match command.query {
+                    OffsetQuestion::EpochEnd(_) => {}
+                    OffsetQuestion::Listed(OffsetQuery::Earliest) => {
+                        replica.check_start_is_settled(ErrorCode::OffsetNotAvailable)?;
+                    }
+                    _ => {
+                        replica.check_end_is_known()?;
+                        shared.check_not_quiet()?;
+                    }
                 }
                 Ok(until)
             })

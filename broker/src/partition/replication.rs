@@ -78,6 +78,8 @@ pub struct Share<B = Bytes> {
     pub epoch_start_offset: Offset,
     /// Where the follower's log is to start.
     pub log_start_offset: Offset,
+    /// Every replica that may lead has deleted what lies below.
+    pub settled_start_offset: Offset,
     pub dropped_tombstones_end: Offset,
 }
 
@@ -91,8 +93,14 @@ impl<B> Share<B> {
             high_watermark: self.high_watermark,
             epoch_start_offset: self.epoch_start_offset,
             log_start_offset: self.log_start_offset,
+            settled_start_offset: self.settled_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,
         }
+    }
+
+    /// A change of these is worth a share at once.
+    pub(crate) fn starts(&self) -> [Offset; 2] {
+        [self.log_start_offset, self.settled_start_offset]
     }
 
     /// The same share with its batches in another form.
@@ -104,6 +112,7 @@ impl<B> Share<B> {
             high_watermark: self.high_watermark,
             epoch_start_offset: self.epoch_start_offset,
             log_start_offset: self.log_start_offset,
+            settled_start_offset: self.settled_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,
         }
     }

@@ -80,6 +80,8 @@ impl Partition {
             false => confirmed,
         };
         if log_start > extent.log_start {
+            // Also where nobody has confirmed it: readers must be able to go on.
+            shared.replica.borrow_mut().settle_start(log_start);
             shared.move_log_start(log_start).await?;
         }
         Ok(())

@@ -212,6 +212,7 @@ impl Push {
                     share.high_watermark,
                     share.epoch_start_offset,
                     share.log_start_offset,
+                    share.settled_start_offset,
                     share.dropped_tombstones_end,
                 ];
                 put_offsets(offsets, bytes);
@@ -240,6 +241,7 @@ impl Push {
                 high_watermark: fields.offset()?,
                 epoch_start_offset: fields.offset()?,
                 log_start_offset: fields.offset()?,
+                settled_start_offset: fields.offset()?,
                 dropped_tombstones_end: fields.offset()?,
             }),
             3 => Self::Again,

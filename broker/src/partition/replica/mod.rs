@@ -20,12 +20,14 @@
 //! | `role` | leading, following, and the change between them |
 //! | `produces`, `unflushed` | what may be appended, and who waits for an append |
 //! | `reads` | what may be read or deleted, and who waits for more |
+//! | `start` | whether the log's start holds under the next leader too |
 //! | `ended` | transactions whose markers are not committed yet |
 
 mod ended;
 mod produces;
 mod reads;
 mod role;
+mod start;
 #[cfg(test)]
 mod tests;
 mod unflushed;
@@ -60,6 +62,8 @@ pub(crate) struct Replica<P, F> {
     is_ledger: bool,
     config: ReplicaConfig,
     log_start_offset: Offset,
+    /// Every replica that may lead next has deleted what lies below.
+    settled_start: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
     last_stable_offset: Offset,
@@ -147,6 +151,7 @@ impl<P, F> Replica<P, F> {
             is_ledger: false,
             config,
             log_start_offset: log.log_start_offset,
+            settled_start: Offset::ZERO,
             log_end_offset: log.log_end_offset,
             high_watermark: high_watermark.min(log.durable_end_offset),
             last_stable_offset: log.log_start_offset,
@@ -208,6 +213,9 @@ impl<P, F> Replica<P, F> {
             true => self.log_start_offset = self.log_start_offset.max(log.log_start_offset),
             false => self.take_ends(log),
         }
+        if self.settled_start < self.log_start_offset {
+            self.settle_start_by_followers();
+        }
         // An append is in the log a moment before `appended` tells of it; what is not told of is
         // not readable yet, or its answer would be skipped.
         let durable_end = log.durable_end_offset.min(self.log_end_offset);
@@ -235,6 +243,7 @@ impl<P, F> Replica<P, F> {
         (self.log_start_offset, self.log_end_offset) = (log.log_start_offset, log.log_end_offset);
         self.high_watermark = (self.high_watermark).clamp(log.log_start_offset, log.log_end_offset);
         self.last_stable_offset = log.log_start_offset;
+        self.settled_start = self.settled_start.min(log.log_start_offset);
     }
 
     fn raise_last_stable_offset(&mut self, log: LogMarks) {

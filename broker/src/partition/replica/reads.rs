@@ -202,6 +202,11 @@ impl<P, F> Replica<P, F> {
     }
 
     pub(crate) fn out_of_range(&self, offset: Offset) -> Refusal {
+        if offset < self.log_start_offset
+            && let Err(refusal) = self.check_start_is_settled(ErrorCode::NotLeaderOrFollower)
+        {
+            return refusal;
+        }
         Refusal::new(
             ErrorCode::OffsetOutOfRange,
             format!(

@@ -356,6 +356,31 @@ fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
     });
 }
 
+/// As after a deletion that the leader before had asked for, and only this replica has carried out.
+#[test]
+fn a_start_is_told_only_when_all_who_may_lead_have_it() {
+    lead(Beginning::Undisputed, |led| async move {
+        led.commit(produce(1)).await;
+        let start = Offset::new(1);
+        led.partition().shared.move_log_start(start).await.unwrap();
+        for follower in [FIRST, SECOND] {
+            led.voters_vouch();
+            let listed = led.list(OffsetQuery::Earliest).await;
+            assert_eq!(listed, ErrorCode::OffsetNotAvailable);
+            assert_eq!(led.read(0).await, NOT_LEADER);
+            let deleted = Reached {
+                log_start_offset: start,
+                ..reached(1)
+            };
+            led.partition().follower_reached(follower, deleted).unwrap();
+        }
+        assert_eq!(led.list(OffsetQuery::Earliest).await, ErrorCode::None);
+        assert_eq!(led.read(0).await, ErrorCode::OffsetOutOfRange);
+        let share = led.partition().share_marks(FIRST, EPOCH, start).unwrap();
+        assert_eq!(share.settled_start_offset, start);
+    });
+}
+
 #[test]
 fn on_a_full_disk_retention_waits_neither_for_followers_nor_for_a_leader() {
     let other = Leader::Other(RouteHint {
@@ -414,6 +439,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
                 batches,
                 high_watermark: Offset::new(high_watermark),
                 epoch_start_offset: Offset::ZERO,
+                settled_start_offset: Offset::ZERO,
                 log_start_offset: Offset::ZERO,
                 dropped_tombstones_end: Offset::ZERO,
             })

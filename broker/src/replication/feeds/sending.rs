@@ -22,8 +22,8 @@ const READS: usize = 2;
 pub(super) struct Sending {
     /// Where the follower's log ends when it has all that was sent.
     next: Offset,
-    /// The high watermark and the log start of the last share.
-    told: Option<(Offset, Offset)>,
+    /// The high watermark and the log starts of the last share.
+    told: Option<(Offset, [Offset; 2])>,
     /// No batch lies between `next` and this: the log ends in a gap.
     gap_end: Offset,
     /// It is in line for a frame or a read, or being read.
@@ -106,7 +106,7 @@ impl Feeds {
             return self.end_with(number, Push::Again);
         };
         match sending.told {
-            Some((high_watermark, log_start)) if log_start == marks.log_start_offset => {
+            Some((high_watermark, starts)) if starts == marks.starts() => {
                 if high_watermark != marks.high_watermark && !sending.has_marks_waiting {
                     sending.has_marks_waiting = true;
                     self.marks.push(number);
@@ -208,7 +208,7 @@ impl Feeds {
         let Some((led, sending)) = self.sending(number) else {
             return;
         };
-        let told = Some((marks.high_watermark, marks.log_start_offset));
+        let told = Some((marks.high_watermark, marks.starts()));
         let is_news = std::mem::replace(&mut sending.told, told) != told || !batches.is_empty();
         sending.next = end.unwrap_or(sending.next);
         sending.is_queued = false;

@@ -65,6 +65,7 @@ fn pushes() -> Vec<(u64, Push)> {
             high_watermark: Offset::new(30),
             epoch_start_offset: Offset::new(25),
             log_start_offset: Offset::new(10),
+            settled_start_offset: Offset::new(5),
             dropped_tombstones_end: Offset::new(15),
         }),
         Push::Again,

@@ -135,12 +135,17 @@ impl History {
     }
 
     /// The leader of an epoch that has begun lets readers see this much. True if that is more than before.
-    pub(super) fn show(&mut self, epoch: LeaderEpoch, shown: Stretch) -> Result<bool, String> {
+    pub(super) fn show(
+        &mut self,
+        epoch: LeaderEpoch,
+        shown: Stretch,
+        told_start: Offset,
+    ) -> Result<bool, String> {
         let reign = self.reigns.get_mut(&epoch).unwrap();
-        if shown.start <= reign.log_start && shown.end <= reign.high_watermark {
+        if told_start <= reign.log_start && shown.end <= reign.high_watermark {
             return Ok(false);
         }
-        reign.log_start = reign.log_start.max(shown.start);
+        reign.log_start = reign.log_start.max(told_start);
         reign.high_watermark = reign.high_watermark.max(shown.end);
         let agreed = self.committed.agrees_until(&shown);
         ensure!(

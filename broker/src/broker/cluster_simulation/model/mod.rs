@@ -67,8 +67,14 @@ impl Model {
             Sight::Opened(image) => return metadata.opened(node, &image).map(|()| true),
             Sight::Applied(image) => (metadata.applied(node, &image), "images applied"),
             Sight::Batch(batch) => return self.appended(node, &batch).map(|()| false),
-            Sight::Marks { log, marks, leads } => {
-                return self.marked(node, &log, marks, leads).map(|()| false);
+            Sight::Marks {
+                log,
+                marks,
+                told_start,
+                leads,
+            } => {
+                let led = leads.then_some(told_start);
+                return self.marked(node, &log, marks, led).map(|()| false);
             }
             Sight::Cut => (true, "logs cut"),
             Sight::Role(_, None) => return Ok(false),

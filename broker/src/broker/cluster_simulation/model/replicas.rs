@@ -63,23 +63,23 @@ impl Model {
         Ok(())
     }
 
-    /// A replica's marks may have moved.
+    /// A replica's marks may have moved. If it leads, it tells readers of this start.
     pub(super) fn marked(
         &mut self,
         node: Node,
         log: &Rc<PartitionLog>,
         marks: Marks,
-        leads: bool,
+        told_start: Option<Offset>,
     ) -> Result<(), String> {
         let place = (log.id().topic_id, log.id().partition);
         self.replicas.logs.insert((place, node), Rc::downgrade(log));
-        let checked = match leads {
-            true => self.led(node, place, log, marks),
-            false => self.check_follower(place, log, marks).map(|()| false),
+        let checked = match told_start {
+            Some(start) => self.led(node, place, log, marks, start),
+            None => self.check_follower(place, log, marks).map(|()| false),
         };
         let has_shown_more = checked.map_err(|why| {
             let (role, epoch) = (
-                if leads { "leader" } else { "follower" },
+                told_start.map_or("follower", |_| "leader"),
                 marks.leader_epoch,
             );
             let (broker, name) = (id_of(node), self.name_of(place));
@@ -98,6 +98,7 @@ impl Model {
         place: Place,
         log: &PartitionLog,
         marks: Marks,
+        told_start: Offset,
     ) -> Result<bool, String> {
         let (epoch, history) = (marks.leader_epoch, &self.partitions.0[&place].history);
         if epoch < history.since() {
@@ -112,7 +113,7 @@ impl Model {
             end: marks.high_watermark,
             ..stretch_of(log, partition, Durability::Memory)
         };
-        partition.history.show(epoch, shown)
+        partition.history.show(epoch, shown, told_start)
     }
 
     fn take_over(
