@@ -206,7 +206,7 @@ async fn look_for(queue: &Arc<NodeQueue>, shared: &Shared) -> Option<Connection>
         match shared.cluster.node(queue.node).await {
             Ok(connection) => return Some(connection),
             Err(ConnectionError::UnknownBroker { .. }) => break,
-            Err(_) => shared.want_metadata(),
+            Err(error) => queue.unreachable(&error, shared),
         }
     }
     None
