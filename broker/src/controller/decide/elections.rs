@@ -4,7 +4,7 @@
 //!
 //! 1. a live replica of the in-sync set, and else a live eligible one (KIP-966). Nothing committed is lost;
 //! 2. the last known leader, if all of both have turned out to have lost records;
-//! 3. with `unclean.leader.election.enable`, any live replica.
+//! 3. with `unclean.leader.election.enable`, any live replica that is not being added.
 //!
 //! Among equals, a broker that is not drained comes first, and then the order of the assignment. After 2 and 3 the
 //! partition is *recovering*, which alone lets followers give up committed records.
@@ -100,7 +100,10 @@ impl Revision<'_> {
         }
         let last_known = self.last_known_leader.filter(|it| brokers.is_live(*it));
         let unclean = match self.topic.config.unclean_leader_election_enable {
-            true => self.best_unclean(brokers),
+            // A move or a drain must not be what gives the records up.
+            true => last_known.or(self
+                .best_unclean(brokers)
+                .filter(|it| !self.adding.contains(it))),
             false => last_known.filter(|_| self.eligible.is_empty()),
         };
         if let Some(leader) = unclean {

@@ -227,6 +227,17 @@ fn an_unclean_election_that_leaves_one_replica_is_marked_too() {
 }
 
 #[test]
+fn a_replica_that_is_being_added_is_not_elected_uncleanly_unasked() {
+    let mut rig = Rig::on(&[1], &[("unclean.leader.election.enable", "true")]);
+    rig.fence(1);
+    rig.reassign(Some(&[2])).unwrap();
+    assert_eq!(rig.partition().leader, None);
+    rig.unfence(1);
+    assert_eq!(rig.partition().leader, Some(id(1)));
+    assert_eq!(rig.partition().recovering_since, None);
+}
+
+#[test]
 fn a_damaged_replica_leaves_everything_unless_it_is_the_last() {
     let mut rig = Rig::on(&[1, 2, 3], &[]);
     rig.damage(3).unwrap();
