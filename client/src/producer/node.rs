@@ -200,7 +200,7 @@ async fn ended_among_several(connection: Option<&Connection>, shared: &Shared) {
 
 /// A connection has ended while there was nothing to send. If its broker is gone, that must be known before the next
 /// record without a key is given to one of its partitions.
-async fn look_for(queue: &Arc<NodeQueue>, shared: &Shared) -> Option<Connection> {
+async fn look_for(queue: &Arc<NodeQueue>, shared: &Arc<Shared>) -> Option<Connection> {
     queue.waits();
     while !queue.has_lanes() {
         match shared.cluster.node(queue.node).await {
