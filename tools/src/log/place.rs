@@ -190,12 +190,13 @@ impl Place {
 impl DataFolder {
     fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataFolder> {
         /// What a broker keeps beside journals and partitions.
-        const KNOWN: [&str; 10] = [
+        const KNOWN: [&str; 11] = [
             ".lock",
             ".polling-probe",
             "meta.properties",
             "ports.json",
             "ports.json.tmp",
+            "last_runs",
             "metadata",
             "quarantine",
             "import",
