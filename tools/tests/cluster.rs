@@ -4,6 +4,8 @@
 mod harness;
 #[path = "cluster/moves.rs"]
 mod moves;
+#[path = "cluster/replicas_fixture.rs"]
+mod replicas_fixture;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -20,10 +22,14 @@ struct Cluster {
     told: Value,
 }
 
-/// On an address of 127.0.0.0/8 that is this test's own, so that nobody takes a port while its broker is away.
-fn start_command(folder: &Path, test: u8, more: &[&str]) -> Command {
+/// An address of 127.0.0.0/8 that is this test's own, so that nobody takes a port while its broker is away.
+fn own_host(test: u8) -> String {
     let [.., high, low] = std::process::id().to_be_bytes();
-    let host = format!("127.{high}.{low}.{test}");
+    format!("127.{high}.{low}.{test}")
+}
+
+fn start_command(folder: &Path, test: u8, more: &[&str]) -> Command {
+    let host = own_host(test);
     let mut command = corelog(&["cluster", "start", "--free-ports", "--host", &host]);
     command.arg("--data-dir").arg(folder);
     command.arg("--program").arg(broker_binary());
@@ -125,6 +131,19 @@ impl Cluster {
 fn column(rows: &Value, field: &str) -> Vec<Value> {
     let rows = rows.as_array().unwrap().iter();
     rows.map(|row| row[field].clone()).collect()
+}
+
+fn json_of(cluster: &Cluster, arguments: &[&str]) -> Value {
+    serde_json::from_str(&cluster.run(&[arguments, &["--format", "json"]].concat())).unwrap()
+}
+
+fn until_brokers_have<const N: usize>(cluster: &Cluster, field: &str, expected: [u64; N]) {
+    let mut last = Value::Null;
+    let holds = eventually(|| {
+        last = json_of(cluster, &["cluster", "describe"]);
+        column(&last["brokers"], field) == expected && last["partitions_not_in_sync"] == 0
+    });
+    assert!(holds, "{field} is not {expected:?}: {last}");
 }
 
 fn signal(name: &str, pid: &Value) {

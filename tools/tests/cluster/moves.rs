@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{Cluster, column, eventually, signal};
+use super::{Cluster, eventually, json_of, signal, until_brokers_have};
 
 #[test]
 fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
@@ -30,19 +30,6 @@ fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
     replicas_leave_a_broker_and_come_back_under_a_throttle(&cluster);
     assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..40));
     an_unclean_election_says_what_is_lost_and_asks(&mut cluster, folder.path());
-}
-
-fn json_of(cluster: &Cluster, arguments: &[&str]) -> Value {
-    serde_json::from_str(&cluster.run(&[arguments, &["--format", "json"]].concat())).unwrap()
-}
-
-fn until_brokers_have(cluster: &Cluster, field: &str, expected: [u64; 4]) {
-    let mut last = Value::Null;
-    let holds = eventually(|| {
-        last = json_of(cluster, &["cluster", "describe"]);
-        column(&last["brokers"], field) == expected && last["partitions_not_in_sync"] == 0
-    });
-    assert!(holds, "{field} is not {expected:?}: {last}");
 }
 
 fn bad_plans_move_nothing(cluster: &Cluster) {
