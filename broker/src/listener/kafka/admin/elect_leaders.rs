@@ -12,26 +12,25 @@ use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::{in_place, named_partition, refusal};
 use crate::controller::{Command, Elected, Election, NamedPartition, Outcome, TopicError};
+use crate::listener::LONGEST_TIMEOUT;
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::topics::wrong_outcome;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Refusal;
-use crate::runtime::timeout;
+use crate::runtime::{self, Instant, timeout};
 use crate::shard::Router;
 
 /// Kafka's `ElectionType`.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// A hand-over takes half a second at most, and is tried again. Clients wait for 30 s.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
-
 /// A topic as the client names it, and who is to lead each of these partitions.
 type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, Refusal>)>);
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ElectLeadersRequest<'_> = call.decode()?;
+    let deadline = runtime::now() + patience(request.timeout_ms);
     let router = &call.server().router;
     let decided = match &request.topic_partitions {
         Some(asked) => Ok(elect_named(router, asked, request.election_type).await),
@@ -46,7 +45,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
             }));
         }
     };
-    await_leaders(router, &mut decided).await;
+    await_leaders(router, &mut decided, deadline).await;
     let topics = decided.iter().map(|(topic, partitions)| {
         let results = partitions.iter().map(|(partition_id, result)| {
             let refusal = result.as_ref().err();
@@ -65,6 +64,12 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
         replica_election_results: topics.collect(),
         ..Default::default()
     }))
+}
+
+/// Kafka's admin client names the time after which it gives up itself, so the answer has to leave before that.
+fn patience(timeout_ms: i32) -> Duration {
+    let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    (asked - asked / 10).min(LONGEST_TIMEOUT)
 }
 
 async fn elect_named<'a>(
@@ -137,7 +142,7 @@ async fn elect(
 }
 
 /// Waits until the hand-overs are made or given up, and takes back the success of those that were not made.
-async fn await_leaders(router: &Router, decided: &mut [Decided<'_>]) {
+async fn await_leaders(router: &Router, decided: &mut [Decided<'_>], deadline: Instant) {
     let are_over = |image: &MetadataImage| {
         decided.iter().all(|(topic, partitions)| {
             partitions.iter().all(|(index, result)| {
@@ -146,7 +151,8 @@ async fn await_leaders(router: &Router, decided: &mut [Decided<'_>]) {
             })
         })
     };
-    let _ = timeout(HAND_OVER_PATIENCE, router.image_in_which(are_over)).await;
+    let left = deadline.duration_since(runtime::now());
+    let _ = timeout(left, router.image_in_which(are_over)).await;
     let image = router.image();
     for (topic, partitions) in decided {
         for (index, result) in partitions {
@@ -181,4 +187,17 @@ fn partition<'a>(image: &'a MetadataImage, topic: &str, index: i32) -> Option<&'
         .topic(topic)?
         .partitions
         .get(usize::try_from(index).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, LONGEST_TIMEOUT, patience};
+
+    #[test]
+    fn the_wait_for_hand_overs_ends_before_the_requests_time_is_up() {
+        assert_eq!(patience(1000), Duration::from_millis(900));
+        assert_eq!(patience(60_000), Duration::from_secs(54));
+        assert_eq!(patience(-1), Duration::ZERO);
+        assert_eq!(patience(i32::MAX), LONGEST_TIMEOUT);
+    }
 }
