@@ -44,13 +44,13 @@ pub(crate) struct ReassignArguments {
     /// Spread replicas and preferred leaders evenly over the live brokers: after one was added.
     #[arg(long)]
     balance: bool,
-    /// Give the moves under way up, and go back to the replicas before them.
+    /// Give the moves under way up, and go back to the replicas before them. Lifts the throttle as --watch does.
     #[arg(long, conflicts_with_all = ["replicas", "away_from", "replication_factor", "balance", "throttle"])]
     cancel: bool,
     /// Bytes a second that each broker sends, and takes, for these moves, such as 50MiB. Also for moves under way.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<Rate>,
-    /// Wait until the moves are complete, and then lift the topics' throttle.
+    /// Wait until the moves are complete, and then lift the topics' throttle, also one that was set by hand.
     #[arg(long, conflicts_with = "dry_run")]
     watch: bool,
     /// Only show the plan.
