@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// From the highest to the lowest, as `log/mod.rs` shows them. What is not named here is below all.
-const ROOMS: [&str; 13] = [
+const ROOMS: [&str; 14] = [
     "parts",
     "inspect",
+    "aside",
     "shard_log",
     "opening",
     "recovery",
@@ -21,8 +22,15 @@ const ROOMS: [&str; 13] = [
     "segments",
 ];
 
-/// What the log may use beside itself.
-const BELOW_THE_LOG: [&str; 5] = ["canary", "config", "field_reader", "metrics", "runtime"];
+/// What the log may use beside itself. `canary` and `witness` act only in tests.
+const BELOW_THE_LOG: [&str; 6] = [
+    "canary",
+    "config",
+    "field_reader",
+    "metrics",
+    "runtime",
+    "witness",
+];
 
 /// `shard_log` and `opening` are one: both say what a `ShardLog` does.
 fn height(room: &str) -> usize {
