@@ -9,7 +9,7 @@ use tracing::debug;
 use super::shared::Shared;
 use crate::backoff::Backoff;
 
-/// A refresh after so long without one begins a new search.
+/// A refresh after so long without one begins a new search. So does a broker that is newly missed.
 const CALM: Duration = Duration::from_secs(2);
 /// For so long a search does not back off for a broker that is missed: the others need that to give it up.
 const URGENT: Duration = Duration::from_secs(5);
@@ -20,6 +20,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings.connection;
     let mut backoff = Backoff::new(settings.retry_backoff);
     let (mut began, mut refreshed) = (Instant::now(), Instant::now());
+    let mut was_missed = false;
     loop {
         // Nobody tells when a broker is back, and until it is known its partitions get no records without a key.
         let max_age = match shared.cluster.image().has_leaderless() {
@@ -43,6 +44,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 let is_missed = shared.misses_a_broker(&image);
                 if is_missed {
                     shared.want_metadata();
+                }
+                if !std::mem::replace(&mut was_missed, is_missed) && is_missed {
+                    began = Instant::now();
                 }
                 if !shared.has_leaderless_lanes() && (!is_missed || began.elapsed() < URGENT) {
                     backoff.reset();
