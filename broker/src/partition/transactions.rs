@@ -8,7 +8,7 @@
 //!
 //! Nothing here outlives a role: after a start, or a change of leader, the coordinator is asked again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use corelog_protocol::{ProducerEpoch, Sequence};
 
@@ -24,8 +24,8 @@ const MOST_NEWCOMERS: usize = 256;
 pub(super) struct Enlistings<W> {
     producers: BTreeMap<Identity, Enlisting<W>>,
     questions: u64,
-    /// Of producers that the log does not know, the lowest sequence that each has offered.
-    newcomers: BTreeMap<Identity, Sequence>,
+    /// Of producers that the log does not know, the lowest sequence that each has offered; the last to offer one at the back.
+    newcomers: VecDeque<(Identity, Sequence)>,
 }
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl<W> Default for Enlistings<W> {
         Self {
             producers: BTreeMap::new(),
             questions: 0,
-            newcomers: BTreeMap::new(),
+            newcomers: VecDeque::new(),
         }
     }
 }
@@ -73,12 +73,18 @@ impl<W> Enlistings<W> {
     /// The log lets such a producer begin anywhere. But if its first batch was sent away to try again, and the
     /// second got in, the first never could (KAFKA-14920).
     pub(super) fn offered(&mut self, producer: Identity, sequence: Sequence) -> Sequence {
-        if self.newcomers.len() >= MOST_NEWCOMERS && !self.newcomers.contains_key(&producer) {
-            self.newcomers.pop_first();
+        let before = self.forget_newcomer(producer);
+        let lowest = before.map_or(sequence, |it| it.min(sequence));
+        if self.newcomers.len() >= MOST_NEWCOMERS {
+            self.newcomers.pop_front();
         }
-        let lowest = self.newcomers.entry(producer).or_insert(sequence);
-        *lowest = sequence.min(*lowest);
-        *lowest
+        self.newcomers.push_back((producer, lowest));
+        lowest
+    }
+
+    fn forget_newcomer(&mut self, producer: Identity) -> Option<Sequence> {
+        let place = self.newcomers.iter().position(|(it, _)| *it == producer)?;
+        self.newcomers.remove(place).map(|(_, lowest)| lowest)
     }
 
     /// The same for a producer without transactions, of which nothing else tells where it begins: it may at zero, or
@@ -88,10 +94,10 @@ impl<W> Enlistings<W> {
         producer: Identity,
         sequence: Sequence,
     ) -> Result<(), Sequence> {
-        if sequence != Sequence::ZERO && self.newcomers.get(&producer) != Some(&sequence) {
+        if sequence != Sequence::ZERO && !self.newcomers.contains(&(producer, sequence)) {
             return Err(self.offered(producer, sequence));
         }
-        self.newcomers.remove(&producer);
+        self.forget_newcomer(producer);
         Ok(())
     }
 
@@ -124,7 +130,7 @@ impl<W> Enlistings<W> {
     /// A marker passes that ends the transaction of `ended`. Those whose questions it voids come
     /// out. It says nothing of later epochs, whose first batch may have overtaken it.
     pub(super) fn marker_passes(&mut self, ended: Identity) -> Vec<Identity> {
-        self.newcomers.remove(&ended);
+        self.forget_newcomer(ended);
         let first = Identity {
             epoch: ProducerEpoch::ZERO,
             ..ended
@@ -148,6 +154,19 @@ mod tests {
         Identity {
             id: ProducerId::new(id),
             epoch: ProducerEpoch::new(epoch),
+        }
+    }
+
+    #[test]
+    fn newcomers_that_never_came_back_make_room_for_those_that_do() {
+        let (mut enlistings, fifth) = (Enlistings::<()>::default(), Sequence::new(5));
+        for id in 0..MOST_NEWCOMERS as i64 {
+            enlistings.offered(producer(100 + id, 0), fifth);
+        }
+        for expected in [Err(fifth), Ok(())] {
+            for id in [1, 2] {
+                assert_eq!(enlistings.begins(producer(id, 0), fifth), expected);
+            }
         }
     }
 
