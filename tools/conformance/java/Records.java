@@ -44,9 +44,9 @@ final class Records {
         return config;
     }
 
-    /** Version 2 takes acks=1 unless it is told, and then has its answer before readers have the records. */
+    /** Version 2 takes acks=1 unless it is told, and then has its answer before the followers have the records. */
     static KafkaProducer<byte[], byte[]> producer(String... settings) {
-        var config = config("acks", "all");
+        var config = Checks.BROKERS > 1 ? config("acks", "all") : config();
         config.putAll(config(settings));
         return new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
     }

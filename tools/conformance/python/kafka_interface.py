@@ -54,8 +54,9 @@ def records_of(count):
 
 def send(topic, records, partition=0, **config):
     """Sends the records and returns their offsets."""
-    # Some take acks=1 unless they are told, and then have their answer before readers have the records.
-    producer = client.producer(linger_ms=20, **{"acks": "all", **config})
+    # Some take acks=1 unless they are told, and then have their answer before the followers have the records.
+    acks = {"acks": "all"} if BROKERS > 1 else {}
+    producer = client.producer(linger_ms=20, **{**acks, **config})
     answers = [
         producer.send(
             topic, value=record.value, key=record.key, headers=list(record.headers), partition=partition,
