@@ -5,7 +5,7 @@
     bench/replicated.py [--only corelog] [--rounds 5] [--seconds 3] [--kills 10] [--folder DIR] [--binaries DIR]
 
 Topics have three replicas, of which two must be in sync, and producers wait for all. One cluster runs at a time, on all
-cores of this machine and on the disk of --folder, together with its clients. About half an hour for all. Needs Python
+cores of this machine and on the disk of --folder, together with its clients. About twenty minutes for all. Needs Python
 alone, and for Kafka java and mvn.
 
 The parts, for --only:
