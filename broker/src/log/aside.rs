@@ -5,11 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::partition::folder;
-use super::paths::DATA_FOLDER;
+use super::paths::{ASIDE_FOLDER, DATA_FOLDER};
 use super::{LogError, LogFailure, ShardLog, TopicPartition};
 use crate::runtime::unix_millis;
-
-pub(super) const ASIDE_FOLDER: &str = "quarantine";
 
 /// Why a replica was set aside. Its folder's name ends in that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,6 +8,8 @@ use corelog_protocol::ShardId;
 pub(crate) const JOURNAL_FOLDER: &str = "journal";
 /// The folder of the partitions' folders, inside the data directory.
 pub(crate) const DATA_FOLDER: &str = "data";
+/// The folder of replicas that were set aside, inside the data directory.
+pub(super) const ASIDE_FOLDER: &str = "quarantine";
 
 /// What a shard keeps in the journal folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

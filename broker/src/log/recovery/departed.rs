@@ -7,9 +7,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::log::aside::ASIDE_FOLDER;
 use crate::log::partition::folder;
-use crate::log::paths::DATA_FOLDER;
+use crate::log::paths::{ASIDE_FOLDER, DATA_FOLDER};
 use crate::log::{LogError, RecoveryError, TopicPartition};
 use crate::runtime::{Storage, unix_millis};
 
