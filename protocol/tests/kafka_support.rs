@@ -105,7 +105,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "With eligible replicas (KIP-966). At most 2,000 partitions in one answer"
         }
         KafkaApi::ElectLeaders => {
-            "Answered when the leaders have handed over, or after 10 s. An unclean election does not look for the longest log, as `corelog topic elect` does"
+            "Answered when the controller has decided, and the leaders have handed over or nine tenths of `timeout_ms` have passed. A hand-over that is still under way gets REQUEST_TIMED_OUT, and goes on. An unclean election does not look for the longest log, as `corelog topic elect` does"
         }
         KafkaApi::AlterPartitionReassignments => {
             "Needs feature level 2. A node stands for its broker, whose core follows from the partition; so too in the lists of throttled replicas"
