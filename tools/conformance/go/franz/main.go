@@ -73,7 +73,8 @@ func (it *franz) AddPartitions(topic string, total int) error {
 }
 
 func (it *franz) Topics() (map[string]int, error) {
-	details, err := it.admin.ListTopics(ctx)
+	// Asked for no more than the topics, it answers from a cache that another check may have filled.
+	details, err := it.admin.ListTopics(kadm.WithAuthorizedOps(ctx))
 	found := map[string]int{}
 	for name, detail := range details {
 		found[name] = len(detail.Partitions)
