@@ -99,7 +99,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "Raises `corelog.version`, the cluster's feature level. The others follow from it"
         }
         KafkaApi::DescribeProducers => {
-            "The last timestamp is when the producer wrote by the broker's clock"
+            "A follower answers too. The last timestamp is when the producer wrote by the broker's clock"
         }
         KafkaApi::DescribeTopicPartitions => {
             "With eligible replicas (KIP-966). At most 2,000 partitions in one answer"

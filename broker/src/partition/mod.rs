@@ -333,8 +333,9 @@ impl Partition {
         }
     }
 
-    pub(crate) fn describe_producers(&self) -> DescribeProducersOutcome {
-        if let Some(refusal) = self.shared.replica.borrow().not_leading() {
+    pub(crate) fn describe_producers(&self, source: Source) -> DescribeProducersOutcome {
+        let not_leading = self.shared.replica.borrow().not_leading();
+        if let Some(refusal) = not_leading.filter(|_| matches!(source, Source::Leader)) {
             return self.shared.refused(refusal);
         }
         let describe = |producer: &Producer| ProducerDescription {

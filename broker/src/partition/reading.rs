@@ -14,7 +14,7 @@ use super::{Partition, Shared, next_offset, waiting_fetch};
 use crate::log::{Portion, ReadBatches, ReadError};
 use crate::runtime::now;
 
-/// Who may answer a fetch.
+/// Who may answer a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Leader,

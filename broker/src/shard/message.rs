@@ -83,6 +83,7 @@ pub(crate) enum ShardMessage {
         reply: remote::ReplySender<ReplicaLogs>,
     },
     DescribeProducers {
+        source: Source,
         topic_partition: TopicPartition,
         reply: remote::ReplySender<DescribeProducersOutcome>,
     },

@@ -246,18 +246,34 @@ impl Router {
         }
     }
 
-    /// The producers that a partition remembers.
+    /// The producers that a partition's leader remembers.
     pub(crate) async fn describe_producers(
         &self,
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
-        match self.find(topic_partition) {
-            Place::Here(partition) => partition.describe_producers(),
+        self.describe_producers_from(Source::Leader, topic_partition)
+            .await
+    }
+
+    pub(crate) async fn describe_producers_from(
+        &self,
+        source: Source,
+        topic_partition: TopicPartition,
+    ) -> DescribeProducersOutcome {
+        let place = match (self.find(topic_partition), source) {
+            (not_led @ Place::NotLed(_), Source::AnyReplica) => self
+                .other_shard_with_a_replica(topic_partition)
+                .map_or(not_led, Place::Elsewhere),
+            (place, _) => place,
+        };
+        match place {
+            Place::Here(partition) => partition.describe_producers(source),
             Place::Elsewhere(owner) => {
                 let forwarder = self.shard.request_forwarder(owner);
                 forwarder.room().await;
                 let answer = forwarder
                     .send(|reply| ShardMessage::DescribeProducers {
+                        source,
                         topic_partition,
                         reply,
                     })
@@ -267,6 +283,13 @@ impl Router {
             Place::NotLed(leader) => not_led(leader),
             Place::Nowhere(refusal) => Outcome::refused(refusal, None),
         }
+    }
+
+    fn other_shard_with_a_replica(&self, id: TopicPartition) -> Option<ShardId> {
+        let (shard, image) = (&self.shard, self.shard.image());
+        let (_, state) = image.partition(id.topic_id, id.partition)?;
+        let owner = shard_of(id.topic_id, id.partition, shard.shards);
+        (state.replicas.contains(&shard.broker_id) && owner != shard.id).then_some(owner)
     }
 
     /// Has the controller carry out a command. When it returns, every shard has applied the

@@ -135,11 +135,12 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move { drop(reply.send(shard.replica_logs(&topics).await)) }).detach();
             }
             ShardMessage::DescribeProducers {
+                source,
                 topic_partition,
                 reply,
             } => {
                 let outcome = match local(&shard, topic_partition) {
-                    Ok(partition) => partition.describe_producers(),
+                    Ok(partition) => partition.describe_producers(source),
                     Err(refusal) => Outcome::refused(refusal, None),
                 };
                 let _ = reply.send(outcome);

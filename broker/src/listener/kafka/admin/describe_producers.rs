@@ -12,7 +12,7 @@ use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::log::TopicPartition;
 use crate::metadata::TopicImage;
-use crate::partition::{ProducerDescription, Refusal};
+use crate::partition::{ProducerDescription, Refusal, Source};
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeProducersRequest<'_> = call.decode()?;
@@ -63,7 +63,9 @@ async fn describe(
         topic_id: topic.id,
         partition: PartitionIndex::try_from(partition).map_err(|_| unknown())?,
     };
-    let outcome = call.server().router.describe_producers(topic_partition);
+    // `kafka-transactions.sh --broker-id` asks a broker for all that it holds.
+    let router = &call.server().router;
+    let outcome = router.describe_producers_from(Source::AnyReplica, topic_partition);
     outcome.await.result
 }
 
