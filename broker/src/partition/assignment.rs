@@ -17,8 +17,8 @@ pub struct Assignment<'a> {
     /// Raised by every change of the partition, also of its in-sync set.
     pub partition_epoch: i32,
     pub replicas: &'a [BrokerId],
-    /// No more than so many need be in sync: at most those that it had before the reassignment that is under way.
-    pub replication_factor: usize,
+    /// So many must be in sync for anything to be committed: `min.insync.replicas`, as it holds for this partition.
+    pub min_in_sync: usize,
     pub in_sync_replicas: &'a [BrokerId],
     /// A leader was elected that may lack committed records: followers give up what it lacks.
     pub is_recovering: bool,
@@ -43,7 +43,7 @@ impl Assignment<'_> {
             leader_epoch,
             partition_epoch: 0,
             replicas: ONLY,
-            replication_factor: 1,
+            min_in_sync: 1,
             in_sync_replicas: ONLY,
             is_recovering: false,
         }

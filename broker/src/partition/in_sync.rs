@@ -30,7 +30,7 @@ pub(super) struct InSync {
     followers: Vec<Progress>,
     /// The leader's and the partition's, by the last assignment.
     epochs: Option<(LeaderEpoch, i32)>,
-    /// `min.insync.replicas`, at most all replicas.
+    /// [`Assignment::min_in_sync`]
     minimum: usize,
     proposed: Option<InSyncChange>,
     /// Where followers are asked to start their logs.
@@ -101,8 +101,8 @@ impl Ends {
 
 impl InSync {
     /// Takes the set that the controller has committed. A proposal from before it can be made no more.
-    pub(super) fn update(&mut self, assignment: &Assignment<'_>, minimum: usize) {
-        self.minimum = minimum.min(assignment.replication_factor);
+    pub(super) fn update(&mut self, assignment: &Assignment<'_>) {
+        self.minimum = assignment.min_in_sync;
         let epochs = Some((assignment.leader_epoch, assignment.partition_epoch));
         if std::mem::replace(&mut self.epochs, epochs) == epochs {
             return;

@@ -18,7 +18,6 @@ impl From<&TopicConfig> for ReplicaConfig {
         Self {
             durability: config.durability,
             deletes: config.cleanup_policy.delete,
-            min_in_sync: config.min_insync_replicas.into(),
             rules: AppendRules {
                 max_batch_bytes: config.max_message_bytes.as_usize(),
                 timestamp_type: config.message_timestamp_type,

@@ -130,11 +130,7 @@ impl Owner {
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
             replicas: &state.replicas,
-            // As a bound for the minimum, which may be lower for this partition than for its topic.
-            replication_factor: match owned.topic.min_in_sync(state) {
-                minimum if minimum < usize::from(owned.topic.config.min_insync_replicas) => minimum,
-                _ => state.replication_factor(),
-            },
+            min_in_sync: owned.topic.min_in_sync(state),
             in_sync_replicas: &state.in_sync_replicas,
             is_recovering: state.recovering_since.is_some(),
         }

@@ -49,11 +49,11 @@ impl Bench {
             leader_epoch: EPOCH,
             partition_epoch: self.partition_epoch,
             replicas: &ALL,
-            replication_factor: ALL.len(),
+            min_in_sync: self.minimum,
             in_sync_replicas: &ALL[..members],
             is_recovering: false,
         };
-        self.in_sync.update(&assignment, self.minimum);
+        self.in_sync.update(&assignment);
     }
 
     fn agree(&mut self, follower: BrokerId, end: i64) {
@@ -131,13 +131,12 @@ fn a_diverged_follower_acknowledges_nothing() {
 }
 
 #[test]
-fn the_mark_stands_still_below_the_minimum_which_is_at_most_all() {
+fn the_mark_stands_still_below_the_minimum() {
     let mut bench = Bench::new(1, 2);
     assert_eq!((bench.limit(), bench.in_sync.shortage()), (0, Some((1, 2))));
     bench.agree(SECOND, 100);
     bench.commit(2);
     assert_eq!((bench.limit(), bench.in_sync.shortage()), (100, None));
-    assert_eq!(Bench::new(3, 7).in_sync.shortage(), None);
 }
 
 #[test]

@@ -98,8 +98,6 @@ pub(crate) struct ReplicaConfig {
     pub(crate) durability: Durability,
     /// `cleanup.policy` holds `delete`: old records may be deleted.
     pub(crate) deletes: bool,
-    /// `min.insync.replicas`
-    pub(crate) min_in_sync: usize,
     pub(crate) rules: AppendRules,
 }
 
@@ -145,7 +143,7 @@ impl<P, F> Replica<P, F> {
         assert!(log.log_start_offset <= log.durable_end_offset);
         let mut replica = Self {
             leader_epoch: assignment.leader_epoch,
-            role: Role::new(assignment, &config),
+            role: Role::new(assignment),
             tenure: Tenure::default(),
             is_alone: assignment.is_alone(),
             is_ledger: false,

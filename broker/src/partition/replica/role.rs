@@ -8,7 +8,7 @@
 
 use corelog_protocol::{ErrorCode, Offset, RouteHint};
 
-use super::{Answers, LogMarks, Replica, ReplicaConfig};
+use super::{Answers, LogMarks, Replica};
 use crate::partition::assignment::{Assignment, Leader, not_leader};
 use crate::partition::canary::{Canary, is_planted};
 use crate::partition::follower::Follower;
@@ -47,7 +47,7 @@ pub(crate) enum Change {
 }
 
 impl Role {
-    pub(super) fn new(assignment: &Assignment<'_>, config: &ReplicaConfig) -> Self {
+    pub(super) fn new(assignment: &Assignment<'_>) -> Self {
         if assignment.leader != Leader::This {
             return Self::Follower(Follower::new(assignment));
         }
@@ -56,18 +56,18 @@ impl Role {
             goes_on: false,
             in_sync: None,
         };
-        leadership.update(assignment, config);
+        leadership.update(assignment);
         Self::Leader(leadership)
     }
 }
 
 impl Leadership {
-    fn update(&mut self, assignment: &Assignment<'_>, config: &ReplicaConfig) {
+    fn update(&mut self, assignment: &Assignment<'_>) {
         if assignment.is_alone() {
             self.in_sync = None;
         } else {
             let in_sync = self.in_sync.get_or_insert_default();
-            in_sync.update(assignment, config.min_in_sync);
+            in_sync.update(assignment);
         }
     }
 }
@@ -88,7 +88,7 @@ impl<P, F> Replica<P, F> {
         (self.leader_epoch, self.is_alone) = (assignment.leader_epoch, assignment.is_alone());
         match &mut self.role {
             Role::Leader(leadership) if is_to_lead && is_same_epoch => {
-                leadership.update(assignment, &self.config);
+                leadership.update(assignment);
                 self.refuse_below_the_minimum(answers);
                 Change::None
             }
@@ -97,7 +97,7 @@ impl<P, F> Replica<P, F> {
             Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_ledger => {
                 leadership.goes_on |= leadership.began_at.take().is_some();
                 leadership.in_sync = None;
-                leadership.update(assignment, &self.config);
+                leadership.update(assignment);
                 self.refuse_below_the_minimum(answers);
                 Change::Epoch
             }
@@ -106,7 +106,7 @@ impl<P, F> Replica<P, F> {
                 Change::None
             }
             _ => {
-                self.role = Role::new(assignment, &self.config);
+                self.role = Role::new(assignment);
                 self.tenure.0 += 1;
                 let refusal = self.role_has_changed();
                 if !is_planted(Canary::WaitersNotRefused) {

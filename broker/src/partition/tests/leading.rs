@@ -54,17 +54,15 @@ impl Led {
     }
 
     fn assign(&self, leader: Leader, in_sync: &[BrokerId], epoch: i32, beginning: Beginning) {
-        let mut config = config("sync");
-        config.min_insync_replicas = 2;
         let assignment = Assignment {
             leader,
             partition_epoch: epoch,
             replicas: &ALL,
             in_sync_replicas: in_sync,
-            replication_factor: 3,
+            min_in_sync: 2,
             ..Assignment::alone(EPOCH)
         };
-        self.partition().assign(&assignment, &config);
+        self.partition().assign(&assignment, &config("sync"));
         self.partition().take_terms(Some(Terms {
             freshness: &self.freshness,
             partition_epoch: epoch,

@@ -38,7 +38,6 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
         let both = [BrokerId::new(0), OTHER.broker];
         let replicated = Assignment {
             replicas: &both,
-            replication_factor: 2,
             in_sync_replicas: &both,
             ..Assignment::alone(LeaderEpoch::new(3))
         };

@@ -342,7 +342,7 @@ fn assignment(broker: BrokerId, leader: Leader, roles: Roles) -> Assignment<'sta
         leader_epoch: LeaderEpoch::new(roles.leader_epoch),
         partition_epoch: roles.partition_epoch,
         replicas: BOTH,
-        replication_factor: BOTH.len(),
+        min_in_sync: 1,
         in_sync_replicas: roles.in_sync,
         is_recovering: false,
     }

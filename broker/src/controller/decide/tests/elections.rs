@@ -42,6 +42,13 @@ fn who_leaves_below_the_minimum_is_eligible_until_the_set_is_full_again() {
     assert_eq!(rig.state(), "2 leads [1,2,3] sync [2] eligible [1]");
 }
 
+#[test]
+fn the_minimum_is_at_most_all_replicas() {
+    let rig = Rig::on(&[1, 2, 3], &[("min.insync.replicas", "7")]);
+    let topic = rig.image.topic("t").unwrap();
+    assert_eq!(topic.min_in_sync(rig.partition()), 3);
+}
+
 /// The leader acknowledges alone from then on.
 #[test]
 fn a_lower_minimum_ends_eligibility_wherever_it_is_set() {

@@ -141,7 +141,6 @@ impl Bench {
 fn config(durability: Durability) -> ReplicaConfig {
     ReplicaConfig {
         deletes: true,
-        min_in_sync: 1,
         durability,
         rules: rules(),
     }

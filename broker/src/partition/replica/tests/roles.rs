@@ -20,7 +20,6 @@ fn of_two(leader: Leader, epoch: i32) -> Assignment<'static> {
         broker: BOTH[0],
         leader,
         replicas: &BOTH,
-        replication_factor: 2,
         in_sync_replicas: &BOTH,
         ..Assignment::alone(LeaderEpoch::new(epoch))
     }
@@ -119,11 +118,8 @@ fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
 #[test]
 fn below_the_minimum_only_acks_all_is_refused() {
     let mut bench = Bench::replicated();
-    bench.replica.configure(ReplicaConfig {
-        min_in_sync: 2,
-        ..config(Durability::Sync)
-    });
     bench.assign(&Assignment {
+        min_in_sync: 2,
         in_sync_replicas: &BOTH[..1],
         partition_epoch: 1,
         ..of_two(Leader::This, 5)

@@ -55,7 +55,7 @@ impl Metadata {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             replicas: &self.replicas,
-            replication_factor: self.replicas.len(),
+            min_in_sync: self.minimum,
             in_sync_replicas: &self.in_sync,
             is_recovering: self.is_recovering,
         }
