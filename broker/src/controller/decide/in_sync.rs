@@ -68,8 +68,10 @@ pub(super) fn replica_damaged(
         if !revision.replicas.contains(&broker) {
             return Ok(());
         }
+        // One that is being added is not elected unasked.
+        let heir = revision.best_unclean(&brokers);
         let may_lose = revision.topic.config.unclean_leader_election_enable
-            && revision.best_unclean(&brokers).is_some();
+            && heir.is_some_and(|it| !revision.adding.contains(&it));
         if revision.is_only_held_by(broker) && !may_lose {
             return Err(ErrorCode::EligibleLeadersNotAvailable);
         }

@@ -257,6 +257,14 @@ fn a_damaged_replica_leaves_everything_unless_it_is_the_last() {
 }
 
 #[test]
+fn the_last_replica_is_not_given_up_for_one_that_is_being_added() {
+    let mut rig = Rig::on(&[1], &[("unclean.leader.election.enable", "true")]);
+    rig.reassign(Some(&[2])).unwrap();
+    assert_eq!(rig.damage(1), Err(ErrorCode::EligibleLeadersNotAvailable));
+    assert_eq!(rig.partition().leader, Some(id(1)));
+}
+
+#[test]
 fn the_late_word_of_an_earlier_start_takes_no_replica_out() {
     let mut rig = Rig::on(&[1, 2, 3], &[]);
     let earlier = rig.image.brokers[&id(3)].incarnation;
