@@ -50,5 +50,6 @@ fn a_rolling_restart_and_a_drain_lose_nothing_that_the_leader_alone_has_acknowle
     let report = verified("--acks 1 --restart-every 1 --drain-every 2");
     assert!(times(&report, "restart") >= 3 && times(&report, "drain") > 0);
     assert_eq!(report["errors"], 0);
+    assert!(report["errors_by_kind"].as_object().unwrap().is_empty());
     assert!(report["new_epochs"].as_u64().unwrap() >= 3);
 }

@@ -4,10 +4,12 @@
 //! ends and committed offsets. All tell the `history` what they do and are told. Then the cluster is left in peace, the
 //! log is read once more, and the replicas' files are compared.
 
+mod errors;
 mod producers;
 mod readers;
 mod report;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -51,7 +53,8 @@ struct Run {
     caught_up: AtomicBool,
     history: Mutex<History>,
     retries: AtomicU64,
-    errors: AtomicU64,
+    /// That reached a reader's caller, by the call and the kind.
+    errors: Mutex<BTreeMap<String, u64>>,
     commits: AtomicU64,
     ends_told: AtomicU64,
     commits_told: AtomicU64,
@@ -68,6 +71,10 @@ impl Run {
 
     fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn errors(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
+        self.errors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn fault(&self, kind: FaultKind, what: impl std::fmt::Display) {
@@ -138,7 +145,7 @@ async fn verify(
             succession,
         )),
         retries: AtomicU64::new(0),
-        errors: AtomicU64::new(0),
+        errors: Mutex::default(),
         commits: AtomicU64::new(0),
         ends_told: AtomicU64::new(0),
         commits_told: AtomicU64::new(0),

@@ -1,18 +1,18 @@
 //! Who reads along: readers that are alone, the members of a group, and an observer of ends and commits.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use corelog_client::{
-    Admin, ClientConfig, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, GroupError,
-    Listening, Offset, PartitionIndex, Rebalance, RebalanceListener, SeekTo, TopicPartition,
+    Admin, ClientConfig, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, Listening,
+    Offset, PartitionIndex, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
 use tokio::task::JoinSet;
 
+use super::errors::ReaderError;
 use super::{CATCHING_UP, Run};
 use crate::verify::faults::FaultKind;
 use crate::verify::history::{ReaderId, ReaderKind, RecordId};
@@ -77,7 +77,7 @@ async fn read_alone(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
     while reads_on(&run) {
         match consumer.poll(POLL).await {
             Ok(records) => note_poll(&run, &payloads, reader, &records),
-            Err(error) => note_error(&run, error.is_retriable(), error).await,
+            Err(error) => note_error(&run, "poll", error).await,
         }
     }
     Ok(())
@@ -99,7 +99,7 @@ async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> 
                     tokio::time::sleep(TURN).await;
                 }
             }
-            Err(error) => note_error(&run, error.is_retriable(), error).await,
+            Err(error) => note_error(&run, "member's poll", error).await,
         }
     }
     member.close().await.context("a member cannot leave")
@@ -127,11 +127,7 @@ async fn commit(run: &Run, member: &mut GroupConsumer, records: &[ConsumerRecord
     }
     match answer {
         Ok(()) => drop(run.commits.fetch_add(1, Ordering::Relaxed)),
-        // The partition is another member's by now.
-        Err(error @ (GroupError::NotOwned { .. } | GroupError::Fenced { .. })) => {
-            note_error(run, true, error).await;
-        }
-        Err(error) => note_error(run, error.is_retriable(), error).await,
+        Err(error) => note_error(run, "commit", error).await,
     }
 }
 
@@ -157,7 +153,7 @@ async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
                     run.history().tell_end(known, end, run.now());
                     run.ends_told.fetch_add(1, Ordering::Relaxed);
                 }
-                Err(error) => note_error(&run, error.is_retriable(), error).await,
+                Err(error) => note_error(&run, "end offsets", error).await,
             }
             tokio::time::sleep(2 * TURN).await;
         }
@@ -179,7 +175,7 @@ async fn observe_commits(run: Arc<Run>, admin: Admin) -> Result<()> {
                 }
                 run.commits_told.fetch_add(1, Ordering::Relaxed);
             }
-            Err(error) => note_error(&run, error.is_retriable(), error).await,
+            Err(error) => note_error(&run, "group offsets", error).await,
         }
         tokio::time::sleep(TURN).await;
     }
@@ -237,9 +233,10 @@ fn note_poll(run: &Run, payloads: &Payloads, reader: ReaderId, records: &[Consum
 }
 
 /// An error that has reached a client's caller.
-async fn note_error(run: &Run, passes: bool, error: impl Display) {
-    run.errors.fetch_add(1, Ordering::Relaxed);
-    if !passes || run.is_gentle {
+async fn note_error(run: &Run, call: &str, error: impl ReaderError) {
+    let kind = format!("{call}: {}", error.kind());
+    *run.errors().entry(kind).or_default() += 1;
+    if !error.passes() || run.is_gentle {
         run.fault(FaultKind::ConsumerFailed, error);
     }
     tokio::time::sleep(POLL).await;

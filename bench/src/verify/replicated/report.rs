@@ -1,5 +1,6 @@
 //! The verdict on a cluster, for people and for scripts.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -44,6 +45,8 @@ pub(crate) struct ReplicatedReport {
     old_ends: u64,
     /// That reached a reader's caller.
     errors: u64,
+    /// The same, by the call and the kind.
+    errors_by_kind: BTreeMap<String, u64>,
     pub(super) cluster: Option<ClusterReport>,
     pub(super) elapsed_s: f64,
     pub(super) faults: Faults,
@@ -81,6 +84,7 @@ impl ReplicatedReport {
             let what = || "no record was written by a new leader".to_owned();
             verdict.faults.note(FaultKind::NotTested, what);
         }
+        let errors_by_kind = run.errors().clone();
         Self {
             version: env!("CARGO_PKG_VERSION"),
             seed: plan.seed,
@@ -102,7 +106,8 @@ impl ReplicatedReport {
             commits: count(&run.commits),
             questions: count(&run.ends_told) + count(&run.commits_told),
             old_ends: verdict.old_ends,
-            errors: count(&run.errors),
+            errors: errors_by_kind.values().sum(),
+            errors_by_kind,
             cluster: None,
             elapsed_s: 0.0,
             faults: verdict.faults,
@@ -158,6 +163,9 @@ impl fmt::Display for ReplicatedReport {
             self.old_ends,
             self.errors
         )?;
+        for (kind, count) in &self.errors_by_kind {
+            writeln!(out, "            {count} of {kind}")?;
+        }
         if let Some(longest) = self.failovers_ms.last() {
             let count = self.failovers_ms.len();
             writeln!(

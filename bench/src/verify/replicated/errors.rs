@@ -1,0 +1,74 @@
+//! Errors that reach a reader's caller, by kinds that name no partition, broker or time.
+
+use std::fmt::Display;
+
+use corelog_client::{AdminError, ConsumeError, GroupError, RequestError};
+
+pub(super) trait ReaderError: Display {
+    /// Whether a program would go on after it.
+    fn passes(&self) -> bool;
+
+    /// What a report counts it under.
+    fn kind(&self) -> String;
+}
+
+/// The kind of all that is rare. Nearly all of that is a fault too, and told in full there.
+const OTHER: &str = "other";
+
+impl ReaderError for ConsumeError {
+    fn passes(&self) -> bool {
+        self.is_retriable()
+    }
+
+    fn kind(&self) -> String {
+        match self {
+            Self::Timeout { action, .. } => format!("timed out {action}"),
+            Self::Broker { code, .. } => code.to_string(),
+            Self::Request(error) => kind_of_request(error),
+            Self::OffsetOutOfRange { .. } => "offset out of range".to_owned(),
+            Self::LogTruncated { .. } => "log truncated".to_owned(),
+            _ => OTHER.to_owned(),
+        }
+    }
+}
+
+impl ReaderError for GroupError {
+    fn passes(&self) -> bool {
+        // These two come of commits, when the partition is another member's by now.
+        self.is_retriable() || matches!(self, Self::NotOwned { .. } | Self::Fenced { .. })
+    }
+
+    fn kind(&self) -> String {
+        match self {
+            Self::NotOwned { .. } => "partition no longer owned".to_owned(),
+            Self::Fenced { code, .. } => format!("member put out with {code}"),
+            Self::Timeout { action, .. } => format!("timed out {action}"),
+            Self::Refused { code, .. } | Self::Partition { code, .. } => code.to_string(),
+            Self::Request(error) => kind_of_request(error),
+            Self::Consume(error) => error.kind(),
+            _ => OTHER.to_owned(),
+        }
+    }
+}
+
+impl ReaderError for AdminError {
+    fn passes(&self) -> bool {
+        self.is_retriable()
+    }
+
+    fn kind(&self) -> String {
+        match self {
+            Self::Timeout { action, .. } => format!("timed out {action}"),
+            Self::Group { code, .. } | Self::GroupOffset { code, .. } => code.to_string(),
+            Self::Request(error) => kind_of_request(error),
+            _ => OTHER.to_owned(),
+        }
+    }
+}
+
+fn kind_of_request(error: &RequestError) -> String {
+    match error {
+        RequestError::Broker { code, .. } => code.to_string(),
+        _ => "connection failed".to_owned(),
+    }
+}
