@@ -10,17 +10,18 @@ import java.util.concurrent.TimeUnit;
 /** A broker of a check's own, for checks that restart it: the others share theirs. */
 final class BrokerProcess implements AutoCloseable {
     private final Process process;
+    private final Path log;
     final String address;
 
     private BrokerProcess(List<String> command, Path log) throws IOException {
+        this.log = log;
         process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.appendTo(log.toFile())).start();
         var lines = new BufferedReader(new InputStreamReader(process.getInputStream()));
         String line;
         do {
             line = lines.readLine();
             if (line == null) {
-                var told = Files.readString(log);
-                throw new IOException("no start: " + told.substring(Math.max(0, told.length() - 2000)));
+                throw new IOException("no start: " + lastWords());
             }
         } while (!line.startsWith("kafka "));
         address = line.substring("kafka ".length());
@@ -61,6 +62,17 @@ final class BrokerProcess implements AutoCloseable {
             kill();
             throw new IOException("no end within 60 s of SIGTERM");
         }
+    }
+
+    /** The end of its log. */
+    String lastWords() throws IOException {
+        var told = Files.readString(log);
+        return told.substring(Math.max(0, told.length() - 2000));
+    }
+
+    /** Once it has ended. */
+    int exitCode() {
+        return process.exitValue();
     }
 
     void kill() throws InterruptedException {

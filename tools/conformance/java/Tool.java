@@ -13,7 +13,10 @@ import org.apache.kafka.common.utils.internals.Exit;
  */
 final class Tool {
     /** One for all runs, because some tools keep the standard output that they find first. */
-    private static final ByteArrayOutputStream TOLD = new ByteArrayOutputStream();
+    private static final ByteArrayOutputStream TOLD = new Told();
+    private static final PrintStream LOG = System.err;
+    /** If there is one, what other threads print goes to the log. */
+    private static volatile Thread speaker;
     /** What the tool would do as its process ends: some send their last records then. */
     private static final List<Runnable> AT_THE_END = new ArrayList<>();
     private static Integer status;
@@ -26,6 +29,23 @@ final class Tool {
     }
 
     private Tool() {}
+
+    private static final class Told extends ByteArrayOutputStream {
+        @Override
+        public void write(int one) {
+            write(new byte[] {(byte) one}, 0, 1);
+        }
+
+        @Override
+        public void write(byte[] bytes, int offset, int length) {
+            var only = speaker;
+            if (only == null || only == Thread.currentThread()) {
+                super.write(bytes, offset, length);
+            } else {
+                LOG.write(bytes, offset, length);
+            }
+        }
+    }
 
     /** Ends the tool where its process would end. */
     private static final class Exited extends Error {
@@ -43,6 +63,16 @@ final class Tool {
     /** What the tool prints; it must end with exit code 0. The class is named as below org.apache.kafka.tools. */
     static String run(String tool, Object... arguments) throws Exception {
         return runWithInput("", tool, arguments);
+    }
+
+    /** For a tool of one thread that prints its lines in pieces: any other thread of this process could log between them. */
+    static synchronized String runUndisturbed(String tool, Object... arguments) throws Exception {
+        speaker = Thread.currentThread();
+        try {
+            return run(tool, arguments);
+        } finally {
+            speaker = null;
+        }
     }
 
     static synchronized String runWithInput(String input, String tool, Object... arguments) throws Exception {

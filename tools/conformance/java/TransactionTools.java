@@ -137,10 +137,14 @@ final class TransactionTools {
         var folder = Checks.folder();
         var settings = new String[] {"transaction.state.log.num.partitions=1", "offsets.topic.num.partitions=1"};
         var data = folder.resolve(Checks.AGAINST_CORELOG ? "corelog/data" : "kafka/data");
-        try (var broker = Checks.AGAINST_CORELOG
-                ? BrokerProcess.corelog(folder, "127.0.0.1:0", settings) : BrokerProcess.kafka(folder, settings)) {
+        var broker = Checks.AGAINST_CORELOG
+                ? BrokerProcess.corelog(folder, "127.0.0.1:0", settings) : BrokerProcess.kafka(folder, settings);
+        try (broker) {
             commitAbortAndCommit("bootstrap.servers", broker.address);
         }
+        // Only a clean stop brings all from the journal into the segments. The folder does not outlive this program.
+        System.err.println(broker.lastWords());
+        Checks.isTrue(!Checks.AGAINST_CORELOG || broker.exitCode() == 0, "the broker ended with " + broker.exitCode());
 
         var segment = dump(data.resolve("dumped-0"), ".log", "--print-data-log");
         Checks.equal(all(segment, "^baseOffset.* (isTransactional: \\w+ isControl: \\w+) .*isvalid: true").size(), 6);
@@ -190,7 +194,7 @@ final class TransactionTools {
             Checks.isTrue(!names.isEmpty(), partition.getFileName() + " has no " + ending);
             var arguments = new ArrayList<Object>(List.of("--files", String.join(",", names)));
             arguments.addAll(List.of(options));
-            var told = Tool.run("DumpLogSegments", arguments.toArray());
+            var told = Tool.runUndisturbed("DumpLogSegments", arguments.toArray());
             Checks.isTrue(!Pattern.compile("(?i)invalid|isvalid: false|error|unknown|mismatch|non-consecutive").matcher(told).find(), told);
             return told;
         }
