@@ -150,6 +150,14 @@ impl Replication {
         }
     }
 
+    /// A read has found a follower's log damaged. It follows no more, and is set aside.
+    pub(crate) fn give_up(&self, id: TopicPartition, reason: &str) {
+        if let Some(started) = self.running() {
+            started.following.remove(id);
+            started.home.note_damaged(id, reason);
+        }
+    }
+
     /// Serves a follower's stream until it ends.
     pub(crate) async fn feed(&self, stream: Stream) {
         if let Some(started) = self.running() {

@@ -8,10 +8,10 @@ use std::rc::Rc;
 use corelog_protocol::{BrokerId, RouteHint};
 
 use super::router::Router;
-use super::serve::local;
+use super::serve::fetch_local;
 use crate::log::TopicPartition;
 use crate::metadata::{BrokerRegistration, shard_of};
-use crate::partition::{FetchCommand, FetchOutcome, Outcome, Source};
+use crate::partition::{FetchCommand, FetchOutcome, Source};
 use crate::runtime::now;
 
 /// No broker has a longer one, as far as readers are concerned: a connection keeps it.
@@ -80,10 +80,7 @@ impl Router {
                 self.fetch_elsewhere(Source::AnyReplica, command, owner)
                     .await
             }
-            Near::ThisBroker => match local(&self.shard, id) {
-                Ok(partition) => partition.fetch_from(Source::AnyReplica, command).await,
-                Err(refusal) => Outcome::refused(refusal, None),
-            },
+            Near::ThisBroker => fetch_local(&self.shard, Source::AnyReplica, command).await,
             Near::Other(replica) => {
                 let look = FetchCommand {
                     max_bytes: 0,

@@ -11,7 +11,7 @@ use super::partitions::Slot;
 use super::state::ShardState;
 use crate::log::TopicPartition;
 use crate::partition::{
-    FetchCommand, FetchedData, Outcome, Partition, ProduceReply, Refusal, Source,
+    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, Refusal, Source,
 };
 use crate::runtime::{queue, spawn};
 
@@ -196,12 +196,32 @@ async fn fetch_copy(
     mut command: FetchCommand,
 ) -> CopiedFetchOutcome {
     command.max_bytes = command.max_bytes.min(MAX_COPIED_FETCH_BYTES);
-    match local(shard, command.topic_partition) {
-        Ok(partition) => partition
-            .fetch_from(source, command)
-            .await
-            .map(|fetched| fetched.map(|data| copy(&data))),
-        Err(refusal) => Outcome::refused(refusal, None),
+    let outcome = fetch_local(shard, source, command).await;
+    outcome.map(|fetched| fetched.map(|data| copy(&data)))
+}
+
+/// A follower that meets damage gives its replica up, and sends the reader back. Else the leader would name it again
+/// and again. A leader's partition reports its own.
+pub(super) async fn fetch_local(
+    shard: &ShardState,
+    source: Source,
+    command: FetchCommand,
+) -> FetchOutcome {
+    let id = command.topic_partition;
+    let partition = match local(shard, id) {
+        Ok(partition) => partition,
+        Err(refusal) => return Outcome::refused(refusal, None),
+    };
+    let outcome = partition.fetch_from(source, command).await;
+    match &outcome.result {
+        Err(damage)
+            if damage.code == ErrorCode::CorruptMessage && partition.leads_in().is_none() =>
+        {
+            shard.replication.give_up(id, &damage.message);
+            let words = "the replica here is damaged: the leader serves";
+            Outcome::refused(Refusal::new(ErrorCode::NotLeaderOrFollower, words), None)
+        }
+        _ => outcome,
     }
 }
 

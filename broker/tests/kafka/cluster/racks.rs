@@ -1,5 +1,8 @@
 //! A consumer that names its rack reads from a follower there (KIP-392).
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic,
@@ -12,11 +15,13 @@ use crate::cluster::Cluster;
 use crate::harness::{batch_of, until, values_in};
 use crate::kafka::client::fetch_of;
 
-#[test]
-fn the_leader_names_a_follower_in_the_rack_and_keeps_the_word_on_positions() {
+const WEST: &[&str] = &["--set", "broker.rack=west"];
+
+/// Broker 1 in the east leads `orders`, with so many batches, and 2 in the west follows.
+fn east_and_west(batches: usize, value: &str) -> Cluster {
     let mut cluster = Cluster::plan(&[1, 2], SETTINGS);
     cluster.spawn(1, &["--set", "broker.rack=east"]);
-    cluster.spawn(2, &["--set", "broker.rack=west"]);
+    cluster.spawn(2, WEST);
     cluster.wait_for(&[1, 2]);
     until_all_know(&cluster, &[1, 2], 2);
     let mut leader = connect(&cluster, 1);
@@ -31,22 +36,30 @@ fn the_leader_names_a_follower_in_the_rack_and_keeps_the_word_on_positions() {
         ..Default::default()
     };
     assert_eq!(create(&mut leader, topic), ErrorCode::None);
-    until(|| leader.produce(-1, "orders", &batch_of(["value"])).error == ErrorCode::None);
-    let id = leader.topic("orders");
+    for _ in 0..batches {
+        until(|| leader.produce(-1, "orders", &batch_of([value])).error == ErrorCode::None);
+    }
+    cluster
+}
 
-    // The error, the replica that is named, and the number of records.
-    let fetch = |broker, rack_id, offset| {
-        let request = FetchRequest {
-            rack_id,
-            ..fetch_of("orders", id, offset)
-        };
-        let mut client = connect(&cluster, broker);
-        let body = client.ask(KafkaApi::Fetch, 11, &request);
-        let response = FetchResponse::decode(&body, 11).unwrap();
-        let told = &response.responses[0].partitions[0];
-        let records = values_in(&client.fetch_in(11, &request).1).len();
-        (code(told.error_code), told.preferred_read_replica, records)
+/// The error, the replica that is named, and the number of records.
+fn fetch(cluster: &Cluster, broker: i32, rack_id: &str, offset: i64) -> (ErrorCode, i32, usize) {
+    let mut client = connect(cluster, broker);
+    let request = FetchRequest {
+        rack_id,
+        ..fetch_of("orders", client.topic("orders"), offset)
     };
+    let body = client.ask(KafkaApi::Fetch, 11, &request);
+    let response = FetchResponse::decode(&body, 11).unwrap();
+    let told = &response.responses[0].partitions[0];
+    let records = values_in(&client.fetch_in(11, &request).1).len();
+    (code(told.error_code), told.preferred_read_replica, records)
+}
+
+#[test]
+fn the_leader_names_a_follower_in_the_rack_and_keeps_the_word_on_positions() {
+    let cluster = east_and_west(1, "value");
+    let fetch = |broker, rack, offset| fetch(&cluster, broker, rack, offset);
     let (served, not_here) = ((ErrorCode::None, -1, 1), ErrorCode::NotLeaderOrFollower);
     until(|| fetch(1, "west", 0) == (ErrorCode::None, 2, 0));
     until(|| fetch(2, "west", 0) == served);
@@ -56,4 +69,33 @@ fn the_leader_names_a_follower_in_the_rack_and_keeps_the_word_on_positions() {
     }
     assert_eq!(fetch(2, "west", 9), (not_here, -1, 0));
     until(|| fetch(1, "west", 9) == (ErrorCode::OffsetOutOfRange, -1, 0));
+}
+
+/// The story: the leader knows nothing of the damage, and would send the reader there for ever.
+#[test]
+fn a_follower_that_meets_damage_for_a_reader_is_copied_anew() {
+    const BATCHES: usize = 100;
+    const LENGTH_OF_THE_FIRST: u64 = 8;
+    let mut cluster = east_and_west(BATCHES, &"x".repeat(1_000));
+    cluster.stop(2);
+    let segment = cluster
+        .data_dir(2)
+        .join("data/orders-0/00000000000000000000.log");
+    let file = File::options().write(true).open(&segment).unwrap();
+    file.write_all_at(&[0xff; 4], LENGTH_OF_THE_FIRST).unwrap();
+    cluster.spawn(2, WEST);
+    cluster.wait_for(&[2]);
+    let last = BATCHES as i64 - 1;
+    until(|| matches!(fetch(&cluster, 2, "west", last), (ErrorCode::None, -1, 1..)));
+    let mut length = [0; 4];
+    let file = File::open(&segment).unwrap();
+    file.read_exact_at(&mut length, LENGTH_OF_THE_FIRST)
+        .unwrap();
+    assert_eq!(length, [0xff; 4], "a start does not look there");
+
+    until(|| {
+        let (error, _, records) = fetch(&cluster, 2, "west", 0);
+        assert_ne!(error, ErrorCode::CorruptMessage);
+        records >= BATCHES
+    });
 }
