@@ -44,15 +44,7 @@ impl LastRuns {
         registered: Option<Incarnation>,
         has_disk_failed: bool,
     ) -> Vec<LastRun> {
-        let bytes = self
-            .storage
-            .read_file(Path::new(FILE), FILE_BYTES_MAX)
-            .await;
-        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
-        let mut noted = text.lines().filter_map(Run::parse).map(|run| Run {
-            boot: run.boot.filter(|_| !has_disk_failed),
-            ..run
-        });
+        let mut noted = self.read(has_disk_failed).await.into_iter();
         let last = noted.next();
         let earlier = last
             .into_iter()
@@ -64,8 +56,15 @@ impl LastRuns {
         };
         self.runs
             .replace([this].into_iter().chain(earlier.clone()).collect());
-        self.write().await;
+        let text = text_of(&self.runs.borrow());
+        self.write(text).await;
         earlier.map(|it| it.seen_from(this.boot)).collect()
+    }
+
+    /// The replay removes the mark of a failed disk, and this start may end before it [begins](Self::begin).
+    pub(super) async fn note_disk_failure(&self) {
+        let runs = self.read(true).await;
+        self.write(text_of(&runs)).await;
     }
 
     pub(super) fn has_begun(&self) -> bool {
@@ -78,11 +77,24 @@ impl LastRuns {
             Some(this) => this.has_stopped = true,
             None => return,
         }
-        self.write().await;
+        let text = text_of(&self.runs.borrow());
+        self.write(text).await;
     }
 
-    async fn write(&self) {
-        let text: String = self.runs.borrow().iter().map(Run::to_string).collect();
+    async fn read(&self, has_disk_failed: bool) -> Vec<Run> {
+        let bytes = self
+            .storage
+            .read_file(Path::new(FILE), FILE_BYTES_MAX)
+            .await;
+        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
+        let runs = text.lines().filter_map(Run::parse).map(|run| Run {
+            boot: run.boot.filter(|_| !has_disk_failed),
+            ..run
+        });
+        runs.collect()
+    }
+
+    async fn write(&self, text: String) {
         if let Err(error) = self
             .storage
             .replace_if_room(Path::new(FILE), text.as_bytes())
@@ -94,6 +106,10 @@ impl LastRuns {
             );
         }
     }
+}
+
+fn text_of(runs: &[Run]) -> String {
+    runs.iter().map(Run::to_string).collect()
 }
 
 impl Run {
@@ -180,6 +196,16 @@ mod tests {
             start(&disk, 3, 1, false),
             [(2, RunEnd::Killed), (1, RunEnd::PowerLost)]
         );
+    }
+
+    #[test]
+    fn a_failed_disk_is_remembered_over_a_start_that_ends_after_its_replay() {
+        let disk = SimulatedDisk::new(0);
+        start(&disk, 1, 0, false);
+        let runs = LastRuns::new(Storage::simulated(disk.clone()));
+        Simulator::new(0).run(async move { runs.note_disk_failure().await });
+        disk.process_death();
+        assert_eq!(start(&disk, 3, 1, false), [(1, RunEnd::PowerLost)]);
     }
 
     /// What the killed run had not flushed goes with the power, also while later starts come to nothing.

@@ -145,6 +145,9 @@ async fn begin(
     }
     // Before the replay, which removes the mark.
     let has_disk_failed = !is_alone && failure_mark::exists(&storage).await.unwrap_or(true);
+    if has_disk_failed {
+        last_runs.note_disk_failure().await;
+    }
     let image = controller.image();
     let opened = image.offset;
     controller.publish(move |image| start.publisher.publish(image));
