@@ -62,8 +62,10 @@ fn decide(
         if is_lost {
             // It leads as soon as it is live, with whatever it has.
             let others = revision.replicas.iter().copied().filter(|it| *it != id);
-            revision.last_known_leader =
-                others.min_by_key(|it| (revision.adding.contains(it), brokers.get(*it)));
+            revision.last_known_leader = others.min_by_key(|it| {
+                let is_other = revision.last_known_leader != Some(*it);
+                (revision.adding.contains(it), brokers.get(*it), is_other)
+            });
         }
         let mut target = target_without(revision, id, &mut placement).unwrap_or_else(|| {
             weakened.add(revision.topic);

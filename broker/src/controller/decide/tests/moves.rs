@@ -298,6 +298,16 @@ fn a_partition_whose_last_complete_replica_is_abandoned_goes_on_with_what_anothe
 }
 
 #[test]
+fn an_abandoned_partition_waits_for_its_last_leader_before_one_that_left_long_ago() {
+    let mut rig = Rig::on(&[3, 1, 2], &[("durability", "written")]);
+    [3, 2, 1].into_iter().for_each(|broker| rig.fence(broker));
+    rig.restart(1, RunEnd::PowerLost);
+    rig.fence(1);
+    assert_eq!(rig.remove(2, true), Ok(1));
+    assert_eq!(rig.partition().last_known_leader, Some(id(1)));
+}
+
+#[test]
 fn the_empty_replacement_of_one_lost_broker_does_not_lead_when_the_next_is_abandoned() {
     let mut rig = Rig::on(&[1, 2, 3], &[]);
     rig.leave(3);
