@@ -102,6 +102,8 @@ struct Reader {
     kind: ReaderKind,
     /// The offset that is due in each partition; `None` where a member has just been given it.
     next: Vec<Option<usize>>,
+    /// Where the group was known to be when a member was last given each partition.
+    committed: Vec<usize>,
 }
 
 #[derive(Clone)]
@@ -213,13 +215,20 @@ impl History {
     pub(super) fn add_reader(&mut self, kind: ReaderKind) -> ReaderId {
         let first = (kind == ReaderKind::Alone).then_some(0);
         let next = vec![first; self.partitions.len()];
-        self.readers.push(Reader { kind, next });
+        let committed = vec![0; self.partitions.len()];
+        self.readers.push(Reader {
+            kind,
+            next,
+            committed,
+        });
         ReaderId(self.readers.len() - 1)
     }
 
     /// The group has given a member this partition.
     pub(super) fn assign(&mut self, member: ReaderId, partition: usize) {
-        self.readers[member.0].next[partition] = None;
+        let member = &mut self.readers[member.0];
+        member.next[partition] = None;
+        member.committed[partition] = self.partitions[partition].committed;
     }
 
     /// A reader was given what stands at an offset; `None` if that is no record of this run.
@@ -250,6 +259,12 @@ impl History {
             None if offset > state.given_to_group => {
                 let what = || told(&format!("the group was at {}", state.given_to_group));
                 faults.note(FaultKind::Skipped, what);
+            }
+            None if offset < reader.committed[partition]
+                && state.commit_in_doubt != Some(offset) =>
+            {
+                let what = || told(&format!("the group was at {}", reader.committed[partition]));
+                faults.note(FaultKind::CommitLost, what);
             }
             Some(_) | None => {}
         }

@@ -283,6 +283,11 @@ fn a_commit_that_a_new_coordinator_lacks_is_lost() {
 }
 
 #[test]
+fn a_member_that_begins_below_a_confirmed_commit_shows_that_it_is_lost() {
+    assert_eq!(spoilt(Committed(2), &[Given(1, 'b')]), [CommitLost]);
+}
+
+#[test]
 fn a_commit_without_an_answer_may_arrive_late() {
     assert_eq!(
         found(&[CommitUnanswered(1), Commit(2), Committed(1)], ""),
