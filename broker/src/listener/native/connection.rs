@@ -173,7 +173,6 @@ impl Connection {
         }
     }
 
-    /// What the client called itself in its Hello.
     pub(super) fn set_rack(&self, rack: Option<&str>) {
         if let Some(reader) = rack.and_then(Reader::native) {
             self.reader.get_or_init(|| reader);
@@ -184,6 +183,7 @@ impl Connection {
         self.reader.get()
     }
 
+    /// What the client called itself in its Hello.
     pub(super) fn set_client_id(&self, client_id: String) {
         // A connection is greeted once.
         let _ = self.client_id.set(client_id);
