@@ -87,11 +87,13 @@ impl Link {
             let began = now();
             match home.parts.peers.open_stream(leader, shard).await {
                 Ok(stream) => {
+                    home.lost_leaders.borrow_mut().forget(leader);
                     let Err(ended) = self.carry(stream).await;
                     self.followed.borrow_mut().connection_ended();
                     if matches!(ended, Ended::Retired) {
                         continue;
                     }
+                    home.lost_leaders.borrow_mut().note(leader, now());
                     home.metrics().replication_streams_broken.increment();
                     home.warn(format_args!(
                         "the stream from broker {leader} has ended: {ended}"

@@ -15,6 +15,7 @@
 //! | `following` | which connection carries which partition |
 //! | `link` | one connection: dialling, reading and writing |
 //! | `followed` | its partitions: what the leader's word does, and what the next frame holds |
+//! | `lost_leaders` | whose stream has just broken |
 //!
 //! What is compared, cut, appended and committed is the partition's decision. Nothing is done for a partition that
 //! has no news, and a shard without replicated partitions has no task here.
@@ -29,6 +30,7 @@ mod followed;
 mod following;
 mod leading;
 mod link;
+mod lost_leaders;
 mod messages;
 #[cfg(test)]
 mod tests;
@@ -42,6 +44,7 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint};
 
 pub(crate) use damaged::{Damaged, Harm};
+pub(crate) use lost_leaders::SUCCESSION;
 pub(crate) use throttle::Throttles;
 
 use crate::log::{ShardLog, TopicPartition};
@@ -53,6 +56,7 @@ use crate::peer::{Peers, Stream};
 use crate::runtime::{ShutdownSignal, now};
 use following::Following;
 use leading::Leading;
+use lost_leaders::LostLeaders;
 
 /// One shard's part in replication. It does nothing before it is started.
 #[derive(Default)]
@@ -81,6 +85,7 @@ struct Home {
     parts: ReplicationParts,
     image: RefCell<Arc<MetadataImage>>,
     closing: ShutdownSignal,
+    lost_leaders: RefCell<LostLeaders>,
     log_limit: RefCell<LogLimit>,
 }
 
@@ -99,6 +104,7 @@ impl Replication {
             parts,
             image: RefCell::new(image),
             closing: ShutdownSignal::new(),
+            lost_leaders: RefCell::default(),
             log_limit: RefCell::default(),
         });
         self.0.get_or_init(|| Started {
@@ -181,6 +187,12 @@ impl Replication {
     pub(crate) fn lags(&self) -> Lags {
         let lags = self.running().map(|started| started.leading.lags());
         lags.unwrap_or_default()
+    }
+
+    /// Whether `matters` holds for a leader whose stream has broken less than [`SUCCESSION`] ago, and is not back.
+    pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+        self.running()
+            .is_some_and(|it| it.home.lost_leaders.borrow().at(now()).any(matters))
     }
 
     /// Ends all streams, for good.

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use corelog_protocol::BrokerId;
+
 use super::Router;
 use super::message::ShardMessage;
 use super::state::ShardState;
 use crate::controller::{ClusterView, Command, ControllerError, Outcome, VoterChange};
 use crate::metadata::MetadataImage;
+use crate::replication::SUCCESSION;
 use crate::runtime::remote::ReplySender;
+use crate::runtime::{now, timeout};
 
 /// In the mesh the control thread sits behind the shards, and the metadata thread behind that.
 pub(crate) fn metadata_seat(shards: u16) -> usize {
@@ -51,6 +55,21 @@ impl Router {
     pub(crate) async fn image_in_which(&self, holds: impl Fn(&MetadataImage) -> bool) {
         while !holds(&self.image()) {
             self.shard.image_changed.notified().await;
+        }
+    }
+
+    /// Waits while a broker that seems to have just died `leads` what is asked about, for [`SUCCESSION`] at most.
+    pub(crate) async fn wait_for_successors(
+        &self,
+        leads: impl Fn(&MetadataImage, BrokerId) -> bool,
+    ) {
+        /// A stream that is back brings no image.
+        const LOOK_EVERY: Duration = Duration::from_millis(10);
+        let (shard, began) = (&self.shard, now());
+        while (shard.replication).has_just_lost(|leader| leads(&shard.image(), leader))
+            && began.elapsed() < SUCCESSION
+        {
+            let _ = timeout(LOOK_EVERY, shard.image_changed.notified()).await;
         }
     }
 

@@ -33,6 +33,15 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     {
         refused = create_missing(call, asked).await;
     }
+    if let Some(asked) = &asked {
+        // librdkafka asks once when its leader's connection closes, and then not for up to a second.
+        let leads = |image: &MetadataImage, broker| {
+            let topics = asked.iter().filter_map(|asked| find(image, asked));
+            let mut partitions = topics.flat_map(|topic| topic.partitions.iter());
+            partitions.any(|it| it.leader == Some(broker))
+        };
+        server.router.wait_for_successors(leads).await;
+    }
     let image = server.router.image();
     let nodes = call.nodes(&image);
     let topics = match &asked {

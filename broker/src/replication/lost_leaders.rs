@@ -1,0 +1,52 @@
+//! The leaders whose stream has just broken. Most likely their process has ended, and the controller is about to say so.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+
+use crate::runtime::Instant;
+
+/// A killed leader is replaced well within this, also where it was the controller.
+pub(crate) const SUCCESSION: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub(super) struct LostLeaders(BTreeMap<BrokerId, Instant>);
+
+impl LostLeaders {
+    pub(super) fn note(&mut self, leader: BrokerId, now: Instant) {
+        self.0.retain(|_, until| now < *until);
+        self.0.entry(leader).or_insert(now + SUCCESSION);
+    }
+
+    /// It has answered again.
+    pub(super) fn forget(&mut self, leader: BrokerId) {
+        self.0.remove(&leader);
+    }
+
+    pub(super) fn at(&self, now: Instant) -> impl Iterator<Item = BrokerId> {
+        let lost = self.0.iter().filter(move |(_, until)| now < **until);
+        lost.map(|(leader, _)| *leader)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::{Simulator, now};
+
+    #[test]
+    fn a_leader_is_lost_for_a_moment_from_its_first_broken_stream_or_until_it_answers() {
+        Simulator::new(0).run(async {
+            let ([first, second], began) = ([1, 2].map(BrokerId::new), now());
+            let (mut lost, later) = (LostLeaders::default(), began + SUCCESSION / 2);
+            lost.note(first, began);
+            lost.note(first, later);
+            lost.note(second, later);
+            assert!(lost.at(later).eq([first, second]));
+            assert!(lost.at(began + SUCCESSION).eq([second]));
+            lost.forget(second);
+            assert!(lost.at(later).eq([first]));
+        });
+    }
+}
