@@ -58,6 +58,11 @@ impl Router {
         }
     }
 
+    /// Whether `matters` holds for a leader that seems to have just died.
+    pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
+        self.shard.replication.has_just_lost(matters)
+    }
+
     /// Waits while a broker that seems to have just died `leads` what is asked about, for [`SUCCESSION`] at most.
     pub(crate) async fn wait_for_successors(
         &self,
@@ -65,11 +70,11 @@ impl Router {
     ) {
         /// A stream that is back brings no image.
         const LOOK_EVERY: Duration = Duration::from_millis(10);
-        let (shard, began) = (&self.shard, now());
-        while (shard.replication).has_just_lost(|leader| leads(&shard.image(), leader))
+        let began = now();
+        while self.has_just_lost(|leader| leads(&self.image(), leader))
             && began.elapsed() < SUCCESSION
         {
-            let _ = timeout(LOOK_EVERY, shard.image_changed.notified()).await;
+            let _ = timeout(LOOK_EVERY, self.shard.image_changed.notified()).await;
         }
     }
 

@@ -54,9 +54,15 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
             })
             .collect(),
     };
+    // librdkafka forgets a partition's new leader if the same answer takes the old one off this list.
+    let stays_listed = |node| {
+        let is_its = |broker| nodes.broker(node) == Some(broker);
+        asked.as_ref().is_some_and(|it| !it.is_empty()) && server.router.has_just_lost(is_its)
+    };
     let mut response = MetadataResponse {
         brokers: nodes
-            .live()
+            .all()
+            .filter(|node| !node.is_fenced || stays_listed(node.id))
             .map(|node| MetadataResponseBroker {
                 node_id: node.id,
                 host: node.host,
