@@ -181,6 +181,7 @@ impl Quorum {
                 members::set_wants_vote(members, sight, broker, wants_vote)?,
             ))
         };
+        self.node.take_attendance().await;
         self.node.change_members(set).await
     }
 

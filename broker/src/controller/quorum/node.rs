@@ -200,6 +200,17 @@ impl Node {
         }
     }
 
+    /// Returns when each member has answered a call from now on, or counts as silent: within [`LEASE`]. Until then
+    /// one that has just stopped is in [sight](Self::sight).
+    pub(super) async fn take_attendance(&self) {
+        let began = runtime::now();
+        let is_in_doubt =
+            |it: &MemberState| it.last_heard.is_some_and(|at| at < began && is_recent(at));
+        while self.describe().members.iter().any(is_in_doubt) {
+            runtime::sleep(HEARTBEAT / 10).await;
+        }
+    }
+
     /// Returns what `look` finds, as soon as it finds something.
     pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
         loop {

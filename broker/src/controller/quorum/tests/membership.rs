@@ -82,6 +82,23 @@ fn the_next_leader_ends_a_change_of_voters_that_was_half_done() {
     }
 }
 
+/// The story: the two voters that were left needed the one that had stopped, and nobody led until it was back.
+#[test]
+fn a_voter_that_has_just_stopped_is_not_counted_on_when_another_is_removed() {
+    World::run(5, async |world| {
+        let cluster = Cluster::formed(&world, 3).await;
+        let (leader, _) = cluster.leader().await;
+        let (stopped, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        cluster.machine(stopped).kill();
+        let removal = cluster.on(leader, async move |it| {
+            it.set_wants_vote(BrokerId::new(other), false).await
+        });
+        let words = removal.await.unwrap().unwrap_err().to_string();
+        assert!(words.contains("majority"), "{words}");
+        cluster.create(leader, 1).await.unwrap().unwrap();
+    });
+}
+
 #[test]
 fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
     World::run(3, async |world| {
