@@ -13,6 +13,7 @@ use super::member::Controller;
 use super::quorum::{MemberState, Role};
 use crate::metadata::MetadataImage;
 use crate::metrics::ClusterSnapshot;
+use crate::runtime::now;
 
 impl Controller {
     pub(super) fn own_view(&self) -> ClusterView {
@@ -35,7 +36,10 @@ impl Controller {
                     false => heard.map(|at| at.elapsed()),
                 },
                 version: session.map(|it| it.beat.version.clone()),
-                trouble: session.and_then(|it| it.beat.trouble.clone()),
+                // The last word of one that has ended is no news of it.
+                trouble: session
+                    .filter(|_| sessions.lives(broker, now()))
+                    .and_then(|it| it.beat.trouble.clone()),
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
