@@ -153,10 +153,11 @@ pub(super) struct FetchTarget {
 }
 
 impl FetchTarget {
-    /// What a running subscription depends on; the offset moves with it, and the epoch as long as the leader knows it.
+    /// What a running subscription depends on. Offset and epoch move with it, unless another fetcher has moved them.
     pub(super) fn is_same_stream(&self, other: &Self) -> bool {
         self.partition == other.partition
             && self.generation == other.generation
+            && self.offset == other.offset
             && self.last_fetched_epoch == other.last_fetched_epoch
             && self.route == other.route
     }
@@ -350,20 +351,35 @@ impl Assignment {
         }
     }
 
-    /// Notes how far a fetcher has come.
+    /// True if a fetcher stands where its partition goes on. One that waited for a silent broker may have been
+    /// overtaken by that of the next leader.
+    pub(super) fn is_due(&self, target: &FetchTarget) -> bool {
+        self.partitions.get(&target.partition).is_some_and(|state| {
+            state.generation == target.generation
+                && matches!(state.target, Target::At { fetch, .. } if fetch == target.offset)
+        })
+    }
+
+    /// Moves a fetcher on, and its partition with it. False if it was not [due](Self::is_due): what it has fetched
+    /// is to be dropped.
     pub(super) fn fetched(
         &mut self,
-        partition: &TopicPartition,
-        generation: u64,
+        target: &mut FetchTarget,
         next: Offset,
         epoch: Option<LeaderEpoch>,
-    ) {
-        if let Some(state) = self.current(partition, generation) {
+    ) -> bool {
+        if !self.is_due(target) {
+            return false;
+        }
+        target.offset = next;
+        target.last_fetched_epoch = epoch.or(target.last_fetched_epoch);
+        if let Some(state) = self.current(&target.partition, target.generation) {
             if let Target::At { fetch, .. } = &mut state.target {
                 *fetch = next;
             }
-            state.last_fetched_epoch = epoch.or(state.last_fetched_epoch);
+            state.last_fetched_epoch = target.last_fetched_epoch.or(state.last_fetched_epoch);
         }
+        true
     }
 
     /// The leader has no record of the epoch by which a position was told, and reaches the position all the same: that
@@ -561,6 +577,39 @@ mod tests {
     use corelog_protocol::{BrokerId, ShardId};
 
     use super::*;
+
+    /// The story: a paused leader woke up, and answered a fetcher that had waited for it. The reader got records a
+    /// second time that the next leader had given it meanwhile.
+    #[test]
+    fn of_two_fetchers_at_one_offset_only_the_first_to_come_back_counts() {
+        let (partition, start) = (
+            TopicPartition::new("t", PartitionIndex::ZERO),
+            Offset::new(5),
+        );
+        let mut assignment = Assignment::default();
+        assignment.assign(std::slice::from_ref(&partition), None);
+        assignment.seek(&partition, SeekTo::Offset(start));
+        let mut first = FetchTarget {
+            partition,
+            generation: assignment.next_generation,
+            route: Route {
+                node: Node {
+                    broker: BrokerId::new(1),
+                    shard: ShardId::new(0),
+                },
+                topic_id: TopicId::ZERO,
+                leader_epoch: None,
+                is_hearsay: false,
+            },
+            offset: start,
+            last_fetched_epoch: None,
+        };
+        let mut late = first.clone();
+        assert!(assignment.fetched(&mut first, Offset::new(9), None));
+        assert!(!assignment.fetched(&mut late, Offset::new(7), None));
+        assert!(!late.is_same_stream(&first), "it has to begin anew");
+        assert!(assignment.fetched(&mut first, Offset::new(12), None));
+    }
 
     #[test]
     fn a_refusal_is_followed_once_and_then_the_metadata_has_to_say() {

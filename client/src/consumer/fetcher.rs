@@ -271,6 +271,9 @@ impl Work<'_> {
     fn take_partition(&mut self, position: usize, answer: &FetchPartitionResponse, bytes: Bytes) {
         let shared = self.shared;
         let target = &mut self.targets[position];
+        if !shared.assignment().is_due(target) {
+            return shared.changed();
+        }
         if let Some(hint) = answer.hint {
             let node = Node {
                 broker: hint.broker,
@@ -300,14 +303,12 @@ impl Work<'_> {
         }
         let checked = check_batches(&bytes, target.offset, shared.settings.check_crcs);
         if checked.bytes > 0 {
-            target.offset = checked.next_offset;
-            target.last_fetched_epoch = checked.epoch.or(target.last_fetched_epoch);
-            shared.assignment().fetched(
-                &target.partition,
-                target.generation,
-                target.offset,
-                target.last_fetched_epoch,
-            );
+            // Held until the portion is in the buffer, or another fetcher's next one could get there first.
+            let mut assignment = shared.assignment();
+            if !assignment.fetched(target, checked.next_offset, checked.epoch) {
+                drop(assignment);
+                return shared.changed();
+            }
             shared.buffer.push(Portion {
                 partition: target.partition.clone(),
                 generation: target.generation,
