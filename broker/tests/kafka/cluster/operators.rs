@@ -219,8 +219,8 @@ fn a_broker_is_unregistered_when_it_is_stopped_and_holds_nothing(cluster: &mut C
         "it runs"
     );
     cluster.stop(3);
-    until_all_know(cluster, &[1], 3);
-    assert_eq!(registered(&mut client, true)[2], (3, true));
+    // On this connection: the shard behind another may hear of it sooner.
+    until(|| registered(&mut client, true)[2] == (3, true));
     assert_eq!(
         registered(&mut client, false),
         [(1, false), (2, false), (4, false)]
