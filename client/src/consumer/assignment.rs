@@ -410,6 +410,17 @@ impl Assignment {
         }
     }
 
+    /// Sets a partition aside with all that was fetched of it: polling that would skip what could not be read.
+    pub(super) fn stop_at_position(&mut self, partition: &TopicPartition, generation: u64) {
+        self.stop(partition, generation);
+        self.next_generation += 1;
+        let next = self.next_generation;
+        if let Some(state) = self.current(partition, generation) {
+            state.generation = next;
+            state.has_backlog = false;
+        }
+    }
+
     /// The partitions whose position must be asked for.
     pub(super) fn seeking(&self) -> Vec<(TopicPartition, u64, OffsetQuery)> {
         self.partitions

@@ -114,9 +114,9 @@ impl Poller {
                     }
                     portion.note_position(shared);
                     if let Err(error) = &result {
-                        let (partition, generation) =
-                            (portion.partition.clone(), portion.generation);
-                        shared.assignment().stop(&partition, generation);
+                        shared
+                            .assignment()
+                            .stop_at_position(&portion.partition, portion.generation);
                         shared.changed();
                         debug_assert!(!error.is_retriable(), "damage does not mend itself");
                     }

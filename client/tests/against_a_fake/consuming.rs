@@ -269,6 +269,39 @@ async fn a_damaged_batch_is_an_error_and_never_a_record() {
 }
 
 #[tokio::test]
+async fn what_was_fetched_behind_a_batch_that_cannot_be_read_is_not_returned() {
+    /// Where a batch names its codec.
+    const CODEC: usize = 22;
+    for mode in MODES {
+        let broker = FakeBroker::start(&[("orders", 1)]).await;
+        fill(&broker, 0, 0..1000).await;
+        let flip_codec = |state: &mut State| {
+            let first = &mut state.topics.get_mut("orders").unwrap().partitions[0].batches[0];
+            let mut bytes = first.to_vec();
+            bytes[CODEC] ^= 1;
+            *first = bytes.into();
+        };
+        broker.change(flip_codec);
+        let config = config(&broker, mode)
+            .set("check.crcs", false)
+            .set("max.partition.fetch.bytes", 1024);
+        let mut consumer = Consumer::new(&config).await.unwrap();
+        let it = partition(0);
+        consumer.assign(std::slice::from_ref(&it)).await.unwrap();
+        broker.until(|state| state.seen.read > 4096).await;
+        let error = consumer.poll(LONG).await.unwrap_err();
+        assert!(matches!(error, ConsumeError::Corrupt { .. }), "{error}");
+        let behind = consumer.poll(Duration::ZERO).await.unwrap();
+        assert!(behind.is_empty(), "{mode}: {:?}", values(&behind));
+        assert_eq!(consumer.position(&it).unwrap(), Some(Offset::ZERO));
+        broker.change(flip_codec);
+        consumer.seek(&it, SeekTo::Beginning).await.unwrap();
+        let records = poll(&mut consumer, 1000).await;
+        assert_eq!(values(&records), (0..1000).collect::<Vec<i64>>(), "{mode}");
+    }
+}
+
+#[tokio::test]
 async fn a_lost_connection_or_leader_does_not_lose_or_repeat_a_record() {
     for mode in MODES {
         let mut broker = FakeBroker::start(&[("orders", 1)]).await;
