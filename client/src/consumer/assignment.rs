@@ -411,7 +411,8 @@ impl Assignment {
     }
 
     /// Sets a partition aside with all that was fetched of it: polling that would skip what could not be read.
-    pub(super) fn stop_at_position(&mut self, partition: &TopicPartition, generation: u64) {
+    /// Returns its new generation.
+    pub(super) fn stop_at_position(&mut self, partition: &TopicPartition, generation: u64) -> u64 {
         self.stop(partition, generation);
         self.next_generation += 1;
         let next = self.next_generation;
@@ -419,6 +420,7 @@ impl Assignment {
             state.generation = next;
             state.has_backlog = false;
         }
+        next
     }
 
     /// The partitions whose position must be asked for.

@@ -25,7 +25,14 @@ pub(super) struct Poller {
     /// that the other partitions go on; the assignment keeps the fetchers from adding to it before it is returned.
     aside: VecDeque<Next>,
     /// Met after records that had to be returned first.
-    held_error: Option<ConsumeError>,
+    held: Option<Failure>,
+}
+
+/// An error of one partition, which a seek or the partition's loss makes stale.
+struct Failure {
+    partition: TopicPartition,
+    generation: u64,
+    error: ConsumeError,
 }
 
 /// What is to be polled next of one partition.
@@ -100,8 +107,12 @@ impl Poller {
         taken: &mut Vec<T>,
         mut take: impl FnMut(&mut OpenPortion, usize, &mut Vec<T>) -> Result<(), ConsumeError>,
     ) -> Result<(), ConsumeError> {
-        if let Some(error) = self.held_error.take() {
-            return Err(error);
+        if let Some(held) = self.held.take()
+            && shared
+                .assignment()
+                .is_current(&held.partition, held.generation)
+        {
+            return Err(held.error);
         }
         while taken.len() < limit {
             let result = match self.open_next(shared) {
@@ -113,25 +124,19 @@ impl Poller {
                         portion.pass_hidden();
                     }
                     portion.note_position(shared);
-                    if let Err(error) = &result {
-                        shared
-                            .assignment()
-                            .stop_at_position(&portion.partition, portion.generation);
-                        shared.changed();
-                        debug_assert!(!error.is_retriable(), "damage does not mend itself");
-                    }
+                    let result = result.map_err(|error| portion.fail(shared, error));
                     if result.is_err() || portion.is_done() {
                         self.open = None;
                     }
                     result
                 }
-                Err(error) => Err(error),
+                Err(failure) => Err(failure),
             };
             match result {
                 Ok(()) => {}
-                Err(error) if taken.is_empty() => return Err(error),
-                Err(error) => {
-                    self.held_error = Some(error);
+                Err(failure) if taken.is_empty() => return Err(failure.error),
+                Err(failure) => {
+                    self.held = Some(failure);
                     return Ok(());
                 }
             }
@@ -140,7 +145,7 @@ impl Poller {
     }
 
     /// Makes sure that a portion which may be polled is open; false if there is none.
-    fn open_next(&mut self, shared: &Shared) -> Result<bool, ConsumeError> {
+    fn open_next(&mut self, shared: &Shared) -> Result<bool, Failure> {
         while let Some(next) = self.next(shared) {
             let portion = match next {
                 Next::Begun(portion) => {
@@ -154,7 +159,7 @@ impl Poller {
                 generation,
                 content,
             } = portion;
-            match content {
+            let result = match content {
                 Content::Batches {
                     bytes,
                     aborted,
@@ -171,7 +176,7 @@ impl Poller {
                         partition: partition.clone(),
                         offset,
                     };
-                    reset(shared, &partition, None, error)?;
+                    reset(shared, &partition, None, error)
                 }
                 Content::Truncated(end_offset) => {
                     let position = shared.assignment().position(&partition);
@@ -180,10 +185,15 @@ impl Poller {
                         position: position.unwrap_or(end_offset),
                         end_offset,
                     };
-                    reset(shared, &partition, Some(end_offset), error)?;
+                    reset(shared, &partition, Some(end_offset), error)
                 }
-                Content::Failed(error) => return Err(error),
-            }
+                Content::Failed(error) => Err(error),
+            };
+            result.map_err(|error| Failure {
+                partition,
+                generation,
+                error,
+            })?;
         }
         Ok(false)
     }
@@ -306,6 +316,20 @@ impl OpenPortion {
                 self.epoch,
                 self.returned_until,
             );
+        }
+    }
+
+    /// Sets the partition aside at the batch that cannot be read.
+    fn fail(&self, shared: &Shared, error: ConsumeError) -> Failure {
+        debug_assert!(!error.is_retriable(), "damage does not mend itself");
+        let generation = shared
+            .assignment()
+            .stop_at_position(&self.partition, self.generation);
+        shared.changed();
+        Failure {
+            partition: self.partition.clone(),
+            generation,
+            error,
         }
     }
 

@@ -268,36 +268,64 @@ async fn a_damaged_batch_is_an_error_and_never_a_record() {
     }
 }
 
+/// Makes a batch of the first partition name another codec, or its own again.
+fn flip_codec(broker: &FakeBroker, batch: usize) {
+    const CODEC: usize = 22;
+    broker.change(|state| {
+        let batch = &mut state.topics.get_mut("orders").unwrap().partitions[0].batches[batch];
+        let mut bytes = batch.to_vec();
+        bytes[CODEC] ^= 1;
+        *batch = bytes.into();
+    });
+}
+
+/// A consumer that has fetched several portions of 1,000 records, one batch of which it cannot read.
+async fn behind_an_unreadable_batch(mode: &str, batch: usize) -> (FakeBroker, Consumer) {
+    let broker = FakeBroker::start(&[("orders", 1)]).await;
+    fill(&broker, 0, 0..1000).await;
+    flip_codec(&broker, batch);
+    let config = config(&broker, mode)
+        .set("check.crcs", false)
+        .set("max.partition.fetch.bytes", 1024);
+    let mut consumer = Consumer::new(&config).await.unwrap();
+    consumer.assign(&[partition(0)]).await.unwrap();
+    broker.until(|state| state.seen.read > 4096).await;
+    // It may be on its way: the end is asked for behind it.
+    consumer.end_offsets(&[partition(0)]).await.unwrap();
+    (broker, consumer)
+}
+
 #[tokio::test]
 async fn what_was_fetched_behind_a_batch_that_cannot_be_read_is_not_returned() {
-    /// Where a batch names its codec.
-    const CODEC: usize = 22;
-    for mode in MODES {
-        let broker = FakeBroker::start(&[("orders", 1)]).await;
-        fill(&broker, 0, 0..1000).await;
-        let flip_codec = |state: &mut State| {
-            let first = &mut state.topics.get_mut("orders").unwrap().partitions[0].batches[0];
-            let mut bytes = first.to_vec();
-            bytes[CODEC] ^= 1;
-            *first = bytes.into();
-        };
-        broker.change(flip_codec);
-        let config = config(&broker, mode)
-            .set("check.crcs", false)
-            .set("max.partition.fetch.bytes", 1024);
-        let mut consumer = Consumer::new(&config).await.unwrap();
-        let it = partition(0);
-        consumer.assign(std::slice::from_ref(&it)).await.unwrap();
-        broker.until(|state| state.seen.read > 4096).await;
+    let it = partition(0);
+    for (mode, batch) in MODES.into_iter().flat_map(|mode| [(mode, 0), (mode, 1)]) {
+        let (broker, mut consumer) = behind_an_unreadable_batch(mode, batch).await;
+        let mut before = Vec::new();
+        if batch > 0 {
+            before = consumer.poll(LONG).await.unwrap();
+        }
         let error = consumer.poll(LONG).await.unwrap_err();
         assert!(matches!(error, ConsumeError::Corrupt { .. }), "{error}");
         let behind = consumer.poll(Duration::ZERO).await.unwrap();
         assert!(behind.is_empty(), "{mode}: {:?}", values(&behind));
-        assert_eq!(consumer.position(&it).unwrap(), Some(Offset::ZERO));
-        broker.change(flip_codec);
+        let position = Offset::ZERO.checked_add(before.len().try_into().unwrap());
+        assert_eq!(consumer.position(&it).unwrap(), position);
+        flip_codec(&broker, batch);
         consumer.seek(&it, SeekTo::Beginning).await.unwrap();
         let records = poll(&mut consumer, 1000).await;
         assert_eq!(values(&records), (0..1000).collect::<Vec<i64>>(), "{mode}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_that_waited_behind_records_is_dropped_by_a_seek() {
+    for mode in MODES {
+        let (_broker, mut consumer) = behind_an_unreadable_batch(mode, 1).await;
+        assert_eq!(values(&consumer.poll(LONG).await.unwrap())[0], 0);
+        let later = SeekTo::Offset(Offset::ZERO.checked_add(900).unwrap());
+        consumer.seek(&partition(0), later).await.unwrap();
+        let records = poll(&mut consumer, 100).await;
+        assert_eq!(values(&records), (900..1000).collect::<Vec<_>>(), "{mode}");
     }
 }
 
