@@ -185,6 +185,9 @@ impl Cluster {
         self.tell(node, told);
         self.model().count(counted);
         self.model().end(node, ending);
+        if ending == Ending::Kill && server.will_lose_power.get() {
+            self.model().lives.is_killed_on_a_failing_disk(node);
+        }
         server.stop.take();
         match ending {
             Ending::Stop | Ending::Kill => server.machine.kill(),

@@ -26,6 +26,8 @@ struct Course {
     has_started: bool,
     /// The worst that happened before the next life.
     ending: Option<Ending>,
+    /// It was killed while its disk was failing: the next start trusts only what was flushed.
+    had_a_failing_disk: bool,
 }
 
 #[derive(Default)]
@@ -37,11 +39,18 @@ impl Lives {
             incarnation,
             has_started: false,
             ending: None,
+            had_a_failing_disk: false,
         });
     }
 
     pub(crate) fn has_started(&mut self, node: Node) {
         self.latest_mut(node).unwrap().has_started = true;
+    }
+
+    pub(crate) fn is_killed_on_a_failing_disk(&mut self, node: Node) {
+        if let Some(course) = self.latest_mut(node) {
+            course.had_a_failing_disk = true;
+        }
     }
 
     pub(super) fn end(&mut self, node: Node, ending: Ending) {
@@ -80,9 +89,12 @@ impl Lives {
         latest.is_some_and(|it| it.has_started && it.ending.is_none())
     }
 
-    /// One of its lives has ended in a way that this durability does not outlive.
+    /// One of its lives has ended in a way that this durability does not outlive, or it cannot know better.
     pub(super) fn may_have_lost(&self, node: Node, durability: Durability) -> bool {
-        (0..self.of(node).len()).any(|number| !self.keep(Life { node, number }, durability))
+        self.of(node).iter().enumerate().any(|(number, course)| {
+            !self.keep(Life { node, number }, durability)
+                || course.had_a_failing_disk && durability != Durability::Sync
+        })
     }
 
     /// Whether what was acknowledged in this life was promised to outlive all that has happened since. A clean
