@@ -253,6 +253,7 @@ impl Partition {
             log_start: shared.log.log_start_offset(),
             epoch_start: replica.epoch_start()?,
             high_watermark: replica.marks().high_watermark,
+            transactions_end: replica.flushed_transactions_end(),
             log_end: shared.log.log_end_offset(),
         };
         let in_sync = replica.in_sync_mut()?;

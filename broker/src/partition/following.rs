@@ -155,6 +155,7 @@ impl Shared {
         self.log
             .note_dropped_tombstones(share.dropped_tombstones_end);
         let (share, batches) = (share.marks(), share.batches);
+        let was_behind = self.log.log_end_offset() < share.high_watermark;
         self.appending.set(batches.len());
         let appended = match batches {
             Batches::Berthed(berth) => self.log.append_berth_as_is(berth).await,
@@ -168,7 +169,9 @@ impl Shared {
             Ok(()) => Ok(()),
         };
         let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
-        if self.log.end_offset_at(Durability::Sync) < inherited_end {
+        // To join, it must have flushed past the last transaction, which compaction may have removed.
+        let has_caught_up = was_behind && self.log.log_end_offset() >= share.high_watermark;
+        if has_caught_up || self.log.end_offset_at(Durability::Sync) < inherited_end {
             self.log.ask_for_flush();
         }
         self.replica.borrow().check_tenure(tenure)?;

@@ -8,8 +8,8 @@
 //! 3. **Leaving:** who has not met the log end for too long is proposed for removal. It counts until the
 //!    controller has committed that (KIP-497).
 //! 4. **Joining:** who has met the log end as it was one round before holds the high watermark back: under load it
-//!    would never meet it. It is proposed once it has all below that mark and below the leader's epoch, and has
-//!    deleted what the leader has.
+//!    would never meet it. It is proposed once it has all below that mark and below the leader's epoch, has
+//!    flushed what transactions were told is flushed, and has deleted what the leader has.
 //! 5. One change is under way at a time.
 
 use std::cell::Cell;
@@ -84,6 +84,8 @@ pub(super) struct LeaderMarks {
     pub(super) log_start: Offset,
     pub(super) epoch_start: Offset,
     pub(super) high_watermark: Offset,
+    /// Below it lie the batches and markers that transactions of this epoch were told are flushed everywhere.
+    pub(super) transactions_end: Offset,
     pub(super) log_end: Offset,
 }
 
@@ -291,6 +293,8 @@ impl InSync {
     ) -> Option<&InSyncChange> {
         let (leader_epoch, partition_epoch) = self.epochs?;
         let log_start = self.log_start_for_followers(leader.log_start);
+        // Nobody knows where the transactions of earlier leaders end.
+        let flushed_end = leader.transactions_end.max(leader.epoch_start);
         let (mut joining, mut leaving) = (Vec::new(), Vec::new());
         for follower in &mut self.followers {
             let broker = follower.broker;
@@ -313,6 +317,7 @@ impl InSync {
             follower.is_joining = live.is_some();
             let is_complete = |it: &Agreed| {
                 it.reached.durable_end_offset >= leader.high_watermark.max(leader.epoch_start)
+                    && it.reached.flushed_end_offset >= flushed_end
                     && it.reached.log_start_offset >= log_start
                     || is_planted(Canary::JoinBelowHighWatermark)
             };

@@ -29,6 +29,7 @@ impl Bench {
                 log_start: Offset::ZERO,
                 epoch_start: Offset::new(100),
                 high_watermark: Offset::new(90),
+                transactions_end: Offset::ZERO,
                 log_end: Offset::new(100),
             },
             partition_epoch: 0,
@@ -227,6 +228,25 @@ fn joining_below_the_minimum() {
     assert_eq!(bench.review(1, 500).0, []);
     bench.reach(SECOND, durable_to(500));
     assert_eq!(bench.review(1, 500).0, [SECOND]);
+}
+
+/// Else a power cut could take from the next leader what a transaction was told is flushed everywhere.
+#[test]
+fn a_follower_joins_only_when_it_has_flushed_what_transactions_rely_on() {
+    for (transactions_end, needed) in [(0, 100), (150, 150)] {
+        let flushed_to = |end| Reached {
+            flushed_end_offset: Offset::new(end),
+            ..durable_to(200)
+        };
+        let mut bench = Bench::new(1, 1);
+        bench.leader.transactions_end = Offset::new(transactions_end);
+        bench.agree(SECOND, 20);
+        bench.review(1, 200);
+        bench.reach(SECOND, flushed_to(needed - 1));
+        assert_eq!(bench.review(1, 200).0, []);
+        bench.reach(SECOND, flushed_to(needed));
+        assert_eq!(bench.review(1, 200).0, [SECOND]);
+    }
 }
 
 #[test]

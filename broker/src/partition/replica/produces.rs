@@ -131,6 +131,9 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn appended_in_part(&mut self, append: Appended) {
         self.log_end_offset = next_offset(append.produced.last_offset);
         self.appended_bytes += append.bytes;
+        if append.is_transactional {
+            self.last_transactional = Some(append.produced);
+        }
         self.unreached.push_back(UnreachedAppend {
             produced: append.produced,
             appended_bytes: self.appended_bytes,
@@ -195,6 +198,13 @@ impl<P, F> Replica<P, F> {
             return self.unflushed.push(held, reply, deadline);
         };
         answers.produces.push((reply, outcome));
+    }
+
+    /// No batch or marker from here on has been answered for as flushed.
+    pub(crate) fn flushed_transactions_end(&self) -> Offset {
+        self.last_transactional.map_or(Offset::ZERO, |last| {
+            next_offset(last.last_offset).min(self.flushed_end_offset)
+        })
     }
 
     /// Answers for a marker that has nothing to end. It may repeat one that is not flushed yet.
