@@ -67,9 +67,12 @@ impl Controller {
 
     pub(super) async fn decide(&self, command: Command) -> Result<Executed, ControllerError> {
         let concerns_others = command.concerns_other_brokers();
-        let removed = match command {
-            Command::UnregisterBroker { id, .. } => self.member(id),
-            _ => None,
+        let (removed, abandons) = match command {
+            Command::UnregisterBroker {
+                id,
+                abandon_partitions,
+            } => (self.member(id), abandon_partitions),
+            _ => (None, false),
         };
         if let Some(member) = removed
             && self.runs(member).await
@@ -87,6 +90,9 @@ impl Controller {
         {
             self.gather_brokers(topics).await;
         }
+        // A new disk that has joined under the id stays: its starts are refused until the old one is given up.
+        let is_new_disk = |it: &Member| abandons && self.registered_folder(*it) != it.directory;
+        let removed = removed.filter(|member| !is_new_disk(member));
         let done = self.submit(Work::Command(command)).await?;
         let (mut outcome, offset) = (done.outcome.expect("a command has an outcome"), done.offset);
         if let Some(member) = removed {
@@ -153,7 +159,7 @@ impl Controller {
     async fn expel(&self, member: Member, outcome: Outcome) -> Result<Outcome, ControllerError> {
         let broker = member.broker;
         match &outcome {
-            // A new disk has joined under the id of the one that is given up.
+            // A new disk runs under the id, or the broker has started meanwhile.
             Outcome::UnregisterBroker(Ok(_)) if self.answers(broker, member.directory).await => {
                 Ok(outcome)
             }
@@ -181,9 +187,14 @@ impl Controller {
         if broker == self.own.config.broker_id || self.sessions.borrow().lives(broker, now()) {
             return true;
         }
-        let registered = self.image().brokers.get(&broker).map(|it| it.directory);
-        let folder = registered.unwrap_or(member.directory);
-        self.answers(broker, folder).await
+        self.answers(broker, self.registered_folder(member)).await
+    }
+
+    /// The folder that is registered under that node's id, or else its own.
+    fn registered_folder(&self, member: Member) -> DirectoryId {
+        let image = self.image();
+        let registered = image.brokers.get(&member.broker).map(|it| it.directory);
+        (registered.filter(|it| *it != DirectoryId::UNKNOWN)).unwrap_or(member.directory)
     }
 
     async fn answers(&self, broker: BrokerId, folder: DirectoryId) -> bool {

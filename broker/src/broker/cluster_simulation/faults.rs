@@ -197,7 +197,10 @@ async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
 /// The node comes back with an empty disk, or never. An operator does what the cluster asks for then.
 async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
     let server = &cluster.servers[node];
-    let is_for_good = cluster.brokers().count() > 3 && once_in(2);
+    // A new cluster waits for all that it lists, and says so: no operator here shortens a list.
+    let image = cluster.model().metadata.newest();
+    let is_formed = image.is_some_and(|it| !it.brokers.is_empty());
+    let is_for_good = cluster.brokers().count() > 3 && once_in(2) && is_formed;
     replace_the_disk(cluster, node);
     if is_for_good {
         cluster.tell(node, "is gone for good");

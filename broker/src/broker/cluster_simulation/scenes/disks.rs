@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use super::super::chance::pause;
 use super::super::clients::client::{Client, Target};
 use super::super::clients::moves::elect;
+use super::super::clients::operator::give_up;
 use super::super::clients::producer::{Batch, send};
 use super::super::clients::reader::list_end;
 use super::super::cluster::Cluster;
@@ -28,6 +29,22 @@ pub(super) async fn an_empty_disk_under_an_old_name(cluster: &Rc<Cluster>) {
     stage.kill(leader);
     stage.start(second).await;
     stage.try_write(second, Acks::Leader).await;
+}
+
+/// A new disk has joined the quorum, and does not run while the broker with the old one is removed.
+pub(super) async fn a_new_disk_is_down_at_the_removal(cluster: &Rc<Cluster>) {
+    let stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    replace_the_disk(cluster, third);
+    stage.until_in_sync(&[leader, second]).await;
+    cluster.start(third);
+    within(cluster, "the new disk to join", async {
+        while cluster.next_seen().await != third {}
+    })
+    .await;
+    stage.kill(third);
+    within(cluster, "the removal", give_up(Rc::clone(cluster), third)).await;
+    stage.start(third).await;
 }
 
 /// nats-server#7567. A record is in the leader's log and in a follower's memory. That follower loses its power, and

@@ -103,3 +103,11 @@ fn a_killed_controller_is_replaced_before_its_lease_ends() {
             .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
     }
 }
+
+#[test]
+fn a_new_disk_outlives_the_removal_of_the_old_one() {
+    for seed in seeds(2) {
+        story::play(seed, Plan::apart, disks::a_new_disk_is_down_at_the_removal)
+            .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
