@@ -134,6 +134,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
                     is_transactional,
                 };
                 shared.replica.borrow_mut().appended_in_part(part);
+                shared.advance();
             }
             return shared.refuse(reply, refuse_append(&error));
         }

@@ -32,7 +32,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let first_bypassing = group.bypassing.len();
     let bypass_bytes = bypass_bytes(log.resources.options.bypass_bytes, group.logs_in_line);
     let mut mark = state.grouped().clone();
-    let awaits_flush = state.awaits_flush_from(mark.end_offset());
+    let awaits_flush = log.awaits_flush_from(state, mark.end_offset());
     let mut takes_bytes = false;
     while mark.cursor() < log_end && (!takes_bytes || !group.is_full()) {
         let share = next_share(state, mark.cursor(), group.room_inline(), bypass_bytes);

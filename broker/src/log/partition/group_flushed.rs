@@ -27,8 +27,7 @@ impl PartitionLog {
     pub(crate) fn group_flushed(&self, to: &Mark) {
         let mut state = self.state_mut();
         let flushed_end = state.end_at(Durability::Sync);
-        let is_awaited =
-            state.awaits_flush_from(flushed_end) || flushed_end < self.flush_asked_until.get();
+        let is_awaited = self.awaits_flush_from(&state, flushed_end);
         let starts_later = state.group_flushed(to);
         let is_announced = starts_later || is_awaited;
         drop(state);

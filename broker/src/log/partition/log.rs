@@ -28,7 +28,7 @@ pub struct PartitionLog {
     /// Marks advanced since `changed()` last resolved.
     news: Cell<bool>,
     /// See [`PartitionLog::ask_for_flush`].
-    pub(super) flush_asked_until: Cell<Offset>,
+    flush_asked_until: Cell<Offset>,
     /// Held while this partition's bytes are written out.
     pub(crate) writing: Semaphore,
     /// Wakes a write-out that waits for a chunk on its way to the segment.
@@ -161,6 +161,11 @@ impl PartitionLog {
     pub(crate) fn ask_for_flush(&self) {
         self.flush_asked_until.set(self.log_end_offset());
         self.resources.commits.ask_for_flush();
+    }
+
+    /// Somebody waits for the flush of what lies at `offset`, or has asked for it. That may take several groups.
+    pub(crate) fn awaits_flush_from(&self, state: &LogState, offset: Offset) -> bool {
+        state.awaits_flush_from(offset) || offset < self.flush_asked_until.get()
     }
 
     /// Has `bytes` more, or something else that changed, recorded by the next group.

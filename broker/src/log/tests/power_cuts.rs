@@ -255,6 +255,33 @@ fn a_folder_is_claimed_for_good_before_its_partition_is_served() {
     assert!(is_caught);
 }
 
+#[test]
+fn a_flush_that_is_asked_for_covers_more_than_the_next_group() {
+    for seed in 0..5 {
+        let mut simulator = Simulator::new(seed);
+        let disk = storage(&simulator);
+        let mut options = small_options();
+        options.journal.flush_age = Duration::from_secs(30);
+        let configs = [Durability::Memory; 40].map(|durability| LogConfig {
+            durability,
+            ..LogConfig::default()
+        });
+        let batch = batch(&[vec![1; 100_000]], 1);
+        simulator.run(async {
+            let rig = start(disk, options, &configs).await;
+            for log in rig.logs.values() {
+                let appended = log.append(&batch, Offset::ZERO, EPOCH, None).await;
+                appended.unwrap();
+            }
+            rig.logs.values().for_each(|log| log.ask_for_flush());
+            sleep(Duration::from_secs(10)).await;
+            for log in rig.logs.values() {
+                assert_eq!(log.end_offset_at(Durability::Sync), Offset::new(1));
+            }
+        });
+    }
+}
+
 /// Whatever the durability of their topics, no power cut takes records for longer than `flush_age`.
 #[test]
 fn what_was_written_for_long_is_durable() {

@@ -282,3 +282,74 @@ fn the_log_start_moves_on_the_followers_first() {
     bench.reach(THIRD, deleted);
     assert_eq!(bench.review(1, 100).0, [THIRD]);
 }
+
+/// The leader's mark outlives compaction: the follower must flush past a transaction that it never gets.
+#[test]
+fn a_follower_joins_after_compaction_has_removed_the_last_transaction() {
+    let mut bench = Bench::new(1, 1);
+    bench.leader.transactions_end = Offset::new(150);
+    bench.leader.high_watermark = Offset::new(200);
+    bench.agree(SECOND, 120);
+    assert_eq!(bench.review(1, 200).0, []);
+    let behind_the_gap = Reached {
+        flushed_end_offset: Offset::new(120),
+        ..durable_to(200)
+    };
+    assert!(bench.reach(SECOND, behind_the_gap));
+    assert_eq!(bench.review(60_000, 200).0, []);
+    assert!(bench.reach(SECOND, durable_to(200)));
+    assert_eq!(bench.review(1, 200).0, [SECOND]);
+}
+
+/// The produce was refused, but a retry of its first batches is told that they are flushed everywhere.
+#[test]
+fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
+    use crate::config::TopicConfig;
+    use crate::partition::Produced;
+    use crate::partition::replica::{Answers, Appended, LogMarks, Replica, ReplicaConfig};
+
+    let log = |end: i64| LogMarks {
+        log_start_offset: Offset::ZERO,
+        log_end_offset: Offset::new(end),
+        durable_end_offset: Offset::new(end),
+        flushed_end_offset: Offset::new(end),
+        first_unstable_offset: None,
+    };
+    let assignment = Assignment {
+        broker: ALL[0],
+        replicas: &ALL,
+        in_sync_replicas: &ALL[..1],
+        ..Assignment::alone(EPOCH)
+    };
+    let config = ReplicaConfig::from(&TopicConfig::default());
+    let mut replica = Replica::<u32, u32>::new(&assignment, config, log(100), Offset::new(100));
+    replica.begin_epoch(log(100));
+    let part = Produced {
+        base_offset: Offset::new(100),
+        last_offset: Offset::new(149),
+        log_append_time: None,
+    };
+    replica.appended_in_part(Appended {
+        produced: part,
+        bytes: 5000,
+        is_transactional: true,
+    });
+    let mut answers = Answers::default();
+    replica.advance(log(150), &mut answers);
+    replica.retried_in_transaction(part, now() + LAG_MAX, 1, &mut answers);
+    assert_eq!(answers.produces.len(), 1);
+    assert!(answers.produces[0].1.result.is_ok());
+
+    let mut bench = Bench::new(1, 1);
+    bench.leader.transactions_end = replica.flushed_transactions_end();
+    bench.agree(SECOND, 20);
+    bench.review(1, 150);
+    let unflushed = Reached {
+        flushed_end_offset: Offset::new(149),
+        ..durable_to(150)
+    };
+    assert!(bench.reach(SECOND, unflushed));
+    assert_eq!(bench.review(1, 150).0, []);
+    assert!(bench.reach(SECOND, durable_to(150)));
+    assert_eq!(bench.review(1, 150).0, [SECOND]);
+}

@@ -462,3 +462,46 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
         assert_eq!(led.read(0).await, NOT_LEADER, "it has named no rack");
     });
 }
+
+/// Compaction has removed a transaction at 3 to 9, which the leader still wants flushed before this one joins.
+#[test]
+fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
+    simulate("written", |rig| async move {
+        let assignment = Assignment {
+            leader: Leader::Other(RouteHint {
+                broker: FIRST,
+                shard: ShardId::new(0),
+            }),
+            partition_epoch: 1,
+            replicas: &ALL,
+            in_sync_replicas: &ALL[1..],
+            ..Assignment::alone(EPOCH)
+        };
+        rig.partition.assign(&assignment, &config("written"));
+        let agreed = Step::Obey(Verdict {
+            leader_epoch: EPOCH,
+            asked_end_offset: Offset::ZERO,
+            log_start_offset: Offset::ZERO,
+            finding: Finding::Agreed,
+        });
+        let share = |from: i64, base: i64| {
+            let mut bytes = batch(3, 10).to_vec();
+            corelog_protocol::record::patch_base_offset(&mut bytes, Offset::new(base), EPOCH);
+            Step::Take(Share {
+                leader_epoch: EPOCH,
+                from: Offset::new(from),
+                batches: Bytes::from(bytes),
+                high_watermark: Offset::new(13),
+                epoch_start_offset: Offset::ZERO,
+                settled_start_offset: Offset::ZERO,
+                log_start_offset: Offset::ZERO,
+                dropped_tombstones_end: Offset::ZERO,
+            })
+        };
+        for step in [agreed, share(0, 0), share(3, 10)] {
+            rig.partition.follow(step).await.unwrap();
+            sleep(10 * MOMENT).await;
+        }
+        assert_eq!(rig.partition.reached(), Some(reached(13)));
+    });
+}
