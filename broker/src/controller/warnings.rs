@@ -1,34 +1,52 @@
 //! What the controller says in its log of records that are committed and put data or producers at risk.
 
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, TopicImage};
+use std::sync::Arc;
+
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
 
 /// `image` holds the records.
 pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
-    let warning = |record: &MetadataRecord| match record {
+    let minimum = |record: &MetadataRecord| match record {
         MetadataRecord::TopicCreated { id, .. } | MetadataRecord::TopicConfigChanged { id, .. } => {
-            of_minimum(image.topic_by_id(*id)?)
+            of_minimum(image.topic_by_id(*id).into_iter())
         }
+        MetadataRecord::PartitionsChanged { id, changes }
+            if changes.iter().any(|it| it.replicas.is_some()) =>
+        {
+            of_minimum(image.topic_by_id(*id).into_iter())
+        }
+        MetadataRecord::ClusterDefaultsChanged { .. }
+        | MetadataRecord::SettingsChanged {
+            owner: SettingsOwner::AllBrokers,
+            ..
+        } => of_minimum(image.topics()),
+        _ => None,
+    };
+    let election = |record: &MetadataRecord| match record {
         MetadataRecord::PartitionsChanged { id, changes } => {
             of_unclean_elections(image.topic_by_id(*id)?, changes)
         }
         _ => None,
     };
-    records.iter().filter_map(warning).collect()
+    let minimums = records.iter().filter_map(minimum);
+    let elections = records.iter().filter_map(election);
+    minimums.chain(elections).collect()
 }
 
-fn of_minimum(topic: &TopicImage) -> Option<String> {
-    let mut partitions = topic.partitions.iter();
-    let factor = partitions.find_map(|partition| {
-        let factor = partition.replication_factor();
-        (factor > 1 && topic.min_in_sync(partition) >= factor).then_some(factor)
+fn of_minimum<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Option<String> {
+    let mut strict = topics.filter_map(|topic| {
+        let mut factors = topic.partitions.iter().map(|it| it.target().count());
+        Some((&topic.name, factors.find(|it| topic.needs_all_of(*it))?))
     });
-    factor.map(|factor| {
-        format!(
-            "`min.insync.replicas` asks for all {factor} replicas: one stopped broker stops all acks=all produces of \
-             topic `{}`",
-            topic.name
-        )
-    })
+    let (name, factor) = strict.next()?;
+    let others = match strict.count() {
+        0 => String::new(),
+        more => format!(" and of {more} more"),
+    };
+    Some(format!(
+        "`min.insync.replicas` asks for all {factor} replicas: one stopped broker stops all acks=all produces of \
+         topic `{name}`{others}"
+    ))
 }
 
 fn of_unclean_elections(topic: &TopicImage, changes: &[PartitionChange]) -> Option<String> {
@@ -78,5 +96,24 @@ mod tests {
         let both = warnings(&[created(minimum("3")), elected]);
         assert!(both[0].contains("one stopped broker stops all"), "{both:?}");
         assert!(both[1].contains("unclean election for t-0"), "{both:?}");
+
+        let shrunk = MetadataRecord::PartitionsChanged {
+            id,
+            changes: vec![PartitionChange {
+                removing: Some([BrokerId::new(3)].into_iter().collect()),
+                replicas: Some([1, 2, 3].map(BrokerId::new).into_iter().collect()),
+                ..PartitionChange::of(PartitionIndex::ZERO)
+            }],
+        };
+        let for_all = MetadataRecord::SettingsChanged {
+            owner: SettingsOwner::AllBrokers,
+            settings: minimum("3"),
+        };
+        for (configs, later) in [(minimum("2"), shrunk), ([].into(), for_all)] {
+            let empty = MetadataImage::empty(BrokerDefaults::default());
+            let records = [created(configs), later];
+            let told = of(&records[1..], &empty.apply(&records).unwrap());
+            assert!(told[0].contains("produces of topic `t`"), "{told:?}");
+        }
     }
 }

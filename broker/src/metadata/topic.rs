@@ -63,7 +63,15 @@ impl TopicImage {
     /// How many replicas of this partition of it must be in sync for anything to be committed. A leader may ask
     /// for more, never for fewer: the eligible replicas count on it.
     pub(crate) fn min_in_sync(&self, partition: &PartitionImage) -> usize {
-        let factor = partition.replication_factor();
+        self.min_in_sync_of(partition.replication_factor())
+    }
+
+    /// With so many replicas, one stopped broker stops all produces with acks=all, though others hold the records.
+    pub(crate) fn needs_all_of(&self, factor: usize) -> bool {
+        factor > 1 && self.min_in_sync_of(factor) >= factor
+    }
+
+    fn min_in_sync_of(&self, factor: usize) -> usize {
         if self.has_safe_minimum && factor < SAFE_FACTOR {
             return 1;
         }

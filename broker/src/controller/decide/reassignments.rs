@@ -131,6 +131,12 @@ fn warnings(revision: &Revision<'_>, target: &[BrokerId], brokers: &Brokers) -> 
             _ => format!("{name} goes from {had} replicas to {wanted}: fewer copies hold what is acknowledged"),
         });
     }
+    if wanted != had && revision.topic.needs_all_of(wanted) {
+        warnings.push(format!(
+            "`min.insync.replicas` asks for all {wanted} replicas of {name}: one stopped broker stops its acks=all \
+             produces"
+        ));
+    }
     warnings
 }
 

@@ -76,6 +76,19 @@ fn a_reassignment_adds_waits_hands_over_and_removes() {
 }
 
 #[test]
+fn a_reassignment_to_as_many_replicas_as_the_minimum_is_warned_of() {
+    let is_warned = |from: &[i32], to: &[i32], configs: &[(&str, &str)]| {
+        let warnings = Rig::on(from, configs).reassign(Some(to)).unwrap().warnings;
+        warnings.iter().any(|it| it.contains("asks for all 2"))
+    };
+    let two = [("min.insync.replicas", "2")];
+    assert!(is_warned(&[1], &[1, 2], &two));
+    assert!(is_warned(&[1, 2, 3], &[1, 2], &two));
+    assert!(!is_warned(&[1], &[1, 2, 3], &two));
+    assert!(!is_warned(&[1, 2, 3], &[1, 2], &[]));
+}
+
+#[test]
 fn a_replica_goes_in_a_new_leader_epoch_and_not_while_the_minimum_needs_it() {
     let mut rig = Rig::on(&[1, 2, 3], &[]);
     rig.leave(2);
