@@ -2,6 +2,7 @@
 
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
 from confluent_kafka import (
@@ -288,6 +289,57 @@ def goes_on_while_brokers_are_killed():
         consumer.close()
 
 
+def goes_on_through_restarts_and_drains():
+    """Under load at acks=1, each broker is restarted and drained in its turn. Nothing is lost and no error shows. Without
+    idempotence a record may be there twice."""
+    partitions = 2 * BROKERS
+    sent, found, errors = 0, set(), []
+    with OwnCluster(BROKERS) as cluster, ThreadPoolExecutor(1) as operator:
+        servers = {"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500}
+        creator = AdminClient(servers)
+        one(creator.create_topics([NewTopic("rolled", partitions, REPLICAS)]))
+        producer = Producer({**servers, "acks": 1})
+        consumer = Consumer({**servers, "group.id": "rolled", "auto.offset.reset": "earliest"})
+        consumer.subscribe(["rolled"])
+
+        def is_in_sync():
+            told = creator.list_topics(timeout=20).topics.values()
+            return all(len(it.isrs) == len(it.replicas) for topic in told for it in topic.partitions.values())
+
+        def roll():
+            eventually(lambda: found, "the first record is read")
+            for broker in range(1, BROKERS + 1):
+                cluster.kill(broker, signal.SIGTERM)
+                cluster.start_again()
+                eventually(is_in_sync, f"broker {broker} is in sync again")
+                cluster.corelog("topic", "elect")
+                cluster.corelog("broker", "drain", str(broker))
+                cluster.corelog("broker", "undrain", str(broker))
+
+        def has_read_all():
+            for message in consumer.consume(1000, 0.01):
+                if message.error():
+                    errors.append(message.error())
+                else:
+                    found.add(int(message.value()))
+            return len(found) >= sent
+
+        rolling = operator.submit(roll)
+        while not rolling.done():
+            for partition in range(partitions):
+                producer.produce("rolled", b"%d" % sent, partition=partition, on_delivery=lambda error, _: errors.append(error))
+                sent += 1
+            producer.poll(0)
+            has_read_all()
+        rolling.result()
+        equal(producer.flush(30), 0, "records without an answer")
+        eventually(has_read_all, "all is read")
+        equal(found, set(range(sent)), "records")
+        equal([error for error in errors if error], [], "errors")
+        consumer.close()
+    return f"{sent} records"
+
+
 def moves_the_leader_back():
     """This client elects leaders. It has no calls that reassign, or that are about the quorum."""
     with OwnCluster(3, "auto.leader.rebalance.enable=false") as cluster:
@@ -314,6 +366,7 @@ def moves_the_leader_back():
 
 if BROKERS >= 3:
     check(goes_on_while_brokers_are_killed)
+    check(goes_on_through_restarts_and_drains)
     check(moves_the_leader_back)
 
 

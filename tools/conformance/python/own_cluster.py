@@ -43,9 +43,9 @@ class OwnCluster:
     def corelog(self, *arguments):
         subprocess.run([os.environ["CORELOG"], "--brokers", self.native, *arguments], check=True, stdout=subprocess.DEVNULL)
 
-    def kill(self, broker):
-        """SIGKILL; waits until the command has told of it."""
-        os.kill(self.pids[broker], signal.SIGKILL)
+    def kill(self, broker, how=signal.SIGKILL):
+        """Waits until the command has told of the broker's end."""
+        os.kill(self.pids[broker], how)
         while "has ended" not in (line := self.process.stderr.readline()):
             assert line, "the whole cluster has ended"
 
