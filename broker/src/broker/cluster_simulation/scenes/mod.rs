@@ -81,7 +81,7 @@ scenes! {
     quorum::the_controller_alone, together:
         controller::OneVoterVouches => "a deposed leader answers";
     quorum::votes_survive_power, together:
-        controller::EntryNotFlushed => "",
+        controller::EntryNotFlushed => "is damaged",
         controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, apart:
         controller::VoterBeforeCatchUp => "the next leader",
