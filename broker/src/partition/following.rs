@@ -171,7 +171,8 @@ impl Shared {
         let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
         // To join, it must have flushed past the last transaction, which compaction may have removed.
         let has_caught_up = was_behind && self.log.log_end_offset() >= share.high_watermark;
-        if has_caught_up || self.log.end_offset_at(Durability::Sync) < inherited_end {
+        let is_weaker = share.is_sync && self.replica.borrow().durability() != Durability::Sync;
+        if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
             self.log.ask_for_flush();
         }
         self.replica.borrow().check_tenure(tenure)?;

@@ -32,6 +32,8 @@ pub(super) struct InSync {
     epochs: Option<(LeaderEpoch, i32)>,
     /// [`Assignment::min_in_sync`]
     minimum: usize,
+    /// The leader's durability is `sync`.
+    pub(super) is_sync: bool,
     proposed: Option<InSyncChange>,
     /// Where followers are asked to start their logs.
     log_start: Option<Offset>,
@@ -225,7 +227,7 @@ impl InSync {
         };
         agreed.reached = reached;
         follower.known_end = Some(reached.durable_end_offset);
-        follower.chase(log_end, now);
+        follower.chase(log_end, self.is_sync, now);
         true
     }
 
@@ -241,7 +243,7 @@ impl InSync {
                     Ends::at(all.durable.min(reached.log_end_offset))
                 }
                 Some(reached) => Ends {
-                    durable: all.durable.min(reached.durable_end_offset),
+                    durable: all.durable.min(durable_end(reached, self.is_sync)),
                     flushed: all.flushed.min(reached.flushed_end_offset),
                 },
             })
@@ -298,7 +300,7 @@ impl InSync {
         let (mut joining, mut leaving) = (Vec::new(), Vec::new());
         for follower in &mut self.followers {
             let broker = follower.broker;
-            follower.chase(leader.log_end, now);
+            follower.chase(leader.log_end, self.is_sync, now);
             let lags =
                 (follower.round).is_some_and(|(_, since)| now.duration_since(since) > lag_max);
             if follower.is_member {
@@ -316,7 +318,8 @@ impl InSync {
                 .filter(|it| keeps_up && is_live(broker, it.broker_epoch));
             follower.is_joining = live.is_some();
             let is_complete = |it: &Agreed| {
-                it.reached.durable_end_offset >= leader.high_watermark.max(leader.epoch_start)
+                durable_end(it.reached, self.is_sync)
+                    >= leader.high_watermark.max(leader.epoch_start)
                     && it.reached.flushed_end_offset >= flushed_end
                     && it.reached.log_start_offset >= log_start
                     || is_planted(Canary::JoinBelowHighWatermark)
@@ -373,8 +376,8 @@ impl Progress {
     /// Ends its round if it has met that log end, and begins the next if the log has grown. Time counts only
     /// while it lacks something, so the followers of an idle partition need not say a word. What it has is what is
     /// durable: one whose disk stalls holds everybody up as much as one that hears nothing.
-    fn chase(&mut self, log_end: Offset, now: Instant) {
-        let has = self.agreed.map(|it| it.reached.durable_end_offset);
+    fn chase(&mut self, log_end: Offset, is_sync: bool, now: Instant) {
+        let has = self.agreed.map(|it| durable_end(it.reached, is_sync));
         if has >= Some(log_end) {
             (self.round, self.last_round) = (None, Some(Duration::ZERO));
             return;
@@ -383,6 +386,14 @@ impl Progress {
             self.last_round = Some(now.duration_since(since));
         }
         self.round.get_or_insert((log_end, now));
+    }
+}
+
+/// A follower tells what is durable by the setting that it knows, which may be weaker than the leader's.
+fn durable_end(reached: Reached, is_sync: bool) -> Offset {
+    match is_sync {
+        true => reached.durable_end_offset.min(reached.flushed_end_offset),
+        false => reached.durable_end_offset,
     }
 }
 

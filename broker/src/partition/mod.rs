@@ -70,6 +70,7 @@ pub(crate) use mailbox::Origin;
 pub(crate) use news::{Changed, Watch};
 pub(crate) use reading::{Source, has_more};
 #[doc(hidden)]
+pub(crate) use replication::UrgentMarks;
 pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
 pub(crate) use reply::ProduceReply;
 pub use request::{

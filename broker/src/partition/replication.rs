@@ -76,12 +76,17 @@ pub struct Share<B = Bytes> {
     pub high_watermark: Offset,
     /// Where the leader's epoch began. What lies below is flushed on every topic: it may hold markers.
     pub epoch_start_offset: Offset,
+    /// The leader acknowledges at `sync`. The follower may not have heard of that yet, or have a setting of its own.
+    pub is_sync: bool,
     /// Where the follower's log is to start.
     pub log_start_offset: Offset,
     /// Every replica that may lead has deleted what lies below.
     pub settled_start_offset: Offset,
     pub dropped_tombstones_end: Offset,
 }
+
+/// See [`Share::urgent_marks`].
+pub(crate) type UrgentMarks = (Offset, Offset, bool);
 
 impl<B> Share<B> {
     /// The share without its batches.
@@ -92,6 +97,7 @@ impl<B> Share<B> {
             batches: (),
             high_watermark: self.high_watermark,
             epoch_start_offset: self.epoch_start_offset,
+            is_sync: self.is_sync,
             log_start_offset: self.log_start_offset,
             settled_start_offset: self.settled_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,
@@ -99,8 +105,12 @@ impl<B> Share<B> {
     }
 
     /// A change of these is worth a share at once.
-    pub(crate) fn starts(&self) -> [Offset; 2] {
-        [self.log_start_offset, self.settled_start_offset]
+    pub(crate) fn urgent_marks(&self) -> UrgentMarks {
+        (
+            self.log_start_offset,
+            self.settled_start_offset,
+            self.is_sync,
+        )
     }
 
     /// The same share with its batches in another form.
@@ -111,6 +121,7 @@ impl<B> Share<B> {
             batches: change(self.batches),
             high_watermark: self.high_watermark,
             epoch_start_offset: self.epoch_start_offset,
+            is_sync: self.is_sync,
             log_start_offset: self.log_start_offset,
             settled_start_offset: self.settled_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,

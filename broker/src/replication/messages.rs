@@ -204,7 +204,7 @@ impl Push {
                 }
             }
             Self::Share(share) => {
-                begin_item(2, attempt, bytes);
+                begin_item(if share.is_sync { 5 } else { 2 }, attempt, bytes);
                 put_epoch(Some(share.leader_epoch), bytes);
                 bytes.extend(share.batches.to_le_bytes());
                 let offsets = [
@@ -234,12 +234,13 @@ impl Push {
                 log_start_offset: fields.offset()?,
                 finding: read_finding(fields)?,
             }),
-            2 => Self::Share(Share {
+            2 | 5 => Self::Share(Share {
                 leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
                 batches: fields.u32()?,
                 from: fields.offset()?,
                 high_watermark: fields.offset()?,
                 epoch_start_offset: fields.offset()?,
+                is_sync: kind == 5,
                 log_start_offset: fields.offset()?,
                 settled_start_offset: fields.offset()?,
                 dropped_tombstones_end: fields.offset()?,

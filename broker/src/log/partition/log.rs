@@ -168,6 +168,12 @@ impl PartitionLog {
         state.awaits_flush_from(offset) || offset < self.flush_asked_until.get()
     }
 
+    /// What was asked for may have been cut off.
+    pub(crate) fn limit_asked_flush(&self) {
+        let log_end = self.log_end_offset();
+        self.flush_asked_until.update(|asked| asked.min(log_end));
+    }
+
     /// Has `bytes` more, or something else that changed, recorded by the next group.
     pub(super) fn enter_line(&self, state: &mut LogState, bytes: usize) {
         let is_in_line = state.enter_line();

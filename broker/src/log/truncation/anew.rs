@@ -25,6 +25,7 @@ impl PartitionLog {
         self.state_mut().set_appending(true);
         let begun = self.empty_and_go_on_at(offset).await;
         self.state_mut().set_appending(false);
+        self.limit_asked_flush();
         begun
     }
 

@@ -31,6 +31,7 @@ impl PartitionLog {
         self.state_mut().set_appending(true);
         let cut = self.cut_back(to).await;
         self.state_mut().set_appending(false);
+        self.limit_asked_flush();
         cut
     }
 

@@ -205,6 +205,7 @@ fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
             batches: bytes.into(),
             high_watermark: Offset::new(70),
             epoch_start_offset: Offset::new(80),
+            is_sync: false,
             settled_start_offset: Offset::ZERO,
             log_start_offset: Offset::new(61),
             dropped_tombstones_end: Offset::ZERO,

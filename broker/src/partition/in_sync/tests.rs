@@ -353,3 +353,27 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
     assert!(bench.reach(SECOND, durable_to(150)));
     assert_eq!(bench.review(1, 150).0, [SECOND]);
 }
+
+#[test]
+fn at_sync_a_follower_joins_and_stays_only_with_what_it_has_flushed() {
+    let unflushed = |end| Reached {
+        flushed_end_offset: Offset::new(100),
+        ..durable_to(end)
+    };
+    let mut bench = Bench::new(1, 1);
+    bench.in_sync.is_sync = true;
+    bench.leader.high_watermark = Offset::new(200);
+    bench.agree(SECOND, 100);
+    bench.review(1, 200);
+    assert!(bench.reach(SECOND, unflushed(200)));
+    assert_eq!(bench.review(1, 200).0, []);
+    assert!(bench.reach(SECOND, durable_to(200)));
+    assert_eq!(bench.review(1, 200).0, [SECOND]);
+
+    let mut bench = Bench::new(2, 1);
+    bench.in_sync.is_sync = true;
+    bench.agree(ALL[1], 100);
+    bench.review(1, 200);
+    assert!(bench.reach(ALL[1], unflushed(200)));
+    assert_eq!(bench.review(60_000, 200).1, [ALL[1]]);
+}

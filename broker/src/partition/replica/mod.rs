@@ -218,6 +218,10 @@ impl<P, F> Replica<P, F> {
         // not readable yet, or its answer would be skipped.
         let durable_end = log.durable_end_offset.min(self.log_end_offset);
         let flushed_end = log.flushed_end_offset.min(self.log_end_offset);
+        let is_sync = self.config.durability == Durability::Sync;
+        if let Some(in_sync) = self.in_sync_mut() {
+            in_sync.is_sync = is_sync;
+        }
         let elsewhere = self.ends_elsewhere();
         let shown = self.high_watermark;
         // After durability was raised, the new level's mark may lie below what readers were

@@ -437,6 +437,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
                 batches,
                 high_watermark: Offset::new(high_watermark),
                 epoch_start_offset: Offset::ZERO,
+                is_sync: false,
                 settled_start_offset: Offset::ZERO,
                 log_start_offset: Offset::ZERO,
                 dropped_tombstones_end: Offset::ZERO,
@@ -463,45 +464,87 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
     });
 }
 
+async fn follow_at_written(rig: &Rig) {
+    let assignment = Assignment {
+        leader: Leader::Other(RouteHint {
+            broker: FIRST,
+            shard: ShardId::new(0),
+        }),
+        partition_epoch: 1,
+        replicas: &ALL,
+        in_sync_replicas: &ALL[1..],
+        ..Assignment::alone(EPOCH)
+    };
+    rig.partition.assign(&assignment, &config("written"));
+    let agreed = Step::Obey(Verdict {
+        leader_epoch: EPOCH,
+        asked_end_offset: Offset::ZERO,
+        log_start_offset: Offset::ZERO,
+        finding: Finding::Agreed,
+    });
+    rig.partition.follow(agreed).await.unwrap();
+}
+
+/// Three records from `base` on, of a leader that has committed 13.
+fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
+    let mut bytes = batch(3, 10).to_vec();
+    corelog_protocol::record::patch_base_offset(&mut bytes, Offset::new(base), EPOCH);
+    Share {
+        leader_epoch: EPOCH,
+        from: Offset::new(from),
+        batches: Bytes::from(bytes),
+        high_watermark: Offset::new(13),
+        epoch_start_offset: Offset::ZERO,
+        is_sync: false,
+        settled_start_offset: Offset::ZERO,
+        log_start_offset: Offset::ZERO,
+        dropped_tombstones_end: Offset::ZERO,
+    }
+}
+
 /// Compaction has removed a transaction at 3 to 9, which the leader still wants flushed before this one joins.
 #[test]
 fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
     simulate("written", |rig| async move {
-        let assignment = Assignment {
-            leader: Leader::Other(RouteHint {
-                broker: FIRST,
-                shard: ShardId::new(0),
-            }),
-            partition_epoch: 1,
-            replicas: &ALL,
-            in_sync_replicas: &ALL[1..],
-            ..Assignment::alone(EPOCH)
-        };
-        rig.partition.assign(&assignment, &config("written"));
-        let agreed = Step::Obey(Verdict {
-            leader_epoch: EPOCH,
-            asked_end_offset: Offset::ZERO,
-            log_start_offset: Offset::ZERO,
-            finding: Finding::Agreed,
-        });
-        let share = |from: i64, base: i64| {
-            let mut bytes = batch(3, 10).to_vec();
-            corelog_protocol::record::patch_base_offset(&mut bytes, Offset::new(base), EPOCH);
-            Step::Take(Share {
-                leader_epoch: EPOCH,
-                from: Offset::new(from),
-                batches: Bytes::from(bytes),
-                high_watermark: Offset::new(13),
-                epoch_start_offset: Offset::ZERO,
-                settled_start_offset: Offset::ZERO,
-                log_start_offset: Offset::ZERO,
-                dropped_tombstones_end: Offset::ZERO,
-            })
-        };
-        for step in [agreed, share(0, 0), share(3, 10)] {
-            rig.partition.follow(step).await.unwrap();
+        follow_at_written(&rig).await;
+        for share in [share_of_three(0, 0), share_of_three(3, 10)] {
+            rig.partition.follow(Step::Take(share)).await.unwrap();
             sleep(10 * MOMENT).await;
         }
         assert_eq!(rig.partition.reached(), Some(reached(13)));
     });
+}
+
+#[test]
+fn a_leader_at_sync_waits_for_the_flush_of_a_follower_with_a_weaker_setting() {
+    lead(Beginning::Earlier, |led| async move {
+        let sent = led.send(Acks::All);
+        sleep(MOMENT).await;
+        let unflushed = Reached {
+            flushed_end_offset: Offset::ZERO,
+            ..reached(led.log_end())
+        };
+        led.has(FIRST, led.log_end());
+        led.partition().follower_reached(SECOND, unflushed).unwrap();
+        assert_eq!(led.rig.high_watermark(), 0);
+        led.has(SECOND, led.log_end());
+        sent.await.result.unwrap();
+    });
+}
+
+#[test]
+fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
+    for (is_sync, flushed) in [(false, 0), (true, 3)] {
+        simulate("written", |rig| async move {
+            follow_at_written(&rig).await;
+            let share = Share {
+                is_sync,
+                ..share_of_three(0, 0)
+            };
+            rig.partition.follow(Step::Take(share)).await.unwrap();
+            sleep(10 * MOMENT).await;
+            let reached = rig.partition.reached().unwrap();
+            assert_eq!(reached.flushed_end_offset.get(), flushed);
+        });
+    }
 }

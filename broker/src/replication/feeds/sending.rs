@@ -7,7 +7,7 @@ use corelog_protocol::Offset;
 
 use super::{Feeds, Frame, Stage};
 use crate::log::ReadBatches;
-use crate::partition::{Refusal, Share, batch_end_of};
+use crate::partition::{Refusal, Share, UrgentMarks, batch_end_of};
 use crate::replication::far::SHARE_BYTES;
 use crate::replication::leading::Led;
 use crate::replication::messages::{Lane, Push, cost};
@@ -23,7 +23,7 @@ pub(super) struct Sending {
     /// Where the follower's log ends when it has all that was sent.
     next: Offset,
     /// The high watermark and the log starts of the last share.
-    told: Option<(Offset, [Offset; 2])>,
+    told: Option<(Offset, UrgentMarks)>,
     /// No batch lies between `next` and this: the log ends in a gap.
     gap_end: Offset,
     /// It is in line for a frame or a read, or being read.
@@ -106,7 +106,7 @@ impl Feeds {
             return self.end_with(number, Push::Again);
         };
         match sending.told {
-            Some((high_watermark, starts)) if starts == marks.starts() => {
+            Some((high_watermark, urgent)) if urgent == marks.urgent_marks() => {
                 if high_watermark != marks.high_watermark && !sending.has_marks_waiting {
                     sending.has_marks_waiting = true;
                     self.marks.push(number);
@@ -208,7 +208,7 @@ impl Feeds {
         let Some((led, sending)) = self.sending(number) else {
             return;
         };
-        let told = Some((marks.high_watermark, marks.starts()));
+        let told = Some((marks.high_watermark, marks.urgent_marks()));
         let is_news = std::mem::replace(&mut sending.told, told) != told || !batches.is_empty();
         sending.next = end.unwrap_or(sending.next);
         sending.is_queued = false;

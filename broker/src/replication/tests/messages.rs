@@ -64,6 +64,7 @@ fn pushes() -> Vec<(u64, Push)> {
             batches: 700,
             high_watermark: Offset::new(30),
             epoch_start_offset: Offset::new(25),
+            is_sync: false,
             log_start_offset: Offset::new(10),
             settled_start_offset: Offset::new(5),
             dropped_tombstones_end: Offset::new(15),
@@ -116,6 +117,22 @@ fn pushes_are_their_fixture() {
         .for_each(|(attempt, it)| it.put(*attempt, &mut bytes));
     assert_eq!(bytes, PUSHES);
     assert_eq!(items(PUSHES, Push::read), Some(pushes()));
+}
+
+#[test]
+fn a_share_at_sync_differs_in_its_kind_alone() {
+    let (attempt, Push::Share(share)) = pushes().remove(4) else {
+        unreachable!()
+    };
+    let at_sync = Push::Share(Share {
+        is_sync: true,
+        ..share
+    });
+    let (mut weak, mut bytes) = (Vec::new(), Vec::new());
+    Push::Share(share).put(attempt, &mut weak);
+    at_sync.put(attempt, &mut bytes);
+    assert_eq!(bytes, [&[5], &weak[1..]].concat());
+    assert_eq!(items(&bytes, Push::read), Some(vec![(attempt, at_sync)]));
 }
 
 #[test]

@@ -149,7 +149,7 @@ pub(super) async fn feed(cluster: Rc<Cluster>, life: Rc<Life>, wire: Wire) -> Op
                 pick(&[1, 2 << 10, 32 << 10]),
             );
             let share = share.await.ok()?.map(|read| read.to_bytes());
-            let marks = Some((share.high_watermark, share.starts()));
+            let marks = Some((share.high_watermark, share.urgent_marks()));
             if std::mem::replace(&mut told, marks) == marks && share.batches.is_empty() {
                 news.await;
                 continue;
