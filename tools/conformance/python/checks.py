@@ -29,8 +29,8 @@ class Skip(Exception):
     """The check says nothing about this broker; the text says why."""
 
 
-def check(function):
-    _checks.append((function.__name__.replace("_", "-"), function))
+def check(function, seconds=CHECK_SECONDS):
+    _checks.append((function.__name__.replace("_", "-"), function, seconds))
     return function
 
 
@@ -38,10 +38,10 @@ def run(version):
     """Runs all checks, in the order of the file, and ends the process."""
     print(f"version {CLIENT} {version}", flush=True)
     failed = False
-    for name, function in _checks:
+    for name, function, seconds in _checks:
         if not name.startswith(CHOSEN):
             continue
-        outcome, detail = _outcome(function)
+        outcome, detail = _outcome(function, seconds)
         failed |= outcome == "FAIL"
         detail = " ".join(str(detail or "").split())
         print(f"{outcome} {CLIENT} {name}" + (f" ({detail})" if detail else ""), flush=True)
@@ -49,7 +49,7 @@ def run(version):
     os._exit(1 if failed else 0)
 
 
-def _outcome(function):
+def _outcome(function, seconds):
     result = []
 
     def attempt():
@@ -63,13 +63,13 @@ def _outcome(function):
 
     thread = threading.Thread(target=attempt, daemon=True)
     thread.start()
-    thread.join(CHECK_SECONDS)
+    thread.join(seconds)
     if not result:
         # Nobody sees where a thread that hangs is, unless it is told now.
         frame = sys._current_frames().get(thread.ident)
         traceback.print_stack(frame)
         here = [f.lineno for f in traceback.extract_stack(frame) if _is_of_checks(f.filename)]
-        return "FAIL", f"no end within {CHECK_SECONDS} s, line {here[-1] if here else '?'}"
+        return "FAIL", f"no end within {seconds} s, line {here[-1] if here else '?'}"
     return result[0]
 
 

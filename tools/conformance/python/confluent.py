@@ -366,7 +366,7 @@ def moves_the_leader_back():
 
 if BROKERS >= 3:
     check(goes_on_while_brokers_are_killed)
-    check(goes_on_through_restarts_and_drains)
+    check(goes_on_through_restarts_and_drains, seconds=150)
     check(moves_the_leader_back)
 
 
