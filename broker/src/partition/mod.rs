@@ -69,8 +69,8 @@ pub(crate) use in_sync::Echo;
 pub(crate) use mailbox::Origin;
 pub(crate) use news::{Changed, Watch};
 pub(crate) use reading::{Source, has_more};
-#[doc(hidden)]
 pub(crate) use replication::UrgentMarks;
+#[doc(hidden)]
 pub use replication::{Finding, InSyncChange, Position, Reached, Share, Step, Verdict};
 pub(crate) use reply::ProduceReply;
 pub use request::{
