@@ -27,8 +27,10 @@ use model::Counts;
 use plan::Plan;
 use story::Told;
 
-/// So many seeds see everything happen that is counted.
-const SEEDS_THAT_SEE_ALL: usize = 100;
+/// A run of so many seeds must see everything happen that is expected.
+const SEEDS_THAT_MUST_SEE_ALL: usize = 100;
+/// For that it may go on to so many. The rarest things happen with about one seed in thirty, so 100 can miss them.
+const SEEDS_TO_SEE_ALL_MAX: usize = 500;
 /// Within so many seeds each planted bug shows.
 const SEEDS_OF_A_CANARY: u64 = 200;
 
@@ -99,9 +101,11 @@ fn a_single_broker_is_killed_again_and_again() {
 /// Runs each seed so many times, and prints how often what happened in all seeds together.
 fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     let mut totals = Counts::new();
-    let seeds = seeds(usual);
-    let count = seeds.len();
-    for seed in seeds {
+    let missing = |totals: &Counts| expected.iter().find(|what| !totals.contains_key(*what));
+    let mut seeds = seeds(usual);
+    let must_see_all = seeds.len() >= SEEDS_THAT_MUST_SEE_ALL;
+    let mut count = seeds.len();
+    while let Some(seed) = seeds.next() {
         let run = || story::run(seed, plan).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
         let first = run();
         for _ in 1..times {
@@ -110,13 +114,15 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
         for (what, times) in first.counts {
             *totals.entry(what).or_default() += times;
         }
+        let is_short = must_see_all && seeds.len() == 0 && missing(&totals).is_some();
+        if is_short && count < SEEDS_TO_SEE_ALL_MAX {
+            seeds.add_one();
+            count += 1;
+        }
     }
     println!("{count} seeds: {totals:?}");
-    let missing = expected.iter().find(|what| !totals.contains_key(*what));
-    assert!(
-        count < SEEDS_THAT_SEE_ALL || missing.is_none(),
-        "no {missing:?}"
-    );
+    let missing = missing(&totals);
+    assert!(!must_see_all || missing.is_none(), "no {missing:?}");
 }
 
 /// Plants a bug. One of the first seeds must end in a fault whose first line has these words, and pass without the bug.

@@ -30,6 +30,13 @@ pub(crate) struct Seeds {
     at: Option<u64>,
 }
 
+impl Seeds {
+    /// Goes on for one seed more.
+    pub(crate) fn add_one(&mut self) {
+        self.left.end += 1;
+    }
+}
+
 impl Iterator for Seeds {
     type Item = u64;
 
