@@ -95,8 +95,8 @@ impl Hold {
     fn has_all(&self) -> bool {
         let Shared { log, replica, .. } = &*self.shared;
         let replica = replica.borrow();
-        let agreed = replica.in_sync().and_then(|it| it.agreed(self.successor));
-        let has = agreed.map(|it| it.reached.durable_end_offset);
+        let followers = replica.in_sync();
+        let has = followers.and_then(|it| it.durable_end_of(self.successor));
         !self.shared.is_writing.get() && has >= Some(log.log_end_offset())
             || is_planted(Canary::SuccessorNotAwaited)
     }

@@ -210,6 +210,11 @@ impl InSync {
             .as_ref()
     }
 
+    /// How far a follower has the log at the leader's durability.
+    pub(super) fn durable_end_of(&self, broker: BrokerId) -> Option<Offset> {
+        Some(durable_end(self.agreed(broker)?.reached, self.is_sync))
+    }
+
     /// Notes how far a follower has come. False if its log was not found to agree.
     pub(super) fn reached(
         &mut self,

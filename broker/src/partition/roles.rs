@@ -4,7 +4,7 @@
 //! and so only when the task is between two writes: an append of the epoch before, or a follower's cut, may be
 //! under way.
 
-use corelog_protocol::LeaderEpoch;
+use corelog_protocol::{Durability, LeaderEpoch};
 
 use super::replica::{Change, ReplicaConfig, Tenure};
 use super::request::Refusal;
@@ -22,6 +22,7 @@ impl Partition {
         let log_config = LogConfig::from(config);
         // It asks for a flush and wakes the task, which a start has no time for with every partition.
         if *shared.log.state().config() != log_config {
+            shared.flush_what_was_followed_at_sync();
             shared.log.set_config(log_config);
         }
         shared.retention.set(RetentionRules::from(config));
@@ -90,6 +91,15 @@ impl Partition {
 }
 
 impl Shared {
+    /// A leader at `sync` waits to hear of that flush, whatever the follower's durability is by then.
+    fn flush_what_was_followed_at_sync(&self) {
+        let replica = self.replica.borrow();
+        let is_unflushed = self.log.end_offset_at(Durability::Sync) < self.log.log_end_offset();
+        if is_unflushed && !replica.leads() && replica.durability() == Durability::Sync {
+            self.log.ask_for_flush();
+        }
+    }
+
     /// A leader begins its epoch, now or when the task is done with what it writes. It does no I/O.
     pub(super) fn begin_epoch(&self) {
         self.epoch_waits.set(self.is_writing.get());

@@ -464,7 +464,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
     });
 }
 
-async fn follow_at_written(rig: &Rig) {
+fn assign_to_follow(rig: &Rig, durability: &str) {
     let assignment = Assignment {
         leader: Leader::Other(RouteHint {
             broker: FIRST,
@@ -475,7 +475,11 @@ async fn follow_at_written(rig: &Rig) {
         in_sync_replicas: &ALL[1..],
         ..Assignment::alone(EPOCH)
     };
-    rig.partition.assign(&assignment, &config("written"));
+    rig.partition.assign(&assignment, &config(durability));
+}
+
+async fn follow_at(rig: &Rig, durability: &str) {
+    assign_to_follow(rig, durability);
     let agreed = Step::Obey(Verdict {
         leader_epoch: EPOCH,
         asked_end_offset: Offset::ZERO,
@@ -506,7 +510,7 @@ fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
 #[test]
 fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
     simulate("written", |rig| async move {
-        follow_at_written(&rig).await;
+        follow_at(&rig, "written").await;
         for share in [share_of_three(0, 0), share_of_three(3, 10)] {
             rig.partition.follow(Step::Take(share)).await.unwrap();
             sleep(10 * MOMENT).await;
@@ -536,7 +540,7 @@ fn a_leader_at_sync_waits_for_the_flush_of_a_follower_with_a_weaker_setting() {
 fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
     for (is_sync, flushed) in [(false, 0), (true, 3)] {
         simulate("written", |rig| async move {
-            follow_at_written(&rig).await;
+            follow_at(&rig, "written").await;
             let share = Share {
                 is_sync,
                 ..share_of_three(0, 0)
@@ -547,4 +551,42 @@ fn a_follower_with_a_weaker_setting_flushes_for_a_leader_at_sync() {
             assert_eq!(reached.flushed_end_offset.get(), flushed);
         });
     }
+}
+
+#[test]
+fn a_follower_that_is_lowered_still_flushes_what_it_took_at_sync() {
+    simulate("sync", |rig| async move {
+        follow_at(&rig, "sync").await;
+        let share = Share {
+            is_sync: true,
+            ..share_of_three(0, 0)
+        };
+        rig.partition.follow(Step::Take(share)).await.unwrap();
+        let flushed = || rig.partition.reached().unwrap().flushed_end_offset.get();
+        assert_eq!(flushed(), 0);
+        assign_to_follow(&rig, "written");
+        let told = async {
+            while flushed() < 3 {
+                rig.partition.news().await;
+            }
+        };
+        timeout(10 * MOMENT, told).await.unwrap();
+    });
+}
+
+#[test]
+fn a_leader_at_sync_offers_the_lead_only_to_a_successor_that_has_flushed() {
+    lead(Beginning::Undisputed, |led| async move {
+        led.followers_confirm();
+        led.send(Acks::Leader).await.result.unwrap();
+        let unflushed = Reached {
+            flushed_end_offset: Offset::ZERO,
+            ..reached(led.log_end())
+        };
+        led.partition().follower_reached(FIRST, unflushed).unwrap();
+        let hold = led.partition().hold_for(FIRST).await.unwrap();
+        assert_eq!(hold.offer(FIRST), None);
+        led.has(FIRST, led.log_end());
+        assert!(hold.offer(FIRST).is_some());
+    });
 }
