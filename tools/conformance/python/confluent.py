@@ -347,7 +347,13 @@ def moves_the_leader_back():
         one(own.create_topics([NewTopic("moved", 1, replica_assignment=[[3, 1, 2]])]))
 
         def has(leader, in_sync):
-            found = own.list_topics("moved", timeout=10).topics["moved"].partitions[0]
+            try:
+                found = own.list_topics("moved", timeout=2).topics["moved"].partitions[0]
+            except KafkaException as error:
+                # librdkafka repeats this request only at the broker that it chose, which may be the dead one.
+                if error.args[0].code() not in (KafkaError._TIMED_OUT, KafkaError._TRANSPORT):
+                    raise
+                return False
             return (found.leader, sorted(found.isrs)) == (leader, in_sync)
 
         def elect():
