@@ -20,6 +20,7 @@ mod servers;
 mod side_by_side;
 mod suite;
 mod timeline;
+mod topics;
 mod transactions;
 mod verify;
 mod workload;

@@ -13,6 +13,7 @@ use tokio::task::{JoinSet, yield_now};
 use super::Plan;
 use crate::latency::Latencies;
 use crate::scratch::Scratch;
+use crate::topics;
 
 pub(super) const COMMIT_EVERY: Duration = Duration::from_millis(100);
 
@@ -167,9 +168,8 @@ impl<'a> Bench<'a> {
             replication_factor: None,
             configs: vec![("durability".to_owned(), self.plan.durability.to_string())],
         };
-        for created in self.admin.create_topics(&[topic]).await? {
-            created.context("cannot create a topic")?;
-        }
+        let created = topics::create(&self.admin, &topic).await;
+        created.context("cannot create a topic")?;
         self.topic = Some((name.clone(), 0));
         self.settle()?;
         Ok(name)
@@ -177,9 +177,8 @@ impl<'a> Bench<'a> {
 
     pub(super) async fn remove_topic(&mut self) -> Result<()> {
         if let Some((name, _)) = self.topic.take() {
-            for deleted in self.admin.delete_topics(&[&name]).await? {
-                deleted.context("cannot delete a topic")?;
-            }
+            let deleted = topics::delete(&self.admin, &name).await;
+            deleted.context("cannot delete a topic")?;
         }
         Ok(())
     }

@@ -303,24 +303,16 @@ async fn create_topic(run: &Run) -> Result<()> {
         replication_factor: None,
         configs,
     };
-    let created = admin
-        .create_topics(&[topic])
-        .await
-        .context("cannot create the topic")?;
-    for topic in created {
-        topic.context("cannot create the topic")?;
-    }
-    Ok(())
+    let created = crate::topics::create(&admin, &topic).await;
+    created.context("cannot create the topic")
 }
 
 async fn delete_topic(run: &Run) -> Result<()> {
     let admin = Admin::new(&run.config())
         .await
         .context("cannot reach the brokers")?;
-    for deleted in admin.delete_topics(&[run.topic.as_str()]).await? {
-        deleted.context("cannot delete the topic")?;
-    }
-    Ok(())
+    let deleted = crate::topics::delete(&admin, &run.topic).await;
+    deleted.context("cannot delete the topic")
 }
 
 async fn churn(run: Arc<Run>, mut groups: [churn::Members; 2]) -> [churn::Members; 2] {

@@ -237,9 +237,6 @@ async fn create_topic(run: &Run, is_own: bool) -> Result<()> {
         replication_factor: is_own.then_some(3),
         configs,
     };
-    let created = admin.create_topics(&[topic]).await;
-    for topic in created.context("cannot create the topic")? {
-        topic.context("cannot create the topic")?;
-    }
-    Ok(())
+    let created = crate::topics::create(&admin, &topic).await;
+    created.context("cannot create the topic")
 }

@@ -58,10 +58,9 @@ impl Topic {
 pub(super) async fn create(run: &Run) -> Result<()> {
     let admin = Admin::new(&run.config()).await;
     let admin = admin.context("cannot reach the broker")?;
-    let topics = [Topic::Lists, Topic::Outputs].map(|topic| topic.to_create(run));
-    let created = admin.create_topics(&topics).await;
-    for topic in created.context("cannot create the topics")? {
-        topic.context("cannot create a topic")?;
+    for topic in [Topic::Lists, Topic::Outputs] {
+        let created = crate::topics::create(&admin, &topic.to_create(run)).await;
+        created.context("cannot create a topic")?;
     }
     // The broker makes its own topics when their coordinators are first asked for.
     let producer = Producer::new(&run.config().set("transactional.id", "first")).await;

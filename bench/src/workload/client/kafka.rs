@@ -9,15 +9,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, ensure};
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
-use corelog_protocol::Durability;
+use corelog_protocol::{Durability, ErrorCode};
 use futures_util::FutureExt;
 use rdkafka::admin::{
     AdminClient, AdminOptions, ConfigResource, NewTopic, ResourceSpecifier, TopicReplication,
+    TopicResult,
 };
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{Consumer, StreamConsumer};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::producer::{
     BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext, ThreadedProducer,
 };
@@ -27,6 +28,7 @@ use tokio::sync::Notify;
 use super::{LEAST_MESSAGE, Received, SenderOptions, Standing, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
+use crate::topics::Change;
 
 /// How long a broker may take to answer.
 const ANSWER: Duration = Duration::from_secs(30);
@@ -458,20 +460,32 @@ impl KafkaAdmin {
             (Levels::Written, _) => new,
         };
         let options = AdminOptions::new().operation_timeout(Some(ANSWER));
-        for outcome in self.0.create_topics([&new], &options).await? {
-            outcome.map_err(|(_, code)| code)?;
-        }
+        let change = match self.topic(topic.name).await? {
+            Some(_) => Change::CreateTaken,
+            None => Change::Create,
+        };
+        let ask = || self.0.create_topics([&new], &options).map(outcome);
+        change.carry_out(ask, code_of).await?;
         leaders::wait_for_leaders(self.0.inner(), topic.name, topic.partitions, ANSWER)
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
         let options = AdminOptions::new().operation_timeout(Some(ANSWER));
-        let deleted = self.0.delete_topics(&[name], &options).await;
-        for outcome in deleted? {
-            outcome.map_err(|(_, code)| code)?;
-        }
-        Ok(())
+        let ask = || self.0.delete_topics(&[name], &options).map(outcome);
+        Change::Delete.carry_out(ask, code_of).await
     }
+}
+
+fn outcome(answer: KafkaResult<Vec<TopicResult>>) -> Result<()> {
+    for topic in answer? {
+        topic.map_err(|(_, code)| code)?;
+    }
+    Ok(())
+}
+
+fn code_of(error: &Error) -> Option<ErrorCode> {
+    let code = *error.downcast_ref::<RDKafkaErrorCode>()?;
+    ErrorCode::from_code(code as i16)
 }
 
 fn config(servers: &str) -> ClientConfig {

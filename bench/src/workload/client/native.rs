@@ -15,6 +15,7 @@ use super::{LEAST_MESSAGE, Received, SenderOptions, Standing, TopicOptions};
 
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
+use crate::topics;
 
 /// Bytes of batches that a producer may hold, at least: Kafka's default.
 const LEAST_BUFFER: usize = 32 << 20;
@@ -265,17 +266,11 @@ impl NativeAdmin {
                 ("max.message.bytes".to_owned(), largest),
             ],
         };
-        for outcome in self.0.create_topics(&[topic]).await? {
-            outcome?;
-        }
-        Ok(())
+        topics::create(&self.0, &topic).await
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
-        for outcome in self.0.delete_topics(&[name]).await? {
-            outcome?;
-        }
-        Ok(())
+        topics::delete(&self.0, name).await
     }
 
     /// Deletes a group that all members have left.

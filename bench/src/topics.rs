@@ -1,0 +1,154 @@
+//! Creates and deletes the topics of a run. A load that fills the brokers' disks with work can cost their controller its
+//! role, and a change its answer; and each broker learns of a new topic only when its own disk lets it.
+
+use std::slice;
+use std::time::Duration;
+
+use anyhow::Result;
+use corelog_client::{Admin, AdminError, BrokerInfo, ClientConfig, ErrorCode, NewTopic};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a change is asked for again, and a broker waited for.
+const PATIENCE: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Returns when every broker that answers knows the topic.
+pub(crate) async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
+    let change = match knows(admin, &topic.name).await? {
+        true => Change::CreateTaken,
+        false => Change::Create,
+    };
+    let ask = || async {
+        let created = admin.create_topics(slice::from_ref(topic)).await?;
+        created.into_iter().try_for_each(|it| it.map(drop))
+    };
+    change.carry_out(ask, code_of).await?;
+    let brokers = admin.describe_cluster().await?.brokers;
+    if brokers.len() > 1 {
+        // The run may well go on without a broker that is away.
+        let waits = brokers.iter().map(|it| until_it_knows(it, &topic.name));
+        join_all(waits.map(|wait| timeout(PATIENCE, wait))).await;
+    }
+    Ok(())
+}
+
+pub(crate) async fn delete(admin: &Admin, name: &str) -> Result<()> {
+    let ask = || async { admin.delete_topics(&[name]).await?.into_iter().collect() };
+    Ok(Change::Delete.carry_out(ask, code_of).await?)
+}
+
+async fn knows(admin: &Admin, name: &str) -> Result<bool> {
+    Ok(admin.list_topics().await?.iter().any(|it| it.name == name))
+}
+
+async fn until_it_knows(broker: &BrokerInfo, name: &str) -> Result<()> {
+    let BrokerInfo { host, port, .. } = broker;
+    let address = match host.contains(':') && !host.starts_with('[') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    };
+    // A client keeps asking the broker that it began with.
+    let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", address)).await?;
+    while !knows(&admin, name).await? {
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+fn code_of(error: &AdminError) -> Option<ErrorCode> {
+    match error {
+        AdminError::OutcomeUnknown { .. } => Some(ErrorCode::RequestTimedOut),
+        AdminError::Topic { code, .. } => Some(*code),
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    Create,
+    /// Of a name that somebody else's topic has. Asked for once: the run must never take that topic for its own.
+    CreateTaken,
+    Delete,
+}
+
+impl Change {
+    /// Asks again while the outcome is open. From then on, a refusal because it is done already counts as success.
+    pub(crate) async fn carry_out<E, F: Future<Output = Result<(), E>>>(
+        self,
+        ask: impl Fn() -> F,
+        code_of: impl Fn(&E) -> Option<ErrorCode>,
+    ) -> Result<(), E> {
+        let done_already = match self {
+            Self::Create => ErrorCode::TopicAlreadyExists,
+            Self::CreateTaken => return ask().await,
+            Self::Delete => ErrorCode::UnknownTopicOrPartition,
+        };
+        let (began, mut may_be_done) = (Instant::now(), false);
+        loop {
+            let Err(error) = ask().await else {
+                return Ok(());
+            };
+            match code_of(&error) {
+                Some(code) if code == done_already && may_be_done => return Ok(()),
+                Some(ErrorCode::RequestTimedOut | ErrorCode::NotController)
+                    if began.elapsed() < PATIENCE => {}
+                _ => return Err(error),
+            }
+            may_be_done = true;
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::future::ready;
+    use std::iter;
+
+    use ErrorCode::{
+        NotController, PolicyViolation, RequestTimedOut, TopicAlreadyExists,
+        UnknownTopicOrPartition,
+    };
+
+    use super::*;
+
+    /// Behind the refusals comes a success.
+    async fn after(
+        change: Change,
+        refusals: impl IntoIterator<Item = ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        let refusals = RefCell::new(refusals.into_iter());
+        let ask = || ready(refusals.borrow_mut().next().map_or(Ok(()), Err));
+        change.carry_out(ask, |code| Some(*code)).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_without_an_answer_is_carried_out_whether_or_not_it_was_before() {
+        for (change, done) in [
+            (Change::Create, TopicAlreadyExists),
+            (Change::Delete, UnknownTopicOrPartition),
+        ] {
+            let open = [RequestTimedOut, NotController];
+            assert_eq!(after(change, open).await, Ok(()));
+            assert_eq!(after(change, [RequestTimedOut, done]).await, Ok(()));
+            assert_eq!(after(change, [done]).await, Err(done));
+            let refused = [RequestTimedOut, PolicyViolation];
+            assert_eq!(after(change, refused).await, Err(PolicyViolation));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_topic_that_was_there_is_never_taken_for_the_runs_own() {
+        let refusals = [RequestTimedOut, TopicAlreadyExists];
+        let created = after(Change::CreateTaken, refusals).await;
+        assert_eq!(created, Err(RequestTimedOut));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_controller_that_never_answers_is_given_up() {
+        let deleted = after(Change::Delete, iter::repeat(RequestTimedOut)).await;
+        assert_eq!(deleted, Err(RequestTimedOut));
+    }
+}
