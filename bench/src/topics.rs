@@ -7,13 +7,16 @@ use std::time::Duration;
 use anyhow::Result;
 use corelog_client::{Admin, AdminError, BrokerInfo, ClientConfig, ErrorCode, NewTopic};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a change is asked for again, and a broker waited for.
+use crate::interrupt;
+
+/// How long a change is asked for again.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// How long the other brokers are given to learn of a topic.
+const LEARNING: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Returns when every broker that answers knows the topic.
 pub(crate) async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
     let change = match knows(admin, &topic.name).await? {
         true => Change::CreateTaken,
@@ -24,11 +27,11 @@ pub(crate) async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
         created.into_iter().try_for_each(|it| it.map(drop))
     };
     change.carry_out(ask, code_of).await?;
-    let brokers = admin.describe_cluster().await?.brokers;
-    if brokers.len() > 1 {
-        // The run may well go on without a broker that is away.
-        let waits = brokers.iter().map(|it| until_it_knows(it, &topic.name));
-        join_all(waits.map(|wait| timeout(PATIENCE, wait))).await;
+    // The topic is the run's now, whatever comes of this: a run can do without a broker that is away.
+    tokio::select! {
+        _ = until_all_know(admin, &topic.name) => {}
+        () = sleep(LEARNING) => {}
+        () = interrupted() => {}
     }
     Ok(())
 }
@@ -42,13 +45,27 @@ async fn knows(admin: &Admin, name: &str) -> Result<bool> {
     Ok(admin.list_topics().await?.iter().any(|it| it.name == name))
 }
 
+async fn interrupted() {
+    while !interrupt::requested() {
+        sleep(PAUSE).await;
+    }
+}
+
+async fn until_all_know(admin: &Admin, name: &str) -> Result<()> {
+    let brokers = admin.describe_cluster().await?.brokers;
+    if brokers.len() > 1 {
+        join_all(brokers.iter().map(|it| until_it_knows(it, name))).await;
+    }
+    Ok(())
+}
+
 async fn until_it_knows(broker: &BrokerInfo, name: &str) -> Result<()> {
     let BrokerInfo { host, port, .. } = broker;
     let address = match host.contains(':') && !host.starts_with('[') {
         true => format!("[{host}]:{port}"),
         false => format!("{host}:{port}"),
     };
-    // A client keeps asking the broker that it began with.
+    // A client keeps asking the broker that it began with, while that one answers.
     let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", address)).await?;
     while !knows(&admin, name).await? {
         sleep(PAUSE).await;
@@ -67,7 +84,7 @@ fn code_of(error: &AdminError) -> Option<ErrorCode> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
     Create,
-    /// Of a name that somebody else's topic has. Asked for once: the run must never take that topic for its own.
+    /// Of a name that somebody else's topic has. Asked for once: the run would take that topic for its own.
     CreateTaken,
     Delete,
 }
@@ -84,20 +101,22 @@ impl Change {
             Self::CreateTaken => return ask().await,
             Self::Delete => ErrorCode::UnknownTopicOrPartition,
         };
-        let (began, mut may_be_done) = (Instant::now(), false);
-        loop {
-            let Err(error) = ask().await else {
-                return Ok(());
-            };
+        let mut answer = ask().await;
+        let (deadline, mut may_be_done) = (Instant::now() + PATIENCE, false);
+        while let Err(error) = answer {
             match code_of(&error) {
-                Some(code) if code == done_already && may_be_done => return Ok(()),
-                Some(ErrorCode::RequestTimedOut | ErrorCode::NotController)
-                    if began.elapsed() < PATIENCE => {}
+                Some(code) if code == done_already && may_be_done => break,
+                Some(ErrorCode::RequestTimedOut) => may_be_done = true,
+                Some(ErrorCode::NotController) => {}
                 _ => return Err(error),
             }
-            may_be_done = true;
-            sleep(PAUSE).await;
+            let again = async {
+                sleep(PAUSE).await;
+                ask().await
+            };
+            answer = timeout_at(deadline, again).await.map_err(|_| error)?;
         }
+        Ok(())
     }
 }
 
@@ -134,13 +153,14 @@ mod tests {
             assert_eq!(after(change, open).await, Ok(()));
             assert_eq!(after(change, [RequestTimedOut, done]).await, Ok(()));
             assert_eq!(after(change, [done]).await, Err(done));
+            assert_eq!(after(change, [NotController, done]).await, Err(done));
             let refused = [RequestTimedOut, PolicyViolation];
             assert_eq!(after(change, refused).await, Err(PolicyViolation));
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_topic_that_was_there_is_never_taken_for_the_runs_own() {
+    async fn a_topic_that_was_there_is_not_taken_for_the_runs_own() {
         let refusals = [RequestTimedOut, TopicAlreadyExists];
         let created = after(Change::CreateTaken, refusals).await;
         assert_eq!(created, Err(RequestTimedOut));
