@@ -13,6 +13,8 @@ canaries! {
     LostTailStaysInSets,
     /// A replica stays in sync or eligible although its broker has another data folder.
     EmptyDiskStaysInSets,
+    /// A replica whose broker has crashed or gone back to an older folder leads without a comparison of logs.
+    LogsNotCompared,
     /// Heartbeats say that all is well, whatever the shards do.
     ShardsNotVouchedFor,
     /// The word of one voter tells a leader that nobody has replaced it.

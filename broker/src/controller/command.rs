@@ -8,8 +8,8 @@ use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Produce
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::replicas::{
-    Drain, Drained, Elected, Election, InSyncProposal, NamedPartition, Reassigned, Reassignment,
-    SeenPartition,
+    Drain, Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
+    Reassignment, SeenPartition,
 };
 use crate::config::ConfigDescription;
 use crate::metadata::{Incarnation, SettingsOwner};
@@ -73,6 +73,13 @@ pub(crate) enum Command {
         incarnation: Incarnation,
         partitions: Vec<(TopicId, PartitionIndex)>,
     },
+    /// The logs of these replicas, for the election of their partitions' leaders. From feature level 3 on.
+    ReportLogs {
+        broker: BrokerId,
+        /// The start that says so. A later one may have other files.
+        incarnation: Incarnation,
+        logs: Vec<LogOfReplica>,
+    },
     ElectLeaders {
         /// `None`: all that need it.
         elections: Option<Vec<Election>>,
@@ -108,6 +115,7 @@ impl Command {
                 | Self::ChangeInSync { .. }
                 | Self::HandedOver { .. }
                 | Self::ReplicaDamaged { .. }
+                | Self::ReportLogs { .. }
                 | Self::Drain {
                     drain: Drain::ForStop(_),
                     ..
@@ -193,6 +201,8 @@ pub(crate) enum Outcome {
     HandedOver(Vec<Result<(), ErrorCode>>),
     /// ELIGIBLE_LEADERS_NOT_AVAILABLE: no other replica holds all, so this one stays where it is and keeps its files.
     ReplicaDamaged(Vec<Result<(), ErrorCode>>),
+    /// The image tells which reports were taken.
+    LogsReported,
     /// Without a list in the command, only partitions that need an election.
     ElectLeaders(Vec<(NamedPartition, Result<Elected, TopicError>)>),
     Reassign(Vec<Result<Reassigned, TopicError>>),

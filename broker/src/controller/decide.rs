@@ -4,6 +4,7 @@ mod add_partitions;
 mod alter_settings;
 mod availability;
 pub(super) mod brokers;
+mod comparison;
 mod create_topics;
 mod drain;
 mod elections;
@@ -219,6 +220,11 @@ pub(crate) fn decide(
             incarnation,
             partitions,
         } => in_sync::replica_damaged(image, *broker, *incarnation, partitions),
+        Command::ReportLogs {
+            broker,
+            incarnation,
+            logs,
+        } => comparison::report_logs(image, *broker, *incarnation, logs),
         Command::ElectLeaders {
             elections,
             unclean,

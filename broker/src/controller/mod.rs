@@ -38,8 +38,8 @@ mod warnings;
 pub(crate) use cluster::{ClusterView, ControllerError, MemberView, VoterChange};
 pub(crate) use command::{
     AlterSettings, AlterTopic, Command, ConfigChange, CreatedTopic, DeletedTopic, Drain, Drained,
-    Elected, Election, InSyncProposal, MorePartitions, NamedPartition, NewTopic, Outcome,
-    ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
+    Elected, Election, InSyncProposal, LogOfReplica, MorePartitions, NamedPartition, NewTopic,
+    Outcome, ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
 };
 pub(crate) use member::Controller;
 pub(crate) use node::{EnterError, Node, Own};

@@ -30,7 +30,47 @@ pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<Strin
     };
     let minimums = records.iter().filter_map(minimum);
     let elections = records.iter().filter_map(election);
-    minimums.chain(elections).collect()
+    let waits = records.iter().filter_map(|record| match record {
+        MetadataRecord::PartitionsChanged { id, changes } => {
+            of_absent_replicas(image, image.topic_by_id(*id)?, changes)
+        }
+        _ => None,
+    });
+    minimums.chain(elections).chain(waits).collect()
+}
+
+/// Of partitions whose live replicas have all reported their logs, and that still have no leader.
+fn of_absent_replicas(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    changes: &[PartitionChange],
+) -> Option<String> {
+    let reported = changes.iter().filter(|it| it.log_ends.is_some());
+    let mut offline = reported.filter_map(|change| {
+        let state = topic.partition(change.partition)?;
+        let mut live = state.replicas.iter().filter(|it| image.is_live(**it));
+        let has_reports =
+            !state.log_ends.is_empty() && live.all(|it| state.report_of(*it).is_some());
+        has_reports.then_some((change.partition, state))
+    });
+    let (index, state) = offline.next()?;
+    let cause = match state.compared().find(|it| !image.is_live(*it)) {
+        Some(absent) => {
+            format!("broker {absent} may hold records that the live replicas lack. Start it")
+        }
+        None => {
+            "no replica that held all committed records can open its log. Repair or restore one"
+                .to_owned()
+        }
+    };
+    let others = match offline.count() {
+        0 => String::new(),
+        more => format!(", nor have {more} more of its topic"),
+    };
+    Some(format!(
+        "{}-{index} has no leader{others}: {cause}, or accept the loss with `corelog topic elect --unclean`",
+        topic.name
+    ))
 }
 
 fn of_minimum<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Option<String> {

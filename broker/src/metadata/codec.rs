@@ -86,7 +86,7 @@ impl Kind {
     fn newest_version(self) -> u8 {
         match self {
             Self::BrokerRegistered => 3,
-            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 2,
+            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 3,
             _ => 1,
         }
     }

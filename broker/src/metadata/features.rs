@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) const FIRST_LEVEL: u16 = 1;
 /// Several replicas of a partition, and all that moves them and their leaders.
 pub(crate) const REPLICATION_LEVEL: u16 = 2;
+/// A replica whose broker has crashed leads only after its log was compared with the other replicas' logs.
+pub(crate) const COMPARISON_LEVEL: u16 = 3;
 
 /// The levels of the cluster's records and messages that a node can work with, both included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,7 +23,7 @@ impl FeatureLevels {
     /// Those of this build.
     pub(crate) const OWN: Self = Self {
         lowest: FIRST_LEVEL,
-        highest: REPLICATION_LEVEL,
+        highest: COMPARISON_LEVEL,
     };
 
     /// There is a level that both can work with.

@@ -5,8 +5,8 @@ use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
 use super::defaults::{BrokerDefaults, TopicDefaults};
 use super::{
-    ApplyError, BrokerRegistration, FIRST_LEVEL, MetadataRecord, REPLICATION_LEVEL, SettingsOwner,
-    TopicImage,
+    ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
+    REPLICATION_LEVEL, SettingsOwner, TopicImage,
 };
 use crate::config::{Settings, TopicConfig};
 
@@ -80,6 +80,11 @@ impl MetadataImage {
     /// Its feature level allows several replicas of a partition.
     pub(crate) fn replicates(&self) -> bool {
         self.feature_level >= REPLICATION_LEVEL
+    }
+
+    /// Its feature level lets elections compare the logs of the replicas.
+    pub(crate) fn compares_logs(&self) -> bool {
+        self.feature_level >= COMPARISON_LEVEL
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {

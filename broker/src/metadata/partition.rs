@@ -3,10 +3,13 @@
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex};
 use smallvec::SmallVec;
 
+use super::LogReport;
+
 /// Brokers that hold a partition. Up to four lie in the list itself, so a copy of a topic allocates nothing for them.
 pub(crate) type Replicas = SmallVec<[BrokerId; 4]>;
 
-/// One partition. Below feature level 2 it has one replica, and nothing behind `partition_epoch` is set.
+/// One partition. Below feature level 2 it has one replica, and nothing behind `partition_epoch` is set. Below
+/// level 3 nothing behind `is_handed_over` is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PartitionImage {
     /// `None` while no replica lives that may lead.
@@ -35,6 +38,17 @@ pub(crate) struct PartitionImage {
     pub successor: Option<BrokerId>,
     /// The leader of the epoch before this one has handed over, and serves no more.
     pub is_handed_over: bool,
+    /// Eligible replicas whose broker has crashed since they were in sync. A start after a crash cannot prove that
+    /// its disk has lost nothing, so they lead only by a comparison of logs.
+    pub unverified: Replicas,
+    /// Replicas that were in sync or eligible until fewer than two were. They may hold committed records that a bad
+    /// disk has taken from the last eligible replica.
+    pub last_known_eligible: Replicas,
+    /// While there is no leader: what the replicas have reported of their logs.
+    pub log_ends: Vec<LogReport>,
+    /// The leader of this epoch was elected by a comparison of logs, so nothing proves that older records which it
+    /// lacks were never committed. It ends when all replicas are in sync.
+    pub compared_since: Option<LeaderEpoch>,
 }
 
 /// What changes of a partition; `None` stays as it is. Its partition epoch rises, even if nothing else changes.
@@ -54,6 +68,11 @@ pub(crate) struct PartitionChange {
     pub successor: Option<Option<BrokerId>>,
     /// Only with a leader.
     pub is_handed_over: bool,
+    pub unverified: Option<Replicas>,
+    pub last_known_eligible: Option<Replicas>,
+    pub log_ends: Option<Vec<LogReport>>,
+    /// True: since the leader epoch that the partition has after this change.
+    pub is_compared: Option<bool>,
 }
 
 impl PartitionImage {
@@ -72,6 +91,10 @@ impl PartitionImage {
             recovering_since: None,
             successor: None,
             is_handed_over: false,
+            unverified: Replicas::new(),
+            last_known_eligible: Replicas::new(),
+            log_ends: Vec::new(),
+            compared_since: None,
         }
     }
 
@@ -93,6 +116,30 @@ impl PartitionImage {
     /// Those that hold all that is committed: the in-sync and the eligible replicas.
     pub(crate) fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
+    }
+
+    /// What this replica has reported of its log since the partition lost its leader.
+    pub(crate) fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
+        self.log_ends.iter().find(|it| it.broker == broker)
+    }
+
+    /// The replicas without whose logs there is no comparison. Of two eligible replicas one is complete, unless two
+    /// disks are bad.
+    pub(crate) fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
+        let others = match self.eligible.len() {
+            0 | 1 => &self.last_known_eligible[..],
+            _ => &[],
+        };
+        let last_leader = self.last_known_leader;
+        let last_leader = last_leader.filter(|it| self.eligible.is_empty() && !others.contains(it));
+        let replicas = self.eligible.iter().chain(others);
+        replicas.copied().chain(last_leader)
+    }
+
+    /// Those of the [compared](Self::compared) replicas that have not reported, if the partition has no leader.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
+        let compared = self.compared();
+        compared.filter(|it| self.leader.is_none() && self.report_of(*it).is_none())
     }
 
     /// A new term of office, also for the leader that it had. `None`: its epochs are used up.
@@ -131,6 +178,15 @@ impl PartitionImage {
         if let Some(is_recovering) = change.is_recovering {
             self.recovering_since = is_recovering.then_some(self.leader_epoch);
         }
+        take(&mut self.unverified, change.unverified.as_ref());
+        take(
+            &mut self.last_known_eligible,
+            change.last_known_eligible.as_ref(),
+        );
+        take(&mut self.log_ends, change.log_ends.as_ref());
+        if let Some(is_compared) = change.is_compared {
+            self.compared_since = is_compared.then_some(self.leader_epoch);
+        }
         Some(())
     }
 }
@@ -151,6 +207,10 @@ impl PartitionChange {
             is_recovering: None,
             successor: None,
             is_handed_over: false,
+            unverified: None,
+            last_known_eligible: None,
+            log_ends: None,
+            is_compared: None,
         }
     }
 
@@ -177,6 +237,10 @@ impl PartitionChange {
             is_recovering: recovering_since.map(|since| since.is_some()),
             successor: changed(&old.successor, &new.successor),
             is_handed_over: is_new_term && new.is_handed_over,
+            unverified: changed(&old.unverified, &new.unverified),
+            last_known_eligible: changed(&old.last_known_eligible, &new.last_known_eligible),
+            log_ends: changed(&old.log_ends, &new.log_ends),
+            is_compared: changed(&old.compared_since, &new.compared_since).map(|it| it.is_some()),
         }
     }
 }

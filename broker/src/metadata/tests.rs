@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
+mod comparison;
 mod replication;
 
 use std::collections::BTreeMap;

@@ -85,6 +85,7 @@ impl TopicImage {
             let partition = &self.partitions[at];
             if partition.in_sync_replicas.len() >= self.min_in_sync(partition) {
                 self.partitions[at].eligible.clear();
+                self.partitions[at].unverified.clear();
             }
         }
     }

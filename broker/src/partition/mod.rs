@@ -35,6 +35,7 @@ mod freshness;
 mod hand_over;
 mod in_sync;
 mod leader_epochs;
+mod log_summary;
 mod mailbox;
 mod news;
 mod producers;

@@ -31,6 +31,7 @@ mod image_tests;
 mod in_sync_changes;
 mod leadership;
 mod ledger;
+mod log_reports;
 mod message;
 mod near_reads;
 #[cfg(test)]

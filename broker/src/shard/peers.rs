@@ -10,6 +10,7 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, RouteHint};
 
 use super::in_sync_changes::propose_changes;
+use super::log_reports::report_logs;
 use super::setting_aside::look_after_damaged;
 use super::state::ShardState;
 use super::{Shard, transactions};
@@ -63,6 +64,7 @@ impl Shard {
         shard.replication.start(parts, shard.image());
         spawn(propose_changes(Rc::clone(shard))).detach();
         spawn(look_after_damaged(Rc::clone(shard))).detach();
+        spawn(report_logs(Rc::clone(shard))).detach();
     }
 }
 

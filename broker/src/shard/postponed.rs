@@ -29,6 +29,10 @@ impl Postponed {
         self.partitions.borrow_mut().insert(id, found);
     }
 
+    pub(super) fn contains(&self, id: TopicPartition) -> bool {
+        self.partitions.borrow().contains_key(&id)
+    }
+
     fn is_empty(&self) -> bool {
         self.partitions.borrow().is_empty()
     }

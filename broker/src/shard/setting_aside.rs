@@ -93,6 +93,11 @@ impl ShardState {
             let Some(harm) = self.damaged.take(id) else {
                 continue;
             };
+            // After an unclean election, a damaged log may hold the last copy of committed records.
+            let harm = match owned.state().recovering_since {
+                Some(_) => Harm::Diverged,
+                None => harm,
+            };
             has_old_copies |= harm == Harm::Damaged;
             if self.set_aside(&owned, harm).await {
                 self.open(&image, vec![(None, owned)]).await;

@@ -3,7 +3,7 @@
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::Incarnation;
+use crate::metadata::{Incarnation, LogSummary};
 
 /// A partition as its leader saw it. What is asked with it is void once the partition has changed, so it may be
 /// sent again, and may come late.
@@ -22,6 +22,16 @@ pub(crate) struct InSyncProposal {
     /// Each with the broker epoch under which it caught up (KIP-903).
     pub joining: Vec<(BrokerId, i64)>,
     pub leaving: Vec<BrokerId>,
+}
+
+/// A replica's log in a leader epoch that has no leader, or whose leader is this replica and cannot open its log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LogOfReplica {
+    pub topic_id: TopicId,
+    pub partition: PartitionIndex,
+    pub leader_epoch: LeaderEpoch,
+    /// `None`: it is damaged or cannot be opened.
+    pub log: Option<LogSummary>,
 }
 
 /// A partition as an operator names it.

@@ -94,6 +94,7 @@ pub(crate) fn register(
     let is_held = |it: &PartitionImage| it.replicas.contains(&broker.id);
     let records = revise_all(image, is_held, |revision| {
         losses.take_from(revision);
+        losses.demand_proof(revision);
         revision.settle(&brokers);
     });
     Ok(with_registration(image, records, broker, true))
@@ -128,6 +129,8 @@ struct Losses {
     broker: BrokerId,
     /// `None`: it has another data folder.
     end: Option<RunEnd>,
+    /// Its folder has no record of the registered start, so it may be an older copy.
+    is_run_unknown: bool,
     /// Of its topics that do not set it.
     durability: Durability,
 }
@@ -143,6 +146,7 @@ impl Losses {
         Self {
             broker: broker.id,
             end: is_same_folder.then(|| last_run.map_or(RunEnd::PowerLost, |run| run.end)),
+            is_run_unknown: last_run.is_none(),
             durability: image.defaults_with(broker.id, &BTreeMap::new()).durability,
         }
     }
@@ -153,12 +157,30 @@ impl Losses {
             true => topic.config.durability,
             false => self.durability,
         };
+        revision.log_ends.retain(|it| it.broker != self.broker);
         match self.end {
             None if is_planted(Canary::EmptyDiskStaysInSets) => {}
             Some(_) if is_planted(Canary::LostTailStaysInSets) => {}
             None => revision.disown(self.broker),
             Some(end) if !end.keeps(durability) => revision.doubt(self.broker),
             Some(_) => {}
+        }
+    }
+
+    /// Only a clean stop of the registered start proves that a replica is complete whatever the disk has done.
+    fn demand_proof(&self, revision: &mut Revision<'_>) {
+        let trusts_all = [
+            Canary::LogsNotCompared,
+            Canary::LostTailStaysInSets,
+            Canary::EmptyDiskStaysInSets,
+        ];
+        if !revision.compares_logs || trusts_all.into_iter().any(is_planted) {
+            return;
+        }
+        if self.is_run_unknown {
+            revision.doubt(self.broker);
+        } else if self.end != Some(RunEnd::Stopped) {
+            revision.mark_unverified(self.broker);
         }
     }
 }

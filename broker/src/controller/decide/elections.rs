@@ -2,12 +2,14 @@
 //!
 //! A live leader stays until it hands over. Without one, the first of these that there is leads:
 //!
-//! 1. a live replica of the in-sync set, and else a live eligible one (KIP-966). Nothing committed is lost;
-//! 2. the last known leader, if all of both have turned out to have lost records;
-//! 3. with `unclean.leader.election.enable`, any live replica that is not being added.
+//! 1. a live replica of the in-sync set, and else a live eligible one (KIP-966) that is not unverified. Nothing
+//!    committed is lost;
+//! 2. from feature level 3 on, the winner of a [comparison of logs](super::comparison). Below that level:
+//! 3. the last known leader, if all of both sets have turned out to have lost records;
+//! 4. with `unclean.leader.election.enable`, any live replica that is not being added.
 //!
-//! Among equals, a broker that is not drained comes first, and then the order of the assignment. After 2 and 3 the
-//! partition is *recovering*, which alone lets followers give up committed records.
+//! Among equals, a broker that is not drained comes first, and then the order of the assignment. After an unclean
+//! election, such as 3 and 4, the partition is *recovering*, which alone lets followers give up committed records.
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
@@ -57,11 +59,10 @@ impl Revision<'_> {
         }
         self.let_stopping_go(brokers);
         self.successor = self.wanted_successor(brokers);
-        if self.in_sync_replicas.len() >= self.minimum() {
-            self.eligible.clear();
-        }
+        self.drop_overtaken_replicas();
         if self.in_sync_replicas.len() == self.replicas.len() {
             self.recovering_since = None;
+            self.compared_since = None;
         }
     }
 
@@ -90,13 +91,18 @@ impl Revision<'_> {
         let among = |set: &[BrokerId]| {
             brokers.best(self.replicas.iter().copied().filter(|it| set.contains(it)))
         };
-        if let Some(leader) = among(&self.in_sync_replicas).or_else(|| among(&self.eligible)) {
+        let mut verified = self.eligible.clone();
+        verified.retain(|it| !self.unverified.contains(it));
+        if let Some(leader) = among(&self.in_sync_replicas).or_else(|| among(&verified)) {
             self.join(leader);
             return self.lead(Some(leader));
         }
         if let Some(before) = self.leader {
             self.lead(None);
             self.last_known_leader = Some(before);
+        }
+        if self.compares_logs {
+            return self.elect_by_comparison(brokers);
         }
         let last_known = self.last_known_leader.filter(|it| brokers.is_live(*it));
         let unclean = match self.topic.config.unclean_leader_election_enable {
@@ -111,14 +117,16 @@ impl Revision<'_> {
         }
     }
 
-    /// The controller does not know how far replicas reach. One that is being added has only begun to copy.
+    /// The live replica with the best log. Without reports it is a guess: a replica that is being added has only
+    /// begun to copy.
     pub(super) fn best_unclean(&self, brokers: &Brokers) -> Option<BrokerId> {
-        let live = self.replicas.iter().copied();
-        let live = live.filter(|it| brokers.is_live(*it));
-        live.min_by_key(|it| {
+        let can_lead = |it: BrokerId| brokers.is_live(it) && !self.has_unusable_log(it);
+        let guess = self.replicas.iter().copied().filter(|it| can_lead(*it));
+        let guess = guess.min_by_key(|it| {
             let is_other = self.last_known_leader != Some(*it);
             (is_other, self.adding.contains(it), brokers.get(*it))
-        })
+        });
+        self.best_log(brokers, can_lead).or(guess)
     }
 
     /// A new leader epoch, also for the leader that it has.
@@ -126,6 +134,7 @@ impl Revision<'_> {
         self.leader = leader;
         self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().saturating_add(1));
         self.is_handed_over = false;
+        self.log_ends.clear();
         if leader.is_some() {
             self.last_known_leader = None;
         }
@@ -136,6 +145,7 @@ impl Revision<'_> {
         self.lead(Some(leader));
         self.in_sync_replicas = [leader][..].into();
         self.eligible.clear();
+        self.last_known_eligible.clear();
         self.recovering_since = Some(self.leader_epoch);
     }
 

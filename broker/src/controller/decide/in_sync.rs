@@ -1,7 +1,8 @@
 //! The in-sync set and the eligible replicas, and what leaders and replicas report of them.
 //!
 //! Every member of either holds all that is committed. Who leaves the set while that goes below the minimum
-//! becomes eligible, because the high watermark stands still from then on (KIP-966).
+//! becomes eligible, because the high watermark stands still from then on (KIP-966). A replica that leaves
+//! without becoming eligible is a last known eligible replica for as long as fewer than two are in sync.
 
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 
@@ -100,6 +101,7 @@ impl Revision<'_> {
             self.in_sync_replicas.push(broker);
         }
         self.eligible.retain(|it| *it != broker);
+        self.last_known_eligible.retain(|it| *it != broker);
     }
 
     /// They have all that is committed now, and get no more.
@@ -107,8 +109,28 @@ impl Revision<'_> {
         let members = self.in_sync_replicas.iter().copied();
         let leaving: Replicas = members.filter(|it| leaves(*it)).collect();
         self.in_sync_replicas.retain(|it| !leaving.contains(it));
-        if self.in_sync_replicas.len() < self.minimum() {
-            self.eligible.extend(leaving);
+        match self.in_sync_replicas.len() < self.minimum() {
+            true => self.eligible.extend(leaving),
+            false => self.note_last_known_eligible(&leaving),
+        }
+    }
+
+    /// Empties the lists of replicas that count only while the in-sync set is small.
+    pub(super) fn drop_overtaken_replicas(&mut self) {
+        if self.in_sync_replicas.len() >= self.minimum() {
+            let overtaken = std::mem::take(&mut self.eligible);
+            self.note_last_known_eligible(&overtaken);
+            if self.in_sync_replicas.len() > 1 {
+                self.last_known_eligible.clear();
+            }
+        }
+        let state = &mut **self;
+        state.unverified.retain(|it| state.eligible.contains(it));
+    }
+
+    fn note_last_known_eligible(&mut self, former_holders: &[BrokerId]) {
+        if self.compares_logs {
+            self.last_known_eligible.extend_from_slice(former_holders);
         }
     }
 
@@ -122,12 +144,16 @@ impl Revision<'_> {
             let Some(at) = self.in_sync_replicas.iter().position(goes) else {
                 return;
             };
-            self.in_sync_replicas.remove(at);
+            let stopping = self.in_sync_replicas.remove(at);
+            self.note_last_known_eligible(&[stopping]);
         }
     }
 
-    /// Its log may have lost its end, by no more than the topic's durability allows.
+    /// Its log may have lost its end: by what the topic's durability allows, or because its folder is an older copy.
     pub(super) fn doubt(&mut self, broker: BrokerId) {
+        if self.holders().any(|it| it == broker) {
+            self.note_last_known_eligible(&[broker]);
+        }
         if self.is_only_held_by(broker) {
             self.last_known_leader.get_or_insert(broker);
         }
@@ -139,6 +165,10 @@ impl Revision<'_> {
     pub(super) fn disown(&mut self, broker: BrokerId) {
         self.doubt(broker);
         self.last_known_leader.take_if(|it| *it == broker);
+        self.last_known_eligible.retain(|it| *it != broker);
+        if let Some(report) = self.log_ends.iter_mut().find(|it| it.broker == broker) {
+            report.log = None;
+        }
         if self.leader == Some(broker) {
             self.lead(None);
         }

@@ -116,6 +116,13 @@ fn elect_uncleanly(
         let message = format!("{name} has a leader, broker {leader}");
         return Err(revision.refusal(ErrorCode::ElectionNotNeeded, message));
     }
+    if let Some(damaged) = wanted.filter(|it| revision.has_unusable_log(*it)) {
+        let message = format!(
+            "broker {damaged} cannot open its log of {name}: name another replica, or stop that broker and run \
+             `corelog log repair` on its folder"
+        );
+        return Err(revision.refusal(ErrorCode::EligibleLeadersNotAvailable, message));
+    }
     let leader = match wanted {
         Some(it) => wanted.filter(|_| revision.replicas.contains(&it) && brokers.is_live(it)),
         None => revision.best_unclean(brokers),
@@ -124,16 +131,28 @@ fn elect_uncleanly(
         let replicas = brokers_in_words(revision.replicas.iter().copied());
         let message = match wanted {
             Some(it) => format!("broker {it} is no live replica of {name}, which is on {replicas}"),
+            None if revision.replicas.iter().any(|it| brokers.is_live(*it)) => format!(
+                "no live replica of {name} can open its log: start all of {replicas}, or run `corelog log repair`"
+            ),
             None => format!("no replica of {name} is live: start {replicas}"),
         };
         return Err(revision.refusal(ErrorCode::EligibleLeadersNotAvailable, message));
     };
     let mut warning = format!(
         "the records of {name} that broker {leader} lacks are lost, acknowledged ones too, and the other replicas \
-         delete them"
+         move them to quarantine"
     );
-    if revision.holders().next().is_some() {
-        let holders = brokers_in_words(revision.holders());
+    let absent: Vec<_> = revision
+        .compared()
+        .filter(|it| !brokers.is_live(*it))
+        .collect();
+    if !absent.is_empty()
+        && !revision
+            .eligible
+            .iter()
+            .all(|it| revision.has_unusable_log(*it))
+    {
+        let holders = brokers_in_words(absent.into_iter());
         warning += &format!(". Nothing is lost if instead {holders} can be started");
     }
     revision.lead_uncleanly(leader);

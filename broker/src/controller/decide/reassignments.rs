@@ -60,7 +60,7 @@ pub(crate) fn grow_internal_topics(rules: &Rules, image: &MetadataImage) -> Vec<
                 target.push(another);
             }
             if target.len() > had {
-                let mut revision = Revision::new(topic, index, partition);
+                let mut revision = Revision::new(image, topic, index, partition);
                 revision.aim_at(&target);
                 revision.settle(&brokers);
                 revisions.keep(&revision);
@@ -188,11 +188,14 @@ impl Revision<'_> {
         for list in [
             &mut state.in_sync_replicas,
             &mut state.eligible,
+            &mut state.unverified,
+            &mut state.last_known_eligible,
             &mut state.adding,
             &mut state.removing,
         ] {
             list.retain(|it| replicas.contains(it));
         }
+        self.log_ends.retain(|it| replicas.contains(&it.broker));
         self.replicas = replicas;
         if let Some(leader) = self.leader.filter(|_| has_lost_one) {
             self.lead(Some(leader));

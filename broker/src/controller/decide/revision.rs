@@ -10,10 +10,12 @@ use super::find;
 use crate::controller::command::{NamedPartition, TopicError, TopicSelector};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage};
 
-/// A partition as it is going to be. Its rules are in `elections`, `in_sync` and `reassignments`.
+/// A partition as it is going to be. Its rules are in `elections`, `comparison`, `in_sync` and `reassignments`.
 pub(super) struct Revision<'a> {
     pub topic: &'a TopicImage,
     pub index: PartitionIndex,
+    /// [`MetadataImage::compares_logs`]
+    pub compares_logs: bool,
     before: &'a PartitionImage,
     state: PartitionImage,
 }
@@ -27,6 +29,7 @@ pub(super) struct Revisions<'a> {
 
 impl<'a> Revision<'a> {
     pub(super) fn new(
+        image: &MetadataImage,
         topic: &'a TopicImage,
         index: PartitionIndex,
         before: &'a PartitionImage,
@@ -34,6 +37,7 @@ impl<'a> Revision<'a> {
         Self {
             topic,
             index,
+            compares_logs: image.compares_logs(),
             before,
             state: before.clone(),
         }
@@ -100,7 +104,7 @@ impl<'a> Revisions<'a> {
             return Err(ErrorCode::InvalidRequest);
         }
         of_topic.insert(index, None);
-        Ok(Revision::new(topic, index, before))
+        Ok(Revision::new(self.image, topic, index, before))
     }
 
     /// As [`Revisions::begin`], for an operator.
@@ -143,7 +147,7 @@ pub(super) fn revise_all<'a>(
     let records = image.topics_by_id().filter_map(|topic| {
         let partitions = topic.indexed_partitions().filter(|(_, it)| concerns(it));
         let changes = partitions.filter_map(|(index, before)| {
-            let mut revision = Revision::new(topic, index, before);
+            let mut revision = Revision::new(image, topic, index, before);
             revise(&mut revision);
             revision.change()
         });

@@ -64,8 +64,11 @@ fn decide(
             let others = revision.replicas.iter().copied().filter(|it| *it != id);
             revision.last_known_leader = others.min_by_key(|it| {
                 let is_other = revision.last_known_leader != Some(*it);
-                (revision.adding.contains(it), brokers.get(*it), is_other)
+                let left_earlier = !revision.last_known_eligible.contains(it);
+                let is_added = revision.adding.contains(it);
+                (is_added, brokers.get(*it), is_other, left_earlier)
             });
+            revision.last_known_eligible.clear();
         }
         let mut target = target_without(revision, id, &mut placement).unwrap_or_else(|| {
             weakened.add(revision.topic);
@@ -142,7 +145,7 @@ pub(super) fn sole_replicas(image: &MetadataImage, id: BrokerId) -> Option<Strin
     let mut sole = PartitionsInWords::default();
     for topic in image.topics() {
         for (index, partition) in topic.indexed_partitions() {
-            if Revision::new(topic, index, partition).is_only_held_by(id) {
+            if Revision::new(image, topic, index, partition).is_only_held_by(id) {
                 sole.add(topic);
             }
         }

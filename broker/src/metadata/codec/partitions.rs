@@ -1,11 +1,11 @@
-//! The bytes of partitions, and of changes to them. Version 2 goes on where version 1 ends, and is written only
-//! for what version 1 cannot hold: a cluster at feature level 1 never has that.
+//! The bytes of partitions, and of changes to them. Each version goes on where the one before it ends, and is
+//! written only for what that cannot hold: a cluster below the feature level of the same number never has that.
 
-use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex};
+use corelog_protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
 use super::RecordError;
 use crate::metadata::fields::{Reader, Writer};
-use crate::metadata::{PartitionChange, PartitionImage};
+use crate::metadata::{LogReport, LogSummary, PartitionChange, PartitionImage};
 
 /// Bits that say which fields a change holds.
 const LEADER: u16 = 1;
@@ -19,12 +19,26 @@ const SUCCESSOR: u16 = 1 << 7;
 const RECOVERING: u16 = 1 << 8;
 /// No field follows.
 const HANDED_OVER: u16 = 1 << 9;
+const UNVERIFIED: u16 = 1 << 10;
+const LAST_KNOWN_ELIGIBLE: u16 = 1 << 11;
+const LOG_ENDS: u16 = 1 << 12;
+const COMPARED: u16 = 1 << 13;
 
 const FIELDS_OF_VERSION_1: u16 = LEADER | REPLICAS | IN_SYNC;
 const FIELDS_OF_VERSION_2: u16 = (HANDED_OVER << 1) - 1;
+const FIELDS_OF_VERSION_3: u16 = (COMPARED << 1) - 1;
 
 /// The oldest version that holds all of them.
 pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
+    let needs_3 = |it: &PartitionImage| {
+        !it.unverified.is_empty()
+            || !it.last_known_eligible.is_empty()
+            || !it.log_ends.is_empty()
+            || it.compared_since.is_some()
+    };
+    if partitions.iter().any(needs_3) {
+        return 3;
+    }
     let needs_2 = |it: &PartitionImage| {
         !it.eligible.is_empty()
             || it.is_reassigned()
@@ -37,8 +51,11 @@ pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
 
 /// As [`version_of_partitions`].
 pub(super) fn version_of_changes(changes: &[PartitionChange]) -> u8 {
-    let needs_2 = |it| fields(it) & !FIELDS_OF_VERSION_1 != 0;
-    if changes.iter().any(needs_2) { 2 } else { 1 }
+    match changes.iter().fold(0, |all, it| all | fields(it)) {
+        all if all & !FIELDS_OF_VERSION_1 == 0 => 1,
+        all if all & !FIELDS_OF_VERSION_2 == 0 => 2,
+        _ => 3,
+    }
 }
 
 pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'_>) {
@@ -60,6 +77,13 @@ pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Writer<'
         out.i32(BrokerId::to_sentinel(partition.successor));
         out.i32(LeaderEpoch::to_sentinel(partition.recovering_since));
         out.u8(partition.is_handed_over.into());
+        if version == 2 {
+            continue;
+        }
+        out.brokers(&partition.unverified);
+        out.brokers(&partition.last_known_eligible);
+        write_reports(&partition.log_ends, out);
+        out.i32(LeaderEpoch::to_sentinel(partition.compared_since));
     }
 }
 
@@ -116,7 +140,61 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     partition.successor = BrokerId::from_sentinel(body.i32("successor")?);
     partition.recovering_since = LeaderEpoch::from_sentinel(body.i32("epoch of the recovery")?);
     partition.is_handed_over = body.flag("flag for a hand-over")?;
+    if version == 2 {
+        return Ok(partition);
+    }
+    partition.unverified = body.brokers("unverified replicas")?;
+    partition.last_known_eligible = body.brokers("last known eligible replicas")?;
+    partition.log_ends = read_reports(body)?;
+    partition.compared_since = LeaderEpoch::from_sentinel(body.i32("epoch of the comparison")?);
     Ok(partition)
+}
+
+fn write_reports(reports: &[LogReport], out: &mut Writer<'_>) {
+    out.count(reports.len());
+    for report in reports {
+        out.i32(report.broker.get());
+        out.u8(report.log.is_some().into());
+        let Some(log) = &report.log else { continue };
+        out.i64(log.log_start_offset.get());
+        out.i64(log.log_end_offset.get());
+        out.count(log.epochs.len());
+        for (epoch, start) in &log.epochs {
+            out.i32(epoch.get());
+            out.i64(start.get());
+        }
+    }
+}
+
+fn read_reports(body: &mut Reader<'_>) -> Result<Vec<LogReport>, RecordError> {
+    let count = body.count("number of log reports", 5)?;
+    let reports = (0..count).map(|_| {
+        let broker = body.broker("broker of a log report")?;
+        let has_log = body.flag("flag for a usable log")?;
+        let log = has_log.then(|| read_summary(body)).transpose()?;
+        Ok(LogReport { broker, log })
+    });
+    reports.collect()
+}
+
+fn read_summary(body: &mut Reader<'_>) -> Result<LogSummary, RecordError> {
+    let log_start_offset = read_offset("log start offset", body)?;
+    let log_end_offset = read_offset("log end offset", body)?;
+    let count = body.count("number of leader epochs", 12)?;
+    let epochs = (0..count).map(|_| {
+        let epoch = read_leader_epoch(body)?;
+        Ok((epoch, read_offset("start offset of an epoch", body)?))
+    });
+    Ok(LogSummary {
+        log_start_offset,
+        log_end_offset,
+        epochs: epochs.collect::<Result<_, RecordError>>()?,
+    })
+}
+
+fn read_offset(what: &'static str, body: &mut Reader<'_>) -> Result<Offset, RecordError> {
+    let found = body.i64(what)?;
+    Offset::try_from(found).map_err(|_| RecordError::OutOfRange { what, found })
 }
 
 fn fields(change: &PartitionChange) -> u16 {
@@ -131,6 +209,10 @@ fn fields(change: &PartitionChange) -> u16 {
         (SUCCESSOR, change.successor.is_some()),
         (RECOVERING, change.is_recovering.is_some()),
         (HANDED_OVER, change.is_handed_over),
+        (UNVERIFIED, change.unverified.is_some()),
+        (LAST_KNOWN_ELIGIBLE, change.last_known_eligible.is_some()),
+        (LOG_ENDS, change.log_ends.is_some()),
+        (COMPARED, change.is_compared.is_some()),
     ];
     let there = bits.into_iter().filter(|(_, is_there)| *is_there);
     there.map(|(bit, _)| bit).sum()
@@ -141,7 +223,7 @@ pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Writer<'_>) {
     out.count(changes.len());
     for change in changes {
         out.i32(change.partition.get());
-        out.bytes(&fields(change).to_le_bytes()[..version.into()]);
+        out.bytes(&fields(change).to_le_bytes()[..version.min(2).into()]);
         if let Some(leader) = change.leader {
             out.i32(BrokerId::to_sentinel(leader));
         }
@@ -161,6 +243,15 @@ pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Writer<'_>) {
         if let Some(is_recovering) = change.is_recovering {
             out.u8(is_recovering.into());
         }
+        for brokers in change.unverified.iter().chain(&change.last_known_eligible) {
+            out.brokers(brokers);
+        }
+        if let Some(reports) = &change.log_ends {
+            write_reports(reports, out);
+        }
+        if let Some(is_compared) = change.is_compared {
+            out.u8(is_compared.into());
+        }
     }
 }
 
@@ -176,7 +267,8 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
     let partition = read_partition_index("partition", body)?;
     let (fields, known) = match version {
         1 => (body.u8("list of fields")?.into(), FIELDS_OF_VERSION_1),
-        _ => (body.u16("list of fields")?, FIELDS_OF_VERSION_2),
+        2 => (body.u16("list of fields")?, FIELDS_OF_VERSION_2),
+        _ => (body.u16("list of fields")?, FIELDS_OF_VERSION_3),
     };
     if fields & !known != 0 {
         return Err(RecordError::OutOfRange {
@@ -202,5 +294,9 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
         successor: broker(body, SUCCESSOR, "successor")?,
         is_recovering: (has(RECOVERING).then(|| body.flag("flag for a recovery"))).transpose()?,
         is_handed_over: has(HANDED_OVER),
+        unverified: list(body, UNVERIFIED, "unverified replicas")?,
+        last_known_eligible: list(body, LAST_KNOWN_ELIGIBLE, "last known eligible replicas")?,
+        log_ends: has(LOG_ENDS).then(|| read_reports(body)).transpose()?,
+        is_compared: (has(COMPARED).then(|| body.flag("flag for a comparison"))).transpose()?,
     })
 }

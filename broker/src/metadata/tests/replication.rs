@@ -21,6 +21,7 @@ fn with_every_field() -> PartitionImage {
         recovering_since: Some(LeaderEpoch::new(1)),
         successor: Some(BrokerId::new(4)),
         is_handed_over: true,
+        ..plain()
     }
 }
 

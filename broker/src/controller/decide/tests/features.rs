@@ -105,7 +105,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     let (image, outcome) = run(&image, &FINALIZE);
     assert_eq!(
         (outcome, image.feature_level),
-        (Outcome::Finalize(Ok(2)), 2)
+        (Outcome::Finalize(Ok(3)), 3)
     );
     assert_eq!(
         image.topic(OFFSETS_TOPIC).unwrap().partitions[0]
@@ -114,7 +114,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
         1
     );
     assert_eq!(run(&image, &FINALIZE).0, image);
-    for (level, words) in [(1, "cannot go back"), (3, "there is no feature level 3")] {
+    for (level, words) in [(1, "cannot go back"), (4, "there is no feature level 4")] {
         let (level, validate_only) = (Some(level), false);
         assert!(
             refused(

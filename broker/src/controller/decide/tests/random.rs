@@ -1,13 +1,14 @@
 //! Whatever happens to a partition, in any order: nothing committed is lost unless the partition says so.
 //!
 //! A replica's log is one number here, how much of the committed it has. The leader commits whenever it may.
+//! Every other seed runs at feature level 3, where live replicas report that number.
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 use super::brokers::started;
-use super::rig::{Rig, id};
+use super::rig::{Rig, id, log};
 use super::*;
 use crate::metadata::{RunEnd, decode_record, encode_record};
 use crate::runtime::sim::seeds;
@@ -29,8 +30,13 @@ impl Model {
     fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let durability = *["sync", "written"].choose(&mut random).unwrap();
+        let rig = Rig::on(&some_brokers(&mut random), &[("durability", durability)]);
         Self {
-            rig: Rig::on(&some_brokers(&mut random), &[("durability", durability)]),
+            rig: if seed.is_multiple_of(2) {
+                rig.comparing()
+            } else {
+                rig
+            },
             random,
             committed: 0,
             has: BTreeMap::new(),
@@ -43,7 +49,7 @@ impl Model {
         let broker = *BROKERS.choose(&mut self.random).unwrap();
         let rig = &mut self.rig;
         let is_last = rig.partition().holders().all(|it| it == id(broker));
-        match self.random.random_range(0..24) {
+        match self.random.random_range(0..28) {
             0..=2 => rig.fence(broker),
             3..=5 => rig.unfence(broker),
             6 => rig.restart(broker, RunEnd::Killed),
@@ -88,8 +94,14 @@ impl Model {
                     self.lose(broker);
                 }
             }
+            23..=26 => self.report(broker),
             _ => {}
         }
+    }
+
+    fn report(&mut self, broker: i32) {
+        let has = self.has.get(&id(broker)).copied().unwrap_or(0);
+        self.rig.report(broker, Some(log(&[(0, 0)], has as i64)));
     }
 
     fn lose(&mut self, broker: i32) {
@@ -142,6 +154,10 @@ impl Model {
             self.check_and_commit();
             self.rig.drain(broker, Drain::Undo).unwrap();
         }
+        for broker in BROKERS {
+            self.report(broker);
+            self.check_and_commit();
+        }
         for broker in BROKERS.into_iter().chain(BROKERS) {
             self.catch_up(broker);
             self.rig.apply(&rebalance(&self.rig.image));
@@ -169,11 +185,15 @@ fn some_brokers(random: &mut StdRng) -> Vec<i32> {
 fn check_shape(rig: &Rig, minimum: usize) {
     let (it, state) = (rig.partition(), rig.state());
     let holders: Vec<_> = it.holders().collect();
+    let is_electable =
+        |broker: &BrokerId| rig.image.is_live(*broker) && !it.unverified.contains(broker);
     for list in [
         &it.replicas[..],
         &holders,
         &it.adding,
         &it.removing,
+        &it.unverified,
+        &[&holders[..], &it.last_known_eligible].concat(),
         it.last_known_leader.as_slice(),
     ] {
         let fits = |at: usize| it.replicas.contains(&list[at]) && !list[..at].contains(&list[at]);
@@ -194,7 +214,7 @@ fn check_shape(rig: &Rig, minimum: usize) {
         "{state}"
     );
     assert!(
-        it.leader.is_some() || !holders.iter().any(|it| rig.image.is_live(*it)),
+        it.leader.is_some() || !holders.iter().any(is_electable),
         "{state}"
     );
     assert!(

@@ -1,15 +1,17 @@
-//! A cluster at feature level 2 as the controller sees it, with a topic `t`, and the verbs that its stories need.
+//! A cluster at feature level 2 or 3 as the controller sees it, with a topic `t`, and the verbs that its stories need.
 
-use corelog_protocol::PartitionIndex;
+use corelog_protocol::{Offset, PartitionIndex};
 
 use super::brokers::started;
 use super::*;
 use crate::controller::command::{
-    Drained, Elected, Election, InSyncProposal, NamedPartition, Reassigned, Reassignment,
-    SeenPartition,
+    Drained, Elected, Election, InSyncProposal, LogOfReplica, NamedPartition, Reassigned,
+    Reassignment, SeenPartition,
 };
 use crate::controller::decide::brokers::{RegistrationError, fence, register, unfence};
-use crate::metadata::{DirectoryId, Incarnation, LastRun, REPLICATION_LEVEL, RunEnd};
+use crate::metadata::{
+    COMPARISON_LEVEL, DirectoryId, Incarnation, LastRun, LogSummary, REPLICATION_LEVEL, RunEnd,
+};
 
 #[derive(Clone)]
 pub(super) struct Rig {
@@ -32,7 +34,44 @@ pub(super) fn t0() -> NamedPartition {
     }
 }
 
+/// A log from offset 0 to `end`, with these leader epochs and their start offsets.
+pub(super) fn log(epochs: &[(i32, i64)], end: i64) -> LogSummary {
+    let entry = |(epoch, start): &(i32, i64)| (LeaderEpoch::new(*epoch), Offset::new(*start));
+    let epochs: Vec<_> = epochs.iter().map(entry).collect();
+    LogSummary::new(Offset::ZERO, Offset::new(end), &epochs)
+}
+
 impl Rig {
+    /// At feature level 3.
+    pub(super) fn comparing(mut self) -> Self {
+        self.apply(&[MetadataRecord::FeatureLevelRaised {
+            level: COMPARISON_LEVEL,
+        }]);
+        self
+    }
+
+    pub(super) fn report(&mut self, broker: i32, log: Option<LogSummary>) {
+        let seen = self.seen();
+        self.run(&Command::ReportLogs {
+            broker: id(broker),
+            incarnation: self.image.brokers[&id(broker)].incarnation,
+            logs: vec![LogOfReplica {
+                topic_id: seen.topic_id,
+                partition: seen.partition,
+                leader_epoch: seen.leader_epoch,
+                log,
+            }],
+        });
+    }
+
+    /// The next start is on an older copy of the folder, and serves.
+    pub(super) fn roll_back(&mut self, broker: i32) {
+        let mut next = self.image.brokers[&id(broker)].clone();
+        next.incarnation = Incarnation::new(next.incarnation.get() + 1);
+        self.apply(&register(&self.image, next, None).unwrap());
+        self.unfence(broker);
+    }
+
     pub(super) fn of(brokers: i32) -> Self {
         let mut rig = Self {
             image: MetadataImage::empty(BrokerDefaults::default()),
@@ -87,6 +126,8 @@ impl Rig {
             ("leads", &it.replicas[..]),
             ("sync", &it.in_sync_replicas),
             ("eligible", &it.eligible),
+            ("unverified", &it.unverified),
+            ("last", &it.last_known_eligible),
             ("adding", &it.adding),
             ("removing", &it.removing),
             ("successor", it.successor.as_slice()),

@@ -1,0 +1,134 @@
+//! Elections that compare logs, for partitions whose eligible replicas cannot prove that they are complete.
+//!
+//! After a crash, a start cannot tell a torn write from an acknowledged one that the disk has damaged, nor its folder
+//! from a copy made earlier in the same run ("Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The
+//! other replicas can. So while a partition has no leader, each replica reports its log, and the election waits for
+//! all live replicas and for the [compared](crate::metadata::PartitionImage::compared) ones. Reports are metadata
+//! records: they outlive the controller, and are void in the next leader epoch or after their broker's restart.
+//!
+//! The election is clean if an eligible replica's log took part. If none is eligible any more, the best log leads
+//! and the partition is recovering. Only the operator or `unclean.leader.election.enable` ends the wait earlier.
+
+use corelog_protocol::BrokerId;
+
+use super::Decision;
+use super::availability::Brokers;
+use super::revision::{Revision, Revisions};
+use crate::controller::command::{LogOfReplica, Outcome};
+use crate::metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
+
+pub(super) fn report_logs(
+    image: &MetadataImage,
+    broker: BrokerId,
+    incarnation: Incarnation,
+    logs: &[LogOfReplica],
+) -> Decision {
+    let registered = image.brokers.get(&broker).map(|it| it.incarnation);
+    let is_taken = image.compares_logs() && registered == Some(incarnation);
+    let (brokers, mut revisions) = (Brokers::of(image), Revisions::new(image));
+    for reported in logs.iter().filter(|_| is_taken) {
+        let Ok(mut revision) = revisions.begin(reported.topic_id, reported.partition) else {
+            continue;
+        };
+        let is_one_of_several = revision.replicas.len() > 1 && revision.replicas.contains(&broker);
+        if !is_one_of_several || revision.leader_epoch != reported.leader_epoch {
+            continue;
+        }
+        if revision.leader == Some(broker) && reported.log.is_none() {
+            revision.depose_unusable_leader(broker);
+        }
+        if revision.leader.is_none() {
+            let log = reported.log.clone();
+            revision.log_ends.retain(|it| it.broker != broker);
+            revision.log_ends.push(LogReport { broker, log });
+            revision.settle(&brokers);
+            revisions.keep(&revision);
+        }
+    }
+    Decision {
+        outcome: Outcome::LogsReported,
+        records: revisions.into_records(),
+    }
+}
+
+impl Revision<'_> {
+    /// The broker has crashed, and the topic's durability promises that its log has lost nothing.
+    pub(super) fn mark_unverified(&mut self, broker: BrokerId) {
+        if self.holders().any(|it| it == broker) && !self.unverified.contains(&broker) {
+            self.unverified.push(broker);
+        }
+    }
+
+    pub(super) fn has_unusable_log(&self, broker: BrokerId) -> bool {
+        self.report_of(broker).is_some_and(|it| it.log.is_none())
+    }
+
+    /// Elects a leader if all reports are there that the election needs.
+    pub(super) fn elect_by_comparison(&mut self, brokers: &Brokers) {
+        let mut live = self.replicas.iter().filter(|it| brokers.is_live(**it));
+        if live.any(|it| self.report_of(*it).is_none()) {
+            return;
+        }
+        let is_complete = self.awaited().next().is_none();
+        let is_compared = |broker| self.compared().any(|it| it == broker);
+        let best = self.best_log(brokers, |it| brokers.is_live(it) || is_compared(it));
+        if is_complete
+            && self.eligible.iter().any(|it| !self.has_unusable_log(*it))
+            && let Some(leader) = best.filter(|it| brokers.is_live(*it))
+        {
+            self.join(leader);
+            self.lead(Some(leader));
+            self.compared_since = Some(self.leader_epoch);
+            return;
+        }
+        // A move or a drain must not be what gives the records up.
+        let may_lead = |it: BrokerId| !self.adding.contains(&it) || is_compared(it);
+        let unclean = if self.topic.config.unclean_leader_election_enable {
+            self.best_log(brokers, |it| brokers.is_live(it) && may_lead(it))
+        } else if is_complete && self.eligible.is_empty() {
+            let is_candidate = |it| may_lead(it) && (brokers.is_live(it) || is_compared(it));
+            self.best_log(brokers, is_candidate)
+        } else {
+            None
+        };
+        if let Some(leader) = unclean.filter(|it| brokers.is_live(*it)) {
+            self.lead_uncleanly(leader);
+        }
+    }
+
+    /// The candidate with the best of the reported logs. A replica that is not eligible may hold records that an
+    /// earlier election has discarded, so it beats an eligible one only with a log that extends that one's.
+    pub(super) fn best_log(
+        &self,
+        brokers: &Brokers,
+        is_candidate: impl Fn(BrokerId) -> bool,
+    ) -> Option<BrokerId> {
+        let candidates = self.replicas.iter().copied().filter(|it| is_candidate(*it));
+        let mut logs: Vec<(BrokerId, &LogSummary)> = candidates
+            .filter_map(|it| Some((it, self.report_of(it)?.log.as_ref()?)))
+            .collect();
+        // Of equal logs the first wins.
+        logs.sort_by_key(|(it, _)| (!self.eligible.contains(it), brokers.get(*it)));
+        let has_eligible = self.eligible.contains(&logs.first()?.0);
+        let best = logs.into_iter().reduce(|best, next| {
+            let wins = match has_eligible && !self.eligible.contains(&next.0) {
+                true => next.1.extends(best.1),
+                false => next.1.is_ahead_of(best.1),
+            };
+            if wins { next } else { best }
+        });
+        best.map(|(broker, _)| broker)
+    }
+
+    /// A leader that cannot open its log serves nobody. If it alone holds all committed records, it stays eligible,
+    /// because a repair or a backup may bring them back, and the partition is offline.
+    fn depose_unusable_leader(&mut self, leader: BrokerId) {
+        if !self.is_only_held_by(leader) {
+            return;
+        }
+        self.leave(|it| it == leader);
+        self.mark_unverified(leader);
+        self.lead(None);
+        self.last_known_leader = Some(leader);
+    }
+}

@@ -1,0 +1,58 @@
+//! The records of feature level 3.
+
+use corelog_protocol::Offset;
+
+use super::*;
+
+fn plain() -> PartitionImage {
+    PartitionImage::on(&[1, 2, 3].map(BrokerId::new))
+}
+
+/// No partition has all of this at once.
+fn with_every_field() -> PartitionImage {
+    let epochs =
+        [(0, 0), (4, 70)].map(|(epoch, start)| (LeaderEpoch::new(epoch), Offset::new(start)));
+    let logs = [
+        (
+            2,
+            Some(LogSummary::new(Offset::new(5), Offset::new(90), &epochs)),
+        ),
+        (3, None),
+    ];
+    let report = |(broker, log)| LogReport {
+        broker: BrokerId::new(broker),
+        log,
+    };
+    PartitionImage {
+        partition_epoch: 1,
+        unverified: [BrokerId::new(2)][..].into(),
+        last_known_eligible: [BrokerId::new(3)][..].into(),
+        log_ends: logs.map(report).into(),
+        compared_since: Some(LeaderEpoch::ZERO),
+        ..plain()
+    }
+}
+
+#[test]
+fn records_have_the_bytes_of_the_fixture() {
+    let change = PartitionChange::between(PartitionIndex::ZERO, &plain(), &with_every_field());
+    let mut changed = plain();
+    changed.change(&change).unwrap();
+    assert_eq!(changed, with_every_field());
+
+    let changed = MetadataRecord::PartitionsChanged {
+        id: TOPIC,
+        changes: vec![change],
+    };
+    let created = MetadataRecord::TopicCreated {
+        id: TOPIC,
+        name: "t".to_owned(),
+        internal: false,
+        configs: BTreeMap::new(),
+        partitions: vec![with_every_field(), plain()],
+    };
+    assert_as_in_fixture(
+        include_str!("../../../fixtures/metadata_records_level_3.hex"),
+        vec![("partitions_changed", changed), ("topic_created", created)],
+    );
+}

@@ -1,0 +1,107 @@
+//! Reports this shard's logs to the controller while their partitions have no leader, so that it can compare them.
+//!
+//! No answer is acted on: a report is sent until an image holds it, or the partition has a leader.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::select;
+
+use super::ownership::OwnedPartition;
+use super::partitions::Slot;
+use super::state::ShardState;
+use crate::controller::{Command, ControllerError, LogOfReplica};
+use crate::metadata::{LogSummary, MetadataImage};
+use crate::runtime::timeout;
+
+const REPORTS_PER_COMMAND: usize = 1024;
+/// A log may become usable, and a controller reachable, without a new image.
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+
+/// Runs until the shard closes.
+pub(super) async fn report_logs(shard: Rc<ShardState>) {
+    shard.registered().await;
+    while !shard.log.is_closing() {
+        let image_changed = shard.image_changed.notified();
+        let offline = shard.offline_partitions(&shard.image());
+        if offline.is_empty() {
+            select(pin!(image_changed), pin!(shard.damaged.found())).await;
+            continue;
+        }
+        let mut logs = Vec::new();
+        for owned in offline {
+            logs.extend(shard.new_report(&owned).await);
+            if logs.len() == REPORTS_PER_COMMAND {
+                break;
+            }
+        }
+        if !logs.is_empty() {
+            let command = Command::ReportLogs {
+                broker: shard.broker_id,
+                incarnation: shard.owner().incarnation,
+                logs,
+            };
+            match shard.control(command).await {
+                Ok(_) => {}
+                Err(ControllerError::Stopping) => return,
+                Err(error) => tracing::debug!(%error, "logs are reported again"),
+            }
+        }
+        let _ = timeout(RETRY_BACKOFF, image_changed).await;
+    }
+}
+
+impl ShardState {
+    /// This shard's partitions of several replicas that have no leader, or whose leader is a damaged replica here.
+    fn offline_partitions(&self, image: &MetadataImage) -> Vec<OwnedPartition> {
+        let mut offline = Vec::new();
+        if !image.compares_logs() || image.brokers.len() < 2 {
+            return offline;
+        }
+        for topic in image.topics_by_id() {
+            let leaderless = topic.indexed_partitions();
+            let leaderless =
+                leaderless.filter(|(_, it)| it.leader.is_none() && it.replicas.len() > 1);
+            offline.extend(leaderless.filter_map(|(index, _)| self.owner().owned(topic, index)));
+        }
+        let damaged = self.damaged.ids().into_iter().filter_map(|id| {
+            let owned = self
+                .owner()
+                .owned(image.topic_by_id(id.topic_id)?, id.partition)?;
+            let is_unusable = matches!(self.partitions.get(id), Some(Slot::Unusable(_)));
+            (is_unusable && owned.state().leader == Some(self.broker_id)).then_some(owned)
+        });
+        offline.extend(damaged);
+        offline
+    }
+
+    /// The report on this replica, unless the image holds it.
+    async fn new_report(&self, owned: &OwnedPartition) -> Option<LogOfReplica> {
+        let state = owned.state();
+        let log = match self.partitions.get(owned.id)? {
+            _ if self.damaged.contains(owned.id) => None,
+            Slot::Open(partition) => {
+                let log = partition.log_summary().await.ok();
+                let log = log.filter(|it| it.leader_epoch == state.leader_epoch)?;
+                let start = partition.figures(owned.id.partition).log_start_offset;
+                Some(LogSummary::new(start, log.log_end_offset, &log.epochs))
+            }
+            // The election waits for a log that it needs and that is going to be opened.
+            Slot::Unusable(_)
+                if self.postponed.contains(owned.id)
+                    && state.compared().any(|it| it == self.broker_id) =>
+            {
+                return None;
+            }
+            Slot::Unusable(_) => None,
+        };
+        let reported = state.report_of(self.broker_id).map(|it| &it.log);
+        (reported != Some(&log)).then_some(LogOfReplica {
+            topic_id: owned.id.topic_id,
+            partition: owned.id.partition,
+            leader_epoch: state.leader_epoch,
+            log,
+        })
+    }
+}
