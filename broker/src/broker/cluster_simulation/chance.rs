@@ -28,3 +28,9 @@ pub(super) async fn pause(millis: Range<u64>) {
     let micros = draw(millis.start * 1_000..millis.end * 1_000);
     sleep(Duration::from_micros(micros)).await;
 }
+
+pub(super) fn shuffled<T>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut items: Vec<T> = items.into_iter().collect();
+    items.sort_by_cached_key(|_| random_u64());
+    items
+}

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
 use super::chance::{once_in, pause, pick};
+use super::diary::Diary;
 use super::model::{Ending, Model, Place};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
@@ -14,13 +15,14 @@ use crate::runtime::sim::{Machine, World};
 use crate::runtime::{Event, Notify, spawn};
 use crate::witness::Sight;
 
+const FAILED_STARTS_MAX: u32 = 5;
+
 pub(super) struct Cluster {
     pub(super) world: World,
     pub(super) plan: Plan,
     pub(super) servers: Vec<Server>,
     model: RefCell<Model>,
-    /// What was done to the cluster, for who reads of a fault.
-    diary: RefCell<Vec<String>>,
+    pub(super) diary: Diary,
     fault: RefCell<Option<String>>,
     has_failed: Event,
     /// The node of which something was seen last, and who waits for the next.
@@ -37,18 +39,24 @@ pub(super) struct Server {
     /// Its disk has failed, and the plug is yet to be pulled.
     pub(super) will_lose_power: Cell<bool>,
     pub(super) directory: Cell<DirectoryId>,
+    /// What its `meta.properties` says. Only stories with bad disks keep it, since only they lose `metadata` alone.
+    pub(super) cluster_id: RefCell<Option<String>>,
+    /// Starts that have failed since it last served.
+    pub(super) failed_starts: Cell<u32>,
     /// While its process runs: what asks it to stop.
     stop: RefCell<Option<Rc<Event>>>,
 }
 
 impl Cluster {
-    pub(super) fn new(world: World, plan: Plan) -> Rc<Self> {
+    pub(super) fn new(world: World, plan: Plan, diary: Diary) -> Rc<Self> {
         let server = |node| Server {
             machine: world.add_machine(),
             is_in_service: Cell::new(node == 0 || !plan.grows),
             may_fail: Cell::new(false),
             will_lose_power: Cell::new(false),
             directory: Cell::new(DirectoryId::draw()),
+            cluster_id: RefCell::new(None),
+            failed_starts: Cell::new(0),
             stop: RefCell::new(None),
         };
         let mut model = Model::default();
@@ -58,7 +66,7 @@ impl Cluster {
             model: RefCell::new(model),
             world,
             plan,
-            diary: RefCell::default(),
+            diary,
             fault: RefCell::default(),
             has_failed: Event::new(),
             last_seen: Cell::new(0),
@@ -120,7 +128,10 @@ impl Cluster {
             shards,
             incarnation,
             directory: server.directory.get(),
-            cluster_id: list.is_empty().then(|| "of-a-single-broker".to_owned()),
+            cluster_id: match list.is_empty() {
+                true => Some("of-a-single-broker".to_owned()),
+                false => server.cluster_id.borrow().clone(),
+            },
         };
         let cluster = Rc::clone(self);
         let process = async move { process.run(|| cluster.has_started(node), &stop).await };
@@ -131,7 +142,9 @@ impl Cluster {
             if cluster.is_running(node) && cluster.model().lives.now(node) == life {
                 cluster.has_ended(node, result);
                 pause(1..500).await;
-                cluster.start(node);
+                if !cluster.has_given_up_on(node) {
+                    cluster.start(node);
+                }
             }
         })
         .detach();
@@ -151,6 +164,19 @@ impl Cluster {
         self.tell(node, "serves");
         self.model().lives.has_started(node);
         self.model().count("starts");
+        let (server, image) = (&self.servers[node], self.model().metadata.newest());
+        server.failed_starts.set(0);
+        if let Some(image) = image.filter(|_| self.plan.bad_disks > 0) {
+            server
+                .cluster_id
+                .replace(Some(image.cluster_id.to_string()));
+        }
+    }
+
+    /// Its service manager does not start it again: its disk has lied, and start after start fails.
+    pub(super) fn has_given_up_on(&self, node: Node) -> bool {
+        self.model().bad_disks.has_lied(node)
+            && self.servers[node].failed_starts.get() >= FAILED_STARTS_MAX
     }
 
     fn has_ended(&self, node: Node, result: Result<(), String>) {
@@ -158,7 +184,10 @@ impl Cluster {
             Ok(()) => self.end(node, Ending::Stop),
             Err(error) => {
                 self.tell(node, format_args!("fails: {error}"));
-                if !self.servers[node].may_fail.get() {
+                let server = &self.servers[node];
+                server.failed_starts.set(server.failed_starts.get() + 1);
+                let needs_an_operator = self.has_given_up_on(node) && self.plan.bad_disks < 2;
+                if !server.may_fail.get() || needs_an_operator {
                     self.fail(format!("node {} has failed: {error}", id_of(node)));
                 }
                 self.end(node, Ending::Kill);
@@ -220,8 +249,7 @@ impl Cluster {
 
     pub(super) fn note(&self, what: impl Display) {
         tracing::info!("{what}");
-        let line = format!("{:9.6} {what}", self.world.age().as_secs_f64());
-        self.diary.borrow_mut().push(line);
+        self.diary.note(what);
     }
 
     /// Tells the model something that it may find fault with.
@@ -238,7 +266,7 @@ impl Cluster {
     pub(super) fn fail(&self, fault: String) {
         if !self.has_failed.is_set() {
             self.note("the fault shows");
-            let (plan, diary) = (&self.plan, self.diary.borrow().join("\n"));
+            let (plan, diary) = (&self.plan, self.diary.text());
             self.fault
                 .replace(Some(format!("{fault}\n{plan:?}\n{diary}")));
             self.has_failed.set();

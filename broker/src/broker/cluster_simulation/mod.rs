@@ -2,17 +2,21 @@
 //!
 //! Three to five nodes form a cluster from equal configurations, or join a single broker. While [`clients`] change
 //! topics and voters, move replicas, produce, read, commit and run transactions, [`faults`] take power, processes,
-//! routes and disks away. Or one of the [`scenes`] is played. Then everything heals. The [`model`] checks as the story
+//! routes and disks away. Or [`bad_disks`] lie, or one of the [`scenes`] is played.
+//! Then everything heals. The [`model`] checks as the story
 //! goes, and at its end; `broker/docs/simulation.md` lists what.
 //!
 //! A fault is told with all that was done to the cluster. `RUST_LOG=info` adds what the brokers log.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod bad_disks;
 mod chance;
 mod clients;
 mod cluster;
+mod diary;
 mod faults;
+mod lies;
 mod model;
 mod plan;
 mod process;
@@ -67,6 +71,21 @@ const OF_MOVES: &[&str] = &[
     "reassignments",
     "records acknowledged at acks=1",
 ];
+const OF_BAD_DISKS: &[&str] = &[
+    "batches sent ahead",
+    "deaths of all brokers",
+    "emptied disks",
+    "flipped bits",
+    "folders gone back",
+    "lost files",
+    "lost folders",
+    "lost writes",
+    "misplaced writes",
+    "reads from followers",
+    "shortened files",
+    "transactions aborted",
+    "transactions committed",
+];
 
 #[test]
 fn a_cluster_keeps_its_promises() {
@@ -98,18 +117,40 @@ fn a_single_broker_is_killed_again_and_again() {
     run_seeds(4, Plan::single_broker, 2, OF_EVERY_BROKER);
 }
 
-/// Runs each seed so many times, and prints how often what happened in all seeds together.
+#[test]
+fn one_bad_disk_loses_nothing() {
+    run_seeds(4, Plan::one_bad_disk, 1, OF_BAD_DISKS);
+}
+
+#[test]
+fn what_several_bad_disks_lose_is_reported() {
+    let expected = [OF_BAD_DISKS, &["losses reported"]].concat();
+    run_seeds(2, Plan::several_bad_disks, 1, &expected);
+}
+
+/// Runs each seed so many times, and prints how often what happened in all seeds together. The first fault ends the
+/// run, unless `CORELOG_TEST_KEEP_GOING` is set.
 fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     let mut totals = Counts::new();
     let missing = |totals: &Counts| expected.iter().find(|what| !totals.contains_key(*what));
     let mut seeds = seeds(usual);
     let must_see_all = seeds.len() >= SEEDS_THAT_MUST_SEE_ALL;
     let mut count = seeds.len();
+    let goes_on = std::env::var_os("CORELOG_TEST_KEEP_GOING").is_some();
+    let mut failed = Vec::new();
     while let Some(seed) = seeds.next() {
-        let run = || story::run(seed, plan).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
-        let first = run();
+        let first = match story::run(seed, plan) {
+            Ok(told) => told,
+            Err(fault) if goes_on => {
+                println!("seed {seed}: {fault}");
+                failed.push(seed);
+                continue;
+            }
+            Err(fault) => panic!("seed {seed}: {fault}"),
+        };
         for _ in 1..times {
-            assert_eq!(run(), first, "seed {seed} takes two ways");
+            let again = story::run(seed, plan);
+            assert_eq!(again.as_ref(), Ok(&first), "seed {seed} takes two ways");
         }
         for (what, times) in first.counts {
             *totals.entry(what).or_default() += times;
@@ -121,6 +162,7 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
         }
     }
     println!("{count} seeds: {totals:?}");
+    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
     let missing = missing(&totals);
     assert!(!must_see_all || missing.is_none(), "no {missing:?}");
 }

@@ -22,6 +22,10 @@ pub(super) fn node_of(broker: BrokerId) -> Node {
     broker.get() as usize - 1
 }
 
+pub(super) fn rack_of(node: Node) -> String {
+    format!("rack-{}", node % 3)
+}
+
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) nodes: usize,
@@ -37,6 +41,8 @@ pub(super) struct Plan {
     pub(super) has_early_faults: bool,
     /// One disk may be lost. Then three voters are kept, so that the quorum outlives it.
     pub(super) loses_a_disk: bool,
+    /// So many nodes have a disk that [lies](super::lies). With any, the story is that of [`super::bad_disks`].
+    pub(super) bad_disks: usize,
     /// How long faults go on.
     pub(super) length: Duration,
     has_secret: bool,
@@ -60,6 +66,7 @@ impl Plan {
             has_moves: once_in(2),
             has_early_faults: once_in(5),
             loses_a_disk: once_in(3),
+            bad_disks: 0,
             length: Duration::from_millis(draw(1_500..4_000)),
             // A broker without a list knows its peers by nothing else.
             has_secret: grows || once_in(2),
@@ -111,6 +118,25 @@ impl Plan {
         }
     }
 
+    pub(super) fn one_bad_disk() -> Self {
+        Self {
+            nodes: pick(&[3, 3, 3, 4]),
+            bad_disks: 1,
+            // For reads from followers.
+            has_racks: true,
+            returns_leaders: once_in(2),
+            ..Self::together()
+        }
+    }
+
+    pub(super) fn several_bad_disks() -> Self {
+        Self {
+            nodes: 3,
+            bad_disks: pick(&[2, 3, 3]),
+            ..Self::one_bad_disk()
+        }
+    }
+
     pub(super) fn single_broker() -> Self {
         Self {
             nodes: 1,
@@ -138,7 +164,7 @@ impl Plan {
             ),
         ];
         if self.has_racks {
-            settings.push(("broker.rack", format!("rack-{}", node % 3)));
+            settings.push(("broker.rack", rack_of(node)));
         }
         if !list.is_empty() {
             settings.push(("cluster.nodes", listed.collect::<Vec<_>>().join(",")));

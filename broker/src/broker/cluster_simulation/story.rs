@@ -7,15 +7,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::select;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::format::Writer;
 
 use super::chance::{once_in, pause};
-use super::clients::{self, inspector, moves};
+use super::clients::{self, auditor, inspector, moves};
 use super::cluster::Cluster;
-use super::faults;
+use super::diary::Diary;
 use super::model::Counts;
 use super::plan::Plan;
+use super::{bad_disks, faults};
 use crate::runtime::sim::World;
 use crate::runtime::timeout;
 use crate::witness;
@@ -35,6 +34,9 @@ pub(super) struct Told {
 /// cluster before. A broker's panic is one too.
 pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
     play(seed, plan, async |cluster| {
+        if cluster.plan.bad_disks > 0 {
+            return bad_disks::tell(cluster).await;
+        }
         let _clients = clients::start(cluster).await;
         match cluster.plan.is_gentle {
             true => moves::roll(cluster).await,
@@ -49,10 +51,11 @@ pub(super) fn play(
     plan: fn() -> Plan,
     middle: impl AsyncFnOnce(&Rc<Cluster>),
 ) -> Result<Told, String> {
-    let _logging = EnvFilter::try_from_default_env().ok().map(log_by);
+    let diary = Diary::default();
+    let _listening = diary.listen();
     let run = AssertUnwindSafe(|| {
         World::run(seed, async |world| {
-            let cluster = Cluster::new(world.clone(), plan());
+            let cluster = Cluster::new(world.clone(), plan(), diary.clone());
             let seeing = Rc::clone(&cluster);
             let _watching = witness::watch(move |sight| seeing.see(sight));
             select(pin!(tell(&cluster, middle)), pin!(cluster.failed())).await;
@@ -63,7 +66,8 @@ pub(super) fn play(
             cluster.fault().map_or(Ok(Told { counts, trace }), Err)
         })
     });
-    catch_unwind(run).unwrap_or_else(|_| Err("it has panicked: see above".to_owned()))
+    catch_unwind(run)
+        .unwrap_or_else(|_| Err(format!("it has panicked: see above\n{}", diary.text())))
 }
 
 async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
@@ -85,7 +89,13 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     faults::heal(cluster);
 
     let waits_for = RefCell::default();
-    let inspected = timeout(PATIENCE, inspector::inspect(cluster, &waits_for));
+    let inspected = timeout(PATIENCE, async {
+        let may_have_lost = cluster.model().bad_disks.are_several();
+        match may_have_lost {
+            true => auditor::audit(cluster).await,
+            false => inspector::inspect(cluster, &waits_for).await,
+        }
+    });
     if inspected.await.is_err() {
         cluster.fail(format!(
             "{PATIENCE:?} after the healing, {}",
@@ -96,16 +106,4 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) {
         cluster.fail(format!("something spins: {steps} steps in {age:?}"));
     }
-}
-
-/// Has the brokers log to the test's output, each line with the true time and the machine.
-fn log_by(filter: EnvFilter) -> tracing::subscriber::DefaultGuard {
-    let when_and_where: fn(&mut Writer<'_>) -> std::fmt::Result = |line| match World::here() {
-        Some((age, address)) => write!(line, "{:9.6} {address}", age.as_secs_f64()),
-        None => Ok(()),
-    };
-    let logger = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_timer(when_and_where);
-    tracing::subscriber::set_default(logger.with_ansi(false).with_test_writer().finish())
 }

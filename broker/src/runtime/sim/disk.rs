@@ -16,8 +16,12 @@
 //!
 //! Each operation takes a while drawn from the seed, so that operations under way together complete in
 //! any order; now and then one takes very long. A write that fails by an injected fault may have
-//! reached the disk in part. A failed sync makes nothing certain. What was certain is never damaged,
-//! except by [`SimulatedDisk::flip_bit`]. Reads have no side effects and are never torn.
+//! reached the disk in part. A failed sync makes nothing certain. Reads have no side effects and are
+//! never torn.
+//!
+//! What was certain is damaged only where a test makes the disk **lie**: by [`SimulatedDisk::flip_bit`],
+//! [`overwrite`](SimulatedDisk::overwrite), [`shorten`](SimulatedDisk::shorten), [`lose`](SimulatedDisk::lose),
+//! [`lose_writes`](SimulatedDisk::lose_writes) and [`restore`](SimulatedDisk::restore).
 //!
 //! The disk may be **full**, of bytes or of files: then what needs more is refused whole. Space that a
 //! power cut could bring back into use is not free; when it is all that is left, the disk makes
@@ -26,6 +30,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
@@ -38,8 +43,10 @@ use super::super::sync::oneshot;
 use super::image::{Change, Image};
 use super::namespace::Namespace;
 
+mod lies;
 mod operations;
 
+pub use lies::FolderCopy;
 pub(in crate::runtime) use operations::{SimulatedCachedFile, SimulatedFile};
 
 /// What a new directory takes.
@@ -92,6 +99,8 @@ pub struct DiskCounters {
 
 type FaultHook = Box<dyn FnMut(Operation, &Path) -> Option<Fault>>;
 
+type WriteHook = Box<dyn FnMut(&Path, u64, &[u8]) -> bool>;
+
 type Completion = Box<dyn FnOnce(&SimulatedDisk)>;
 
 #[derive(Default, Clone)]
@@ -104,6 +113,8 @@ struct Inode {
     pending: Vec<(u64, Change)>,
     /// It is written through the page cache.
     is_cached: bool,
+    /// The sequence of its last completed write, and the bytes that this covered.
+    last_write: Option<(u64, Range<u64>)>,
 }
 
 struct State {
@@ -126,6 +137,7 @@ struct State {
     flushes_as_one: bool,
     counters: DiskCounters,
     hook: Option<FaultHook>,
+    is_write_lost: Option<WriteHook>,
     /// While it is stalled: what would have completed meanwhile.
     stalled: Option<Vec<Completion>>,
 }
@@ -152,6 +164,7 @@ impl SimulatedDisk {
             flushes_as_one: false,
             counters: DiskCounters::default(),
             hook: None,
+            is_write_lost: None,
             stalled: None,
         })))
     }
@@ -171,7 +184,8 @@ impl SimulatedDisk {
     }
 
     pub fn clear_faults(&self) {
-        self.0.borrow_mut().hook = None;
+        let mut state = self.0.borrow_mut();
+        (state.hook, state.is_write_lost) = (None, None);
     }
 
     /// No operation completes from now on, and none fails.
@@ -483,6 +497,9 @@ impl State {
         let inode = inodes.get_mut(&id).expect("an open file keeps its inode");
         match fault {
             None => {
+                if let Change::Write { position, bytes } = &change {
+                    inode.last_write = Some((sequence, *position..position + bytes.len() as u64));
+                }
                 change.apply(&mut inode.current);
                 inode.pending.push((sequence, change));
                 Ok(())

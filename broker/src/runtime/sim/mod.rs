@@ -24,7 +24,7 @@ mod seeds;
 mod simulator;
 mod world;
 
-pub use disk::{DiskCounters, Fault, Operation, SimulatedDisk};
+pub use disk::{DiskCounters, Fault, FolderCopy, Operation, SimulatedDisk};
 pub(super) use disk::{SimulatedCachedFile, SimulatedFile};
 pub(super) use executor::{Core, Task};
 pub use network::{SimulatedNetwork, Weather};

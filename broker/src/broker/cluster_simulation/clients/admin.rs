@@ -18,7 +18,7 @@ pub(super) const SAFEST: &str = "lasting-sync";
 const DURABILITIES: [&str; 3] = ["sync", "written", "memory"];
 /// Longer than any story: no record expires.
 const RETENTION_MS: u64 = 1_000_000_000;
-const COMPACTED: [(&str, &str); 3] = [
+pub(crate) const COMPACTED: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
     ("min.cleanable.dirty.ratio", "0.01"),
     ("segment.ms", "300"),

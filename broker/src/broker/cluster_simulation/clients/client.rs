@@ -15,7 +15,7 @@ use corelog_protocol::native::{
 use super::super::chance::{any, pause};
 use super::super::cluster::Cluster;
 use super::super::model::{Life, Place};
-use super::super::plan::{Node, node_of};
+use super::super::plan::{Node, node_of, rack_of};
 use super::wire::Wire;
 use crate::runtime::timeout;
 
@@ -47,6 +47,8 @@ pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
     /// What its produces name as their time-out.
     pub(crate) timeout_ms: u32,
+    /// It names the rack of each broker that it dials, so that followers serve its reads.
+    is_in_every_rack: bool,
     wires: BTreeMap<Node, (Wire, Life)>,
     /// As some broker told them, which may be behind.
     topics: Option<Vec<TopicMetadata>>,
@@ -58,9 +60,17 @@ impl Client {
         Self {
             cluster: Rc::clone(cluster),
             timeout_ms: TIMEOUT_MS,
+            is_in_every_rack: false,
             wires: BTreeMap::new(),
             topics: None,
             coordinators: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn in_every_rack(cluster: &Rc<Cluster>) -> Self {
+        Self {
+            is_in_every_rack: true,
+            ..Self::new(cluster)
         }
     }
 
@@ -92,17 +102,8 @@ impl Client {
         request: &impl EncodeMessage,
         payload: &[u8],
     ) -> Option<Answer<A>> {
-        let patience = Duration::from_millis((self.timeout_ms + GRACE_MS).into());
-        let asked = timeout(patience, async {
-            let (mut wire, by) = match self.wires.remove(&node) {
-                Some(connected) => connected,
-                None => {
-                    let mut wire = Wire::dial(self.cluster.address(node)).await?;
-                    let life = self.cluster.model().lives.now(node);
-                    wire.greet().await?;
-                    (wire, life)
-                }
-            };
+        let asked = timeout(self.patience(), async {
+            let (mut wire, by) = self.take_wire(node).await?;
             let (message, payload) = wire.ask(request, payload).await?;
             self.wires.insert(node, (wire, by));
             Some(Answer {
@@ -112,6 +113,54 @@ impl Client {
             })
         });
         asked.await.ok()?
+    }
+
+    /// Sends all requests before it reads an answer. Returns the answers that came in time, each in its request's place.
+    pub(super) async fn ask_at_once<A: Message>(
+        &mut self,
+        target: Target,
+        requests: &[(impl EncodeMessage, &[u8])],
+    ) -> Vec<Option<Answer<A>>> {
+        let mut answers: Vec<_> = requests.iter().map(|_| None).collect();
+        let Some(node) = self.find(target).await else {
+            return answers;
+        };
+        let asked = timeout(self.patience(), async {
+            let (mut wire, by) = self.take_wire(node).await?;
+            let mut ids = Vec::new();
+            for (request, payload) in requests {
+                ids.push(wire.send(request, payload).await?);
+            }
+            for _ in requests {
+                let (id, message, payload) = wire.receive().await?;
+                let place = ids.iter().position(|it| *it == id).unwrap();
+                answers[place] = Some(Answer {
+                    message,
+                    payload,
+                    by,
+                });
+            }
+            self.wires.insert(node, (wire, by));
+            Some(())
+        });
+        let _ = asked.await;
+        answers
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_millis((self.timeout_ms + GRACE_MS).into())
+    }
+
+    /// The connection that it has, or a new one.
+    async fn take_wire(&mut self, node: Node) -> Option<(Wire, Life)> {
+        if let Some(connected) = self.wires.remove(&node) {
+            return Some(connected);
+        }
+        let mut wire = Wire::dial(self.cluster.address(node)).await?;
+        let life = self.cluster.model().lives.now(node);
+        wire.greet(self.is_in_every_rack.then(|| rack_of(node)))
+            .await?;
+        Some((wire, life))
     }
 
     async fn ask_any<A: Message>(&mut self, request: &impl EncodeMessage) -> Option<A> {

@@ -14,21 +14,21 @@ use super::super::model::{Place, Stored};
 use super::super::plan::{Node, id_of, node_of};
 use super::client::{Client, FOR_EVER, Target};
 use super::log::Log;
-use super::{committer, moves, producer, reader, transactions};
+use super::{committer, moves, producer, reader, scrubber, transactions};
 use crate::log::PartitionLog;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 
 /// Tells in `waits_for` what it is at, for the case that this never ends.
 pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell<String>) {
     let mut client = Client::new(cluster);
-    let image = loop {
-        match whole_image(cluster) {
-            Ok(image) => break image,
-            Err(missing) => drop(waits_for.replace(missing)),
-        }
-        rescue(&mut client).await;
-        pause(20..50).await;
-    };
+    let mut image = until_whole(&mut client, waits_for).await;
+    if cluster.plan.bad_disks > 0 {
+        // Sooner than its time-out would.
+        waits_for.replace("the last transaction is not aborted".to_owned());
+        transactions::take_over(&mut client).await;
+        scrubber::read_bad_disks(cluster, &image, waits_for).await;
+        image = until_whole(&mut client, waits_for).await;
+    }
     let mut stored = Vec::new();
     for topic in image.topics().filter(|topic| !topic.internal) {
         for (index, _) in topic.indexed_partitions() {
@@ -66,6 +66,17 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
         model.check_transactions(&stored, offset.flatten())?;
         model.check_commands()
     });
+}
+
+async fn until_whole(client: &mut Client, waits_for: &RefCell<String>) -> Arc<MetadataImage> {
+    loop {
+        match whole_image(&client.cluster) {
+            Ok(image) => return image,
+            Err(missing) => drop(waits_for.replace(missing)),
+        }
+        rescue(client).await;
+        pause(20..50).await;
+    }
 }
 
 /// The newest image, if all nodes serve, all brokers are live and have applied it, and every partition is at rest.
@@ -135,7 +146,7 @@ fn has_no_candidate(state: &PartitionImage) -> bool {
 }
 
 /// All records of a partition, once no transaction is open there.
-async fn read(client: &mut Client, place: Place) -> Vec<Stored> {
+pub(in super::super) async fn read(client: &mut Client, place: Place) -> Vec<Stored> {
     let mut log = Log::default();
     // A deletion may have been on its way.
     while client.cluster.state(place).is_some() {
@@ -157,7 +168,7 @@ async fn read(client: &mut Client, place: Place) -> Vec<Stored> {
 type Content = BTreeMap<Vec<u8>, (Offset, Vec<u8>)>;
 
 /// Once every replica knows what is committed by now, they are equal in all that compaction keeps.
-async fn compare_replicas(
+pub(in super::super) async fn compare_replicas(
     cluster: &Cluster,
     place: Place,
     name: &str,

@@ -2,6 +2,7 @@
 //! the others cannot reach.
 
 pub(super) mod admin;
+pub(super) mod auditor;
 pub(super) mod client;
 pub(super) mod committer;
 pub(super) mod inspector;
@@ -9,8 +10,10 @@ mod log;
 mod member;
 pub(super) mod moves;
 pub(super) mod operator;
+mod pipeline;
 pub(super) mod producer;
 pub(super) mod reader;
+mod scrubber;
 mod transactions;
 mod wire;
 
@@ -52,6 +55,22 @@ pub(super) async fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     }
     if plan.has_moves {
         clients.push(spawn(moves::run(client())));
+    }
+    clients
+}
+
+/// The clients of a story with bad disks. All that they are told must stand: they produce at acks=all.
+pub(super) fn start_strict(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
+    let client = || Client::new(cluster);
+    let mut clients = vec![
+        spawn(pipeline::run(client())),
+        spawn(reader::run(client())),
+        spawn(reader::run(Client::in_every_rack(cluster))),
+        spawn(committer::run(client())),
+        spawn(transactions::run(client())),
+    ];
+    if once_in(4) {
+        clients.push(spawn(reader::delete_records(client())));
     }
     clients
 }

@@ -13,12 +13,12 @@ use corelog_protocol::{
 };
 
 use super::super::chance::{draw, once_in, pause, pick};
-use super::super::model::{Place, Promise, PromiseKind, Transaction, Value, key_of};
-use super::client::{Client, FOR_EVER, Target};
+use super::super::model::{Asked, Place, Promise, PromiseKind, Transaction, Value, key_of};
+use super::client::{Answer, Client, FOR_EVER, Target};
 use crate::runtime::unix_millis;
 
 /// How often a batch with a sequence number is sent before its producer gives up.
-const TRIES: u32 = 8;
+pub(super) const TRIES: u32 = 8;
 
 /// A producer's id and epoch, and where it stands in each partition.
 pub(crate) struct Sequences {
@@ -39,7 +39,7 @@ impl Sequences {
 pub(crate) struct Batch {
     place: Place,
     values: Vec<Value>,
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
     transactional_id: Option<&'static str>,
     /// The record that its producer has sent there before.
     follows: Option<Value>,
@@ -145,6 +145,16 @@ impl Batch {
             follows,
         }
     }
+
+    /// What a request says of it.
+    pub(super) fn partition(&self) -> ProducePartition {
+        ProducePartition {
+            topic_id: self.place.0,
+            partition: self.place.1,
+            leader_epoch: None,
+            length: self.bytes.len() as u32,
+        }
+    }
 }
 
 /// True if it is acknowledged.
@@ -159,12 +169,7 @@ pub(crate) async fn send(
         acks,
         timeout_ms: client.timeout_ms,
         transactional_id: batch.transactional_id,
-        partitions: &[ProducePartition {
-            topic_id: batch.place.0,
-            partition: batch.place.1,
-            leader_epoch: None,
-            length: batch.bytes.len() as u32,
-        }],
+        partitions: &[batch.partition()],
     };
     let asked = client.cluster.model().asks(batch.place);
     let error_of = |it: &ProduceResponse| it.partitions[0].error;
@@ -174,6 +179,17 @@ pub(crate) async fn send(
     else {
         return false;
     };
+    judge(client, batch, acks, &asked, &answer)
+}
+
+/// Tells the model of an answer. True if it acknowledges the batch.
+pub(super) fn judge(
+    client: &Client,
+    batch: &Batch,
+    acks: Acks,
+    asked: &Asked,
+    answer: &Answer<ProduceResponse>,
+) -> bool {
     let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
     let mut possible = Vec::new();
     if (batch.follows).is_some_and(|last| !cluster.model().must_stand(last)) {
@@ -193,7 +209,7 @@ pub(crate) async fn send(
         _ => PromiseKind::AcksOne,
     };
     if kind == PromiseKind::AcksOne {
-        cluster.judge(|model| model.answered_as_certain(&asked, told.leader_epoch));
+        cluster.judge(|model| model.answered_as_certain(asked, told.leader_epoch));
     }
     for (value, offset) in batch.values.iter().zip(told.base_offset.get()..) {
         let promise = Promise {

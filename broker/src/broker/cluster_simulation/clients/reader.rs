@@ -13,7 +13,7 @@ use corelog_protocol::{
 
 use super::super::chance::{any, draw, once_in, pause, pick};
 use super::super::model::{Fate, Place, Promise, PromiseKind, Stored};
-use super::super::plan::node_of;
+use super::super::plan::{id_of, node_of};
 use super::admin::LASTING;
 use super::client::{Client, TIMEOUT_MS, Target};
 use super::log::Log;
@@ -51,30 +51,28 @@ pub(super) async fn fetch(
     isolation: IsolationLevel,
     max_wait_ms: u32,
 ) -> Option<Offset> {
-    let request = FetchRequest {
-        max_wait_ms,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        isolation,
-        partitions: vec![FetchPartition {
-            topic_id: place.0,
-            partition: place.1,
-            leader_epoch: None,
-            last_fetched_epoch: None,
-            fetch_offset: log.end,
-            max_bytes: 1 << 20,
-        }],
-    };
+    let request = request_for(place, log.end, isolation, max_wait_ms);
     let error_of = |it: &FetchResponse| it.partitions[0].error;
     let answer = client.ask(1, (target, &request, &[]), error_of).await?;
     let (told, cluster) = (&answer.message.partitions[0], &client.cluster);
     if !client.expect("a fetch", told.error, &[ErrorCode::OffsetOutOfRange]) {
+        cluster.judge(|model| model.told_start(place, told.log_start_offset));
         *log = Log::from(told.log_start_offset);
         return None;
     }
     let known = log.records.len();
     let is_compacted = cluster.model().partitions.is_compacted(place);
-    cluster.check(log.take(place, &answer.payload, is_compacted));
+    let (taken, broker) = (
+        log.take(place, &answer.payload, is_compacted),
+        id_of(answer.by.node),
+    );
+    cluster.judge(|model| {
+        taken.map_err(|why| format!("{why}, by broker {broker} of {}", model.name_of(place)))
+    });
+    let leader = cluster.state(place).and_then(|it| it.leader);
+    if log.records.len() > known && leader.is_some_and(|it| it != broker) {
+        cluster.model().count("reads from followers");
+    }
     let durability = cluster.model().partitions.weakest_durability(place);
     for record in &log.records[known..] {
         let promise = Promise {
@@ -91,6 +89,28 @@ pub(super) async fn fetch(
         }
     }
     Some(told.high_watermark)
+}
+
+pub(super) fn request_for(
+    place: Place,
+    from: Offset,
+    isolation: IsolationLevel,
+    max_wait_ms: u32,
+) -> FetchRequest {
+    FetchRequest {
+        max_wait_ms,
+        min_bytes: 1,
+        max_bytes: 1 << 20,
+        isolation,
+        partitions: vec![FetchPartition {
+            topic_id: place.0,
+            partition: place.1,
+            leader_epoch: None,
+            last_fetched_epoch: None,
+            fetch_offset: from,
+            max_bytes: 1 << 20,
+        }],
+    }
 }
 
 /// What a reader of committed records makes of one in a transaction: it is aborted if the answer lists a transaction

@@ -39,7 +39,7 @@ pub(super) async fn run(mut client: Client) {
 }
 
 /// Aborts what is open.
-async fn take_over(client: &mut Client) -> Sequences {
+pub(super) async fn take_over(client: &mut Client) -> Sequences {
     let request = InitTransactionsRequest {
         transactional_id: ID.to_owned(),
         timeout_ms: TRANSACTION_TIMEOUT_MS,

@@ -1,11 +1,11 @@
-//! One connection to a broker, with one request at a time.
+//! One connection to a broker.
 
 use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{
-    EncodeMessage, FrameKind, FrameLimits, HelloRequest, HelloResponse, Message, decode_frame,
-    encode_frame,
+    EncodeMessage, FrameKind, FrameLimits, HelloFromRack, HelloRequest, HelloResponse, Message,
+    decode_frame, encode_frame,
 };
 
 use crate::runtime::Connection;
@@ -26,13 +26,14 @@ impl Wire {
     }
 
     /// It names no shard, so many requests cross the mesh.
-    pub(super) async fn greet(&mut self) -> Option<()> {
+    pub(super) async fn greet(&mut self, rack: Option<String>) -> Option<()> {
         let hello = HelloRequest {
             min_version: 1,
             max_version: 1,
             client_id: "simulated".to_owned(),
             ..HelloRequest::default()
         };
+        let hello = HelloFromRack { hello, rack };
         self.ask::<HelloResponse>(&hello, &[]).await.map(drop)
     }
 
@@ -42,10 +43,27 @@ impl Wire {
         request: &impl EncodeMessage,
         payload: &[u8],
     ) -> Option<(A, Bytes)> {
+        let sent = self.send(request, payload).await?;
+        let (answered, message, payload) = self.receive().await?;
+        assert_eq!(answered, sent);
+        Some((message, payload))
+    }
+
+    /// Returns the request's correlation id.
+    pub(super) async fn send(
+        &mut self,
+        request: &impl EncodeMessage,
+        payload: &[u8],
+    ) -> Option<u32> {
         self.last_id += 1;
         let head = encode_frame(FrameKind::Request, self.last_id, request, payload.len()).unwrap();
         let frame = [&head[..], payload].concat();
         self.socket.write_all(&frame).await.ok()?;
+        Some(self.last_id)
+    }
+
+    /// The next answer, with its correlation id.
+    pub(super) async fn receive<A: Message>(&mut self) -> Option<(u32, A, Bytes)> {
         let frame = loop {
             if let Some(frame) = decode_frame(&mut self.received, &FrameLimits::default()).unwrap()
             {
@@ -57,8 +75,8 @@ impl Wire {
         };
         // Anything else is the broker's last word.
         (frame.header.kind == FrameKind::Response).then(|| {
-            assert_eq!(frame.header.correlation_id, self.last_id);
-            (A::decode(&frame.metadata).unwrap(), frame.payload)
+            let message = A::decode(&frame.metadata).unwrap();
+            (frame.header.correlation_id, message, frame.payload)
         })
     }
 }

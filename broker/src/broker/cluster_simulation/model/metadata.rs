@@ -178,6 +178,11 @@ impl Metadata {
         self.applied.remove(&node);
     }
 
+    /// Its disk may hold less than its shards had applied.
+    pub(super) fn may_have_forgotten(&mut self, node: Node) {
+        self.applied.remove(&node);
+    }
+
     pub(crate) fn is_given_up(&self, node: Node) -> bool {
         self.lost_disk == Some(node)
     }

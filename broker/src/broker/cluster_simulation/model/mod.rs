@@ -1,6 +1,7 @@
 //! All that was tried, answered and seen in one story, and what may follow from it. It does no I/O: a check
 //! that fails says why, in words.
 
+mod bad_disks;
 mod commands;
 mod groups;
 mod history;
@@ -23,6 +24,7 @@ use crate::metadata::MetadataImage;
 use crate::runtime::sim::World;
 use crate::witness::Sight;
 pub(super) use commands::Change;
+pub(super) use leaders::Asked;
 pub(super) use lives::{Ending, Life};
 pub(super) use records::{Fate, Promise, PromiseKind, Stored, Value, key_of};
 pub(super) use transactions::Transaction;
@@ -43,6 +45,7 @@ pub(super) struct Model {
     pub(super) records: records::Records,
     pub(super) transactions: transactions::Transactions,
     pub(super) groups: groups::Groups,
+    pub(super) bad_disks: bad_disks::BadDisks,
     pub(super) counts: Counts,
 }
 
@@ -63,6 +66,9 @@ impl Model {
             self.see_image(image)?;
         }
         let metadata = &mut self.metadata;
+        if matches!(sight, Sight::Opened(_)) && self.bad_disks.has_lied(node) {
+            metadata.may_have_forgotten(node);
+        }
         let (is_news, what) = match sight {
             Sight::Opened(image) => return metadata.opened(node, &image).map(|()| true),
             Sight::Applied(image) => (metadata.applied(node, &image), "images applied"),

@@ -163,15 +163,18 @@ impl Model {
     fn harmed_hosts(&self, partition: &Partition) -> usize {
         let durability = partition.weakest_durability();
         let is_harmed = |node: &&Node| {
-            self.metadata.is_given_up(**node) || self.lives.may_have_lost(**node, durability)
+            self.metadata.is_given_up(**node)
+                || self.bad_disks.is_one_of_several(**node)
+                || self.lives.may_have_lost(**node, durability)
         };
         partition.hosts.iter().filter(is_harmed).count()
     }
 
     /// It may lose records although no image says so: no other replica could tell, or the controller has judged by
-    /// a durability that the topic did not have when they were written.
+    /// a durability that the topic did not have when they were written. Or several disks have lied: then the loss
+    /// must be [reported](Model::is_short) in another way.
     pub(super) fn may_break_unmarked(&self, partition: &Partition) -> bool {
-        (partition.was_alone || partition.durabilities.len() > 1)
+        (partition.was_alone || partition.durabilities.len() > 1 || self.bad_disks.are_several())
             && self.harmed_hosts(partition) > 0
     }
 
@@ -184,7 +187,8 @@ impl Model {
     }
 
     fn has_lost_a_disk_of(&self, partition: &Partition) -> bool {
-        (partition.hosts.iter()).any(|node| self.metadata.is_given_up(*node))
+        (partition.hosts.iter())
+            .any(|node| self.metadata.is_given_up(*node) || self.bad_disks.is_one_of_several(*node))
     }
 
     /// The disk that is lost may have been the last to hold all of it.
@@ -211,7 +215,7 @@ impl Model {
         })
     }
 
-    pub(super) fn name_of(&self, place: Place) -> &str {
+    pub(crate) fn name_of(&self, place: Place) -> &str {
         &self.partitions.0[&place].name
     }
 }

@@ -132,6 +132,8 @@ impl Model {
         let image = self.metadata.newest().unwrap();
         if image.topic_by_id(place.0).is_none() || promise.offset < partition.doomed_below {
             Some("records deleted")
+        } else if self.bad_disks.is_unreadable(place, promise.offset) {
+            Some("records offline")
         } else if partition.history.breaks.iter().any(is_lost_by) {
             Some("records lost as allowed")
         } else {

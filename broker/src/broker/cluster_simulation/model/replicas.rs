@@ -194,6 +194,8 @@ impl Model {
         if !state.holders().any(|it| it == broker)
             || !is_vouched_for
             || is_before_break
+            // It is judged when it leads: until then it may not know what it lacks.
+            || self.bad_disks.has_lied(node)
             || self.may_break_unmarked(partition)
         {
             return Ok(());

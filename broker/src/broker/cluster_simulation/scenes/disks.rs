@@ -7,15 +7,12 @@ use corelog_protocol::Acks;
 use corelog_protocol::record::split_batches;
 use futures_util::future::join_all;
 
-use super::super::chance::pause;
 use super::super::clients::client::{Client, Target};
-use super::super::clients::moves::elect;
 use super::super::clients::operator::give_up;
 use super::super::clients::producer::{Batch, send};
 use super::super::clients::reader::list_end;
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
-use super::super::plan::id_of;
 use super::stage::{Stage, within};
 
 /// KIP-903. A replica that was eligible comes back with an empty disk, and nobody else is there to lead.
@@ -84,8 +81,7 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
     stage.kill(third);
     let first_missed = cluster.model().partitions.committed_end(stage.place);
     stage.write(30).await;
-    cluster.ask_to_stop(leader);
-    stage.until("a stop", |_| !cluster.is_running(leader)).await;
+    stage.stop(leader).await;
 
     let disk = cluster.machine(leader).disk();
     let is_segment = |path: &Path| path.ends_with("scene-0/00000000000000000000.log");
@@ -106,13 +102,7 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
 
     stage.start(leader).await;
     stage.until_in_sync(&[leader, second]).await;
-    within(cluster, "the preferred leader", async {
-        while stage.state().leader != Some(id_of(leader)) {
-            elect(&mut stage.client, stage.place, false).await;
-            pause(20..50).await;
-        }
-    })
-    .await;
+    stage.give_lead_back(leader).await;
     stage.start(third).await;
 }
 

@@ -8,6 +8,7 @@ mod disks;
 mod epochs;
 mod in_sync;
 mod leaders;
+mod lying_disks;
 mod quorum;
 mod stage;
 
@@ -24,7 +25,7 @@ const SEEDS_OF_A_CANARY: u64 = 20;
 
 /// A test for each scene: the cluster that it needs, and each bug with words of the fault that it must lead to.
 macro_rules! scenes {
-    ($($file:ident::$scene:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),+;)+) => {$(
+    ($($file:ident::$scene:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),*;)+) => {$(
         #[test]
         fn $scene() {
             let scene = async |cluster: &Rc<Cluster>| $file::$scene(cluster).await;
@@ -37,7 +38,7 @@ macro_rules! scenes {
                 $words,
                 SEEDS_OF_A_CANARY,
                 play,
-            );)+
+            );)*
         }
     )+};
 }
@@ -94,6 +95,11 @@ scenes! {
         log::ChecksumNotChecked => "damaged";
     disks::a_disk_that_never_answers, apart:
         controller::ShardsNotVouchedFor => "the next leader";
+    lying_disks::a_bit_flips_in_the_last_write, apart: ;
+    lying_disks::all_die_and_one_folder_goes_back, together: ;
+    lying_disks::segments_are_lost, apart: ;
+    lying_disks::a_bit_flips_on_the_leader, apart: ;
+    lying_disks::the_metadata_goes_back, apart: ;
 }
 
 #[test]

@@ -9,7 +9,7 @@ use corelog_protocol::{Acks, PartitionIndex};
 use super::super::chance::pause;
 use super::super::clients::client::{Client, FOR_EVER, Target};
 use super::super::clients::producer::{self, Batch};
-use super::super::clients::{admin, reader};
+use super::super::clients::{admin, moves, reader};
 use super::super::cluster::Cluster;
 use super::super::model::{Ending, Place};
 use super::super::plan::{Node, id_of, node_of};
@@ -142,6 +142,25 @@ impl Stage {
         self.cluster.start(node);
         self.until("a start", |_| self.cluster.model().lives.serves(node))
             .await;
+    }
+
+    /// Stops it cleanly. Its service manager starts it again after a moment.
+    pub(super) async fn stop(&self, node: Node) {
+        self.cluster.ask_to_stop(node);
+        self.until("a stop", |_| !self.cluster.is_running(node))
+            .await;
+    }
+
+    /// Until the node, which is the preferred leader, leads again.
+    pub(super) async fn give_lead_back(&mut self, node: Node) {
+        let cluster = Rc::clone(&self.cluster);
+        within(&cluster, "the preferred leader", async {
+            while self.state().leader != Some(id_of(node)) {
+                moves::elect(&mut self.client, self.place, false).await;
+                pause(20..50).await;
+            }
+        })
+        .await;
     }
 
     pub(super) fn kill(&self, node: Node) {

@@ -261,7 +261,8 @@ impl SimulatedFile {
     pub(in crate::runtime) async fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let written = bytes.len() as u64;
         trace(position, bytes);
-        let bytes = bytes.into();
+        self.check_life()?;
+        let bytes = (self.disk).bytes_kept((&self.path, self.inode), position, bytes);
         self.change(Operation::Write, Change::Write { position, bytes })
             .await?;
         let counters = &mut self.disk.0.borrow_mut().counters;

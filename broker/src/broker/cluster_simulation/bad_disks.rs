@@ -1,0 +1,186 @@
+//! The story of a cluster whose disks [lie](super::lies).
+//!
+//! All topics are flushed on three replicas. In each of a few rounds, disks lie while their brokers run; then those
+//! brokers, or all, go down in any way; the disks lie again; and the brokers start in any order. A sound broker may have
+//! gone down earlier, so that only one other copy has the newest records. No round waits for the cluster to heal.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::PartitionIndex;
+use futures_util::future::join_all;
+
+use super::chance::{any, draw, once_in, pause, pick, shuffled};
+use super::clients::client::{Client, FOR_EVER};
+use super::clients::inspector::whole_image;
+use super::clients::{self, admin, moves};
+use super::cluster::Cluster;
+use super::lies::{BadDisk, Reach};
+use super::model::Ending;
+use super::plan::Node;
+use super::story::PATIENCE;
+use crate::metadata::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::runtime::{spawn, timeout};
+
+/// A service manager kills a broker that takes longer to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+const TOPIC: &str = "lasting-sync";
+
+pub(super) async fn tell(cluster: &Rc<Cluster>) {
+    let mut topics = vec![admin::topic(TOPIC, 2, 3, &[])];
+    if once_in(4) {
+        topics.push(admin::topic("compacted", 1, 3, &admin::COMPACTED));
+    }
+    admin::create(&mut Client::new(cluster), FOR_EVER, topics).await;
+    let mut tasks = clients::start_strict(cluster);
+    if timeout(PATIENCE, until_ready(cluster)).await.is_err() {
+        return cluster.fail("the internal topics are not made".to_owned());
+    }
+    tasks.push(spawn(change_metadata(Rc::clone(cluster))));
+
+    let mut disks = choose_disks(cluster);
+    for _ in 0..pick(&[1, 1, 2, 2, 3]) {
+        round(cluster, &mut disks).await;
+    }
+    pause(1..300).await;
+    drop(tasks);
+    for disk in &disks {
+        cluster.machine(disk.node).disk().clear_faults();
+    }
+    // Else the last reads may come from memory, and damage from while it ran is never met.
+    if once_in(2) {
+        let nodes: Vec<Node> = disks.iter().map(|it| it.node).collect();
+        take_down(cluster, &nodes).await;
+        start(cluster, nodes).await;
+    }
+}
+
+/// Until all topics have their three replicas in sync.
+async fn until_ready(cluster: &Cluster) {
+    let internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
+    while !whole_image(cluster).is_ok_and(|it| internal.iter().all(|name| it.topic(name).is_some()))
+    {
+        pause(5..10).await;
+    }
+}
+
+fn choose_disks(cluster: &Rc<Cluster>) -> Vec<BadDisk> {
+    let partition = Path::new("data").join(format!("{TOPIC}-{}", draw(0..2)));
+    let nodes = shuffled(cluster.nodes())
+        .into_iter()
+        .take(cluster.plan.bad_disks);
+    let reaches = [Reach::Everything].into_iter();
+    let reaches = reaches.chain(std::iter::repeat(Reach::Partition(partition)));
+    let disks = nodes.zip(reaches);
+    disks
+        .map(|(node, reach)| BadDisk::new(cluster, node, reach))
+        .collect()
+}
+
+/// Gives older metadata something to be ignorant of: a topic, and a replica that has moved.
+async fn change_metadata(cluster: Rc<Cluster>) {
+    let mut client = Client::new(&cluster);
+    pause(1..400).await;
+    if cluster.plan.nodes > 3 {
+        let image = cluster.model().metadata.newest().unwrap();
+        let place = (image.topic(TOPIC).unwrap().id, PartitionIndex::new(0));
+        let replicas = shuffled(0..cluster.plan.nodes)[..3].to_vec();
+        moves::reassign(&mut client, place, Some(replicas)).await;
+    }
+    if once_in(2) {
+        let topic = admin::topic("lasting-late", 1, 3, &[]);
+        admin::create(&mut client, FOR_EVER, vec![topic]).await;
+    }
+}
+
+async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
+    for _ in 0..2 {
+        disks.iter_mut().for_each(BadDisk::remember);
+        pause(1..pick(&[30, 300])).await;
+    }
+    let bad: Vec<Node> = disks.iter().map(|it| it.node).collect();
+    let mut down = Vec::new();
+    if let Some(node) = any(cluster.nodes().filter(|it| *it != bad[0])).filter(|_| once_in(3)) {
+        down.push(node);
+        take_down(cluster, &down).await;
+        pause(20..pick(&[100, 600])).await;
+    }
+
+    let mut needs_restart = false;
+    for disk in disks.iter() {
+        match draw(0..4) {
+            0 => needs_restart |= disk.lie_while_running(),
+            1 => drop(timeout(Duration::from_millis(200), disk.lose_a_write().wait()).await),
+            _ => {}
+        }
+    }
+    pause(0..pick(&[3, 200])).await;
+
+    let has_lied = cluster.model().bad_disks.has_lied(bad[0]);
+    let dying: Vec<Node> = match draw(0..6) {
+        0 if has_lied && !needs_restart => Vec::new(),
+        0..3 => cluster.nodes().filter(|it| bad.contains(it)).collect(),
+        _ => {
+            cluster.model().count("deaths of all brokers");
+            cluster.nodes().collect()
+        }
+    };
+    take_down(cluster, &dying).await;
+    down.extend(dying);
+    for disk in disks.iter_mut().filter(|it| down.contains(&it.node)) {
+        for _ in 0..pick(&[u8::from(!has_lied), 1, 1, 2]) {
+            disk.lie_while_down();
+        }
+        disk.remember();
+        if once_in(8) {
+            // One of the start's own.
+            disk.lose_a_write();
+        }
+    }
+    start(cluster, down).await;
+    let serving = async {
+        while !cluster.have_all_started() {
+            pause(5..20).await;
+        }
+    };
+    let _ = timeout(Duration::from_millis(pick(&[30, 2_000, 2_000])), serving).await;
+}
+
+/// All at once, and mostly in the same way. They stay down until they are [started](start).
+async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
+    let endings = [
+        Ending::Stop,
+        Ending::Kill,
+        Ending::Kill,
+        Ending::PowerCut,
+        Ending::PowerCut,
+    ];
+    let usual = pick(&endings);
+    let ends = nodes.iter().map(async |&node| {
+        let ending = if once_in(5) { pick(&endings) } else { usual };
+        cluster.servers[node].is_in_service.set(false);
+        if ending != Ending::Stop {
+            return cluster.end(node, ending);
+        }
+        cluster.ask_to_stop(node);
+        let stopping = async {
+            while cluster.is_running(node) {
+                pause(1..5).await;
+            }
+        };
+        if timeout(STOP_TIMEOUT, stopping).await.is_err() {
+            cluster.end(node, Ending::Kill);
+        }
+    });
+    join_all(ends).await;
+}
+
+/// In any order: together, or so far apart that the first ones can elect without the last.
+async fn start(cluster: &Rc<Cluster>, nodes: Vec<Node>) {
+    for node in shuffled(nodes) {
+        pause(0..pick(&[5, 5, 100, 1_500])).await;
+        cluster.servers[node].is_in_service.set(true);
+        cluster.start(node);
+    }
+}

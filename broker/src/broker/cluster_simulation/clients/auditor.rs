@@ -1,0 +1,117 @@
+//! The last client of a story in which several disks have lied. The cluster need not heal. But all that it serves is
+//! as it was written, and each partition that lacks something has been reported.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::IsolationLevel;
+use futures_util::future::join_all;
+
+use super::super::chance::{once_in, pause};
+use super::super::cluster::Cluster;
+use super::super::model::{Place, Stored};
+use super::client::{Client, Target};
+use super::inspector::whole_image;
+use super::log::Log;
+use super::{moves, reader, scrubber};
+use crate::metadata::MetadataImage;
+use crate::runtime::timeout;
+
+/// In virtual time: for the cluster to heal as far as it can, and again for the reads.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+pub(in super::super) async fn audit(cluster: &Rc<Cluster>) {
+    let healing = async {
+        while whole_image(cluster).is_err() {
+            pause(20..50).await;
+        }
+    };
+    let _ = timeout(PATIENCE, healing).await;
+    let image = cluster.model().metadata.newest().unwrap();
+    let places = image.topics().flat_map(|topic| {
+        let partitions = topic.indexed_partitions();
+        partitions.map(move |(index, _)| ((topic.id, index), topic.internal))
+    });
+    let places: Vec<_> = places.collect();
+    let reads = places.iter().map(|it| read(cluster, it.0, it.1));
+    let stored = join_all(reads).await.concat();
+    for (place, _) in places {
+        if !cluster.model().is_short(place) {
+            continue;
+        }
+        let Some(report) = report_of(cluster, &image, place) else {
+            let name = cluster.model().name_of(place).to_owned();
+            let state = cluster.state(place);
+            return cluster.fail(format!(
+                "a loss is hidden: nothing tells that {name} lacks records: {state:?}"
+            ));
+        };
+        cluster.model().count("losses reported");
+        cluster.model().count(report);
+    }
+    cluster.judge(|model| {
+        model.check_records(&stored)?;
+        model.check_commands()
+    });
+}
+
+/// As much as the leader serves in time. Where there is none, an operator may elect what is left.
+async fn read(cluster: &Rc<Cluster>, place: Place, is_internal: bool) -> Vec<Stored> {
+    let (mut client, mut log) = (Client::new(cluster), Log::default());
+    if cluster.state(place).unwrap().leader.is_none() && once_in(2) {
+        moves::elect(&mut client, place, true).await;
+    }
+    let source = (Target::Leader(place), place);
+    let reading = async {
+        let mut breaks = cluster.model().breaks(place);
+        while log.end < cluster.model().partitions.committed_end(place) {
+            let from = log.end;
+            if is_internal {
+                log.end = scrubber::read_internal(&mut client, source, from).await;
+            } else {
+                let isolation = IsolationLevel::ReadUncommitted;
+                reader::fetch(&mut client, source, &mut log, isolation, 0).await;
+            }
+            // What was read before a loss need not be there any more.
+            if cluster.model().breaks(place) != breaks {
+                (log, breaks) = (Log::default(), cluster.model().breaks(place));
+            }
+            pause(1..if log.end > from { 2 } else { 100 }).await;
+        }
+    };
+    if timeout(PATIENCE, reading).await.is_err() {
+        cluster.model().bad_disks.cannot_be_read(place, log.end);
+    }
+    log.records
+}
+
+/// How an operator learns that the partition lacks something.
+fn report_of(cluster: &Cluster, image: &MetadataImage, place: Place) -> Option<&'static str> {
+    let name = cluster.model().name_of(place).to_owned();
+    let is_in_quarantine = |path: &Path| {
+        let folder = path.strip_prefix("quarantine").ok().and_then(Path::to_str);
+        folder.is_some_and(|it| it.starts_with(&name))
+    };
+    let mut files = (cluster.nodes()).flat_map(|node| cluster.machine(node).disk().files());
+    // An error is about this partition, or about a whole broker.
+    let is_about_it = |error: &String| {
+        let id = format!("{}-{}", place.0, place.1);
+        let mut topics = image.topics();
+        error.contains(&name)
+            || error.contains(&id)
+            || !topics.any(|it| error.contains(&*it.name) || error.contains(&it.id.to_string()))
+    };
+    if cluster.model().was_recovering(place) {
+        Some("losses reported by a recovering partition")
+    } else if cluster.state(place).unwrap().leader.is_none() {
+        Some("losses reported by an offline partition")
+    } else if cluster.nodes().any(|node| cluster.has_given_up_on(node)) {
+        Some("losses reported by a broker that does not start")
+    } else if files.any(|(path, _)| is_in_quarantine(&path)) {
+        Some("losses reported by a folder in quarantine")
+    } else {
+        let is_logged = cluster.diary.errors().iter().any(is_about_it);
+        is_logged.then_some("losses reported by an error")
+    }
+}

@@ -1,0 +1,61 @@
+//! An idempotent producer with several batches in flight.
+
+use corelog_protocol::Acks;
+use corelog_protocol::native::ProduceRequest;
+
+use super::super::chance::{draw, pause, pick};
+use super::super::model::Place;
+use super::client::{Client, Target};
+use super::producer::{Batch, TRIES, judge, new_producer};
+
+/// As many as a broker recognises the retries of.
+const IN_FLIGHT_MAX: u64 = 5;
+
+pub(super) async fn run(mut client: Client) {
+    loop {
+        let mut sequences = new_producer(&mut client).await;
+        loop {
+            let place = client.any_place("").await;
+            let batches = (0..draw(1..IN_FLIGHT_MAX + 1))
+                .map(|_| Batch::new(&client, place, Some(&mut sequences), None))
+                .collect();
+            if !send_all(&mut client, place, batches).await {
+                break;
+            }
+            pause(1..pick(&[10, 80])).await;
+        }
+    }
+}
+
+/// Sends again, in their order, those that were not acknowledged. True once all are.
+async fn send_all(client: &mut Client, place: Place, mut batches: Vec<Batch>) -> bool {
+    for _ in 0..TRIES {
+        let partitions: Vec<_> = batches.iter().map(|it| [it.partition()]).collect();
+        let request = |partitions| ProduceRequest {
+            acks: Acks::All,
+            timeout_ms: client.timeout_ms,
+            transactional_id: None,
+            partitions,
+        };
+        let requests = partitions.iter().zip(&batches);
+        let requests: Vec<_> = requests
+            .map(|(partitions, batch)| (request(&partitions[..]), &batch.bytes[..]))
+            .collect();
+        for _ in 1..requests.len() {
+            client.cluster.model().count("batches sent ahead");
+        }
+        let asked = client.cluster.model().asks(place);
+        let answers = client.ask_at_once(Target::Leader(place), &requests).await;
+        let mut answers = answers.into_iter();
+        batches.retain(|batch| {
+            let answer = answers.next().unwrap();
+            !answer.is_some_and(|it| judge(client, batch, Acks::All, &asked, &it))
+        });
+        if batches.is_empty() {
+            return true;
+        }
+        client.forget_topics();
+        pause(10..150).await;
+    }
+    false
+}

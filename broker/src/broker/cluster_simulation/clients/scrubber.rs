@@ -1,0 +1,83 @@
+//! Reads in full each replica on a disk that has lied, as a consumer in that broker's rack. Nothing else finds damage
+//! in old segments. A replica that meets some is copied anew, and read on then.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use corelog_protocol::native::FetchResponse;
+use corelog_protocol::record::split_batches;
+use corelog_protocol::{IsolationLevel, Offset};
+
+use super::super::chance::pause;
+use super::super::cluster::Cluster;
+use super::super::model::Place;
+use super::super::plan::{Node, id_of, node_of};
+use super::client::{Client, Target};
+use super::log::Log;
+use super::reader;
+use crate::metadata::MetadataImage;
+
+pub(super) async fn read_bad_disks(
+    cluster: &Rc<Cluster>,
+    image: &MetadataImage,
+    waits_for: &RefCell<String>,
+) {
+    let mut client = Client::in_every_rack(cluster);
+    for topic in image.topics() {
+        for (index, state) in topic.indexed_partitions() {
+            let (place, name) = ((topic.id, index), topic.partition_folder(index));
+            let nodes = state.replicas.iter().copied().map(node_of);
+            for node in nodes.filter(|it| cluster.model().bad_disks.has_lied(*it)) {
+                let end = cluster.model().partitions.committed_end(place);
+                let mut log = Log::from(cluster.model().partitions.doomed_below(place));
+                while log.end < end && is_replica(cluster, place, node) {
+                    let (broker, from) = (id_of(node), log.end);
+                    waits_for.replace(format!(
+                        "broker {broker} does not serve {name} from offset {from} to {end}: {:?}",
+                        cluster.state(place)
+                    ));
+                    let (source, isolation) =
+                        ((Target::Node(node), place), IsolationLevel::ReadCommitted);
+                    if topic.internal {
+                        log.end = read_internal(&mut client, source, from).await;
+                    } else {
+                        reader::fetch(&mut client, source, &mut log, isolation, 0).await;
+                    }
+                    if log.end <= from {
+                        // A refusal may have taken the position back.
+                        log = Log::from(from);
+                        pause(20..50).await;
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn is_replica(cluster: &Cluster, place: Place, node: Node) -> bool {
+    (cluster.state(place)).is_some_and(|it| it.replicas.contains(&id_of(node)))
+}
+
+/// One fetch of records that the model does not know. Returns where the next begins.
+pub(super) async fn read_internal(
+    client: &mut Client,
+    (target, place): (Target, Place),
+    from: Offset,
+) -> Offset {
+    let request = reader::request_for(place, from, IsolationLevel::ReadUncommitted, 0);
+    let error_of = |it: &FetchResponse| it.partitions[0].error;
+    let Some(answer) = client.ask(1, (target, &request, &[]), error_of).await else {
+        return from;
+    };
+    let mut next = from;
+    for batch in split_batches(&answer.payload) {
+        match batch.and_then(|it| it.verify_crc().map(|()| it)) {
+            Ok(batch) => next = batch.next_offset(),
+            Err(error) => client.cluster.fail(format!(
+                "a damaged batch is served: {error}, by broker {} of an internal topic",
+                id_of(answer.by.node)
+            )),
+        }
+    }
+    next
+}

@@ -1,0 +1,96 @@
+//! What was done to the cluster and what the brokers warned of, in the order of true time. A fault is told with it.
+
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display, Write};
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock, Mutex};
+
+use tracing::field::Field;
+use tracing::level_filters::LevelFilter;
+use tracing::subscriber::DefaultGuard;
+use tracing::{Dispatch, Event, Level, Subscriber};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::{EnvFilter, Layer, registry};
+
+use crate::runtime::sim::World;
+
+/// So often the same warning of one machine is written down.
+const REPEATS_MAX: u32 = 3;
+
+/// A clone is the same diary.
+#[derive(Clone, Default)]
+pub(super) struct Diary(Arc<Mutex<Entries>>);
+
+#[derive(Default)]
+struct Entries {
+    lines: Vec<String>,
+    /// How often each machine has logged each line.
+    logged: BTreeMap<(IpAddr, Level, String), u32>,
+}
+
+impl Diary {
+    pub(super) fn note(&self, what: impl Display) {
+        let age = World::here().unwrap().0.as_secs_f64();
+        let line = format!("{age:9.6} {what}");
+        self.0.lock().unwrap().lines.push(line);
+    }
+
+    pub(super) fn text(&self) -> String {
+        self.0.lock().unwrap().lines.join("\n")
+    }
+
+    /// All that brokers have logged as errors.
+    pub(super) fn errors(&self) -> Vec<String> {
+        let entries = self.0.lock().unwrap();
+        let errors = entries.logged.keys().filter(|it| it.1 == Level::ERROR);
+        errors.map(|(_, _, words)| words.clone()).collect()
+    }
+
+    /// Takes the warnings and errors of this thread until the result is dropped. What `RUST_LOG` asks for goes to the
+    /// test's output, each line with the true time and the machine.
+    pub(super) fn listen(&self) -> DefaultGuard {
+        // While `tracing` knows a single subscriber, a thread without one can disable a log line for all threads.
+        static SECOND: LazyLock<Dispatch> =
+            LazyLock::new(|| Dispatch::new(registry().with(LevelFilter::OFF)));
+        LazyLock::force(&SECOND);
+
+        let when_and_where: fn(&mut Writer<'_>) -> std::fmt::Result = |line| match World::here() {
+            Some((age, address)) => write!(line, "{:9.6} {address}", age.as_secs_f64()),
+            None => Ok(()),
+        };
+        let asked_for = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("off"));
+        let output = tracing_subscriber::fmt::layer()
+            .with_timer(when_and_where)
+            .with_ansi(false)
+            .with_test_writer()
+            .with_filter(asked_for);
+        let warnings = Targets::new().with_target("corelog_broker", Level::WARN);
+        let diary = self.clone().with_filter(warnings);
+        tracing::subscriber::set_default(registry().with(output).with(diary))
+    }
+}
+
+impl<S: Subscriber> Layer<S> for Diary {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let Some((_, machine)) = World::here() else {
+            return;
+        };
+        let (level, mut words) = (*event.metadata().level(), String::new());
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "message" => write!(words, " {value:?}").unwrap(),
+            name => write!(words, " {name}={value:?}").unwrap(),
+        });
+        let line = format!("    {machine} {level}{words}");
+        let repeats = {
+            let mut entries = self.0.lock().unwrap();
+            let repeats = entries.logged.entry((machine, level, words)).or_default();
+            *repeats += 1;
+            *repeats
+        };
+        if repeats <= REPEATS_MAX {
+            self.note(line);
+        }
+    }
+}

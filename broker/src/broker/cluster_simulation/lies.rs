@@ -1,0 +1,290 @@
+//! Disks that lie: they report no error, and return other bytes than they were given.
+//!
+//! **Fault model.** Beside all that a [sound disk](crate::runtime::sim::SimulatedDisk) may do, a *bad* one may
+//!
+//! | at any time | |
+//! |---|---|
+//! | flip a bit | in a file of any kind; often in the last write, or in the header of a batch |
+//! | shorten a file | to any length |
+//! | lose a write | the write succeeds and the file grows, but the old bytes stay |
+//! | misplace a write | the write is lost, and its bytes replace others, in the same file or another |
+//! | lose a file or a folder | a broker that runs is restarted afterwards, since a failed write is final |
+//!
+//! | while its broker is down | |
+//! |---|---|
+//! | take a folder back | to any earlier instant: the whole data folder, `metadata`, `journal`, `data`, or a partition's |
+//! | come back empty | |
+//!
+//! Some lies leave no trace: a folder that went back, or a lost last write, looks like one that never got further. If
+//! all copies of a record go that way, no broker can know. So one disk of a story has the whole [`Reach`]. Further bad
+//! disks damage only what another of their files vouches for, or what has a checksum and is replaced atomically.
+//!
+//! Not in the model: `meta.properties`, which is read before the simulated part of a start; reads that return other
+//! bytes each time; and a process whose memory goes back together with its disk.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fmt::Display;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::record::split_batches;
+
+use super::chance::{any, draw, once_in, pick};
+use super::cluster::Cluster;
+use super::plan::Node;
+use crate::metadata::DirectoryId;
+use crate::runtime::sim::{FolderCopy, SimulatedDisk};
+use crate::runtime::{BLOCK, Event};
+
+/// Base offset, length, leader epoch and magic: what the checksum of a batch leaves out.
+const UNCHECKED_BYTES: u64 = 17;
+
+/// Which files a bad disk damages.
+#[derive(Clone)]
+pub(super) enum Reach {
+    Everything,
+    /// This partition's folder, and now and then a checkpoint or the metadata's snapshot.
+    Partition(PathBuf),
+}
+
+pub(super) struct BadDisk {
+    cluster: Rc<Cluster>,
+    pub(super) node: Node,
+    reach: Reach,
+    /// Of the whole data folder, each with its time.
+    copies: Vec<(Duration, FolderCopy)>,
+}
+
+impl BadDisk {
+    pub(super) fn new(cluster: &Rc<Cluster>, node: Node, reach: Reach) -> Self {
+        Self {
+            cluster: Rc::clone(cluster),
+            node,
+            reach,
+            copies: Vec::new(),
+        }
+    }
+
+    fn disk(&self) -> SimulatedDisk {
+        self.cluster.machine(self.node).disk()
+    }
+
+    fn lied(&self, kind: &'static str, what: impl Display) {
+        note_lie(&self.cluster, self.node, kind, what);
+    }
+
+    /// Keeps the present state, to go back to it later.
+    pub(super) fn remember(&mut self) {
+        let copy = self.disk().copy_folder(Path::new("")).unwrap();
+        self.copies.push((self.cluster.world.age(), copy));
+    }
+
+    /// One lie about what the disk holds. True if the broker may have failed writes from now on.
+    pub(super) fn lie_while_running(&self) -> bool {
+        let Some(file) = self.any_file() else {
+            return false;
+        };
+        let lie = draw(0..10);
+        match lie {
+            0..5 => self.flip_any_bit(&file),
+            5..7 => self.shorten(&file),
+            7..9 => self.lose(&file),
+            _ => self.lose(&self.any_folder()),
+        }
+        lie >= 7
+    }
+
+    pub(super) fn lie_while_down(&mut self) {
+        let has_whole_reach = matches!(self.reach, Reach::Everything);
+        match draw(0..16) {
+            0..2 if has_whole_reach => self.flip_in_last_write(pick(&["journal", "metadata"])),
+            2..5 if has_whole_reach => self.go_back(Path::new("")),
+            5 if has_whole_reach => self.come_back_empty(),
+            6..9 => self.go_back(&self.any_folder()),
+            _ => drop(self.lie_while_running()),
+        }
+    }
+
+    /// One of the next writes to a kind of file is lost, or misplaced. The event is set then.
+    pub(super) fn lose_a_write(&self) -> Rc<Event> {
+        let folder = match &self.reach {
+            Reach::Everything => PathBuf::from(pick(&["journal", "data", "metadata", ""])),
+            Reach::Partition(folder) => folder.clone(),
+        };
+        let victim = self.any_file().filter(|_| once_in(2));
+        let (cluster, node) = (Rc::downgrade(&self.cluster), self.node);
+        let (is_lost, passing) = (Rc::new(Event::new()), Cell::new(draw(0..pick(&[1, 8]))));
+        let told = Rc::clone(&is_lost);
+        self.disk().lose_writes(move |path, position, bytes| {
+            let is_meant = !is_lost.is_set() && path.starts_with(&folder) && !is_zeros(bytes);
+            if !is_meant || passing.replace(passing.get().saturating_sub(1)) > 0 {
+                return false;
+            }
+            is_lost.set();
+            let cluster = cluster.upgrade().unwrap();
+            let write = format!(
+                "the write of {} bytes at {position} of {path:?}",
+                bytes.len()
+            );
+            let Some(victim) = &victim else {
+                note_lie(&cluster, node, "lost writes", format_args!("loses {write}"));
+                return true;
+            };
+            let disk = cluster.machine(node).disk();
+            let victim = if once_in(2) { victim } else { path };
+            let at = any_used_block(&disk.contents(victim).unwrap_or_default()).start;
+            // The file may be gone by now.
+            let _ = disk.overwrite(victim, at, bytes);
+            let what = format_args!("puts {write} at {at} of {victim:?}");
+            note_lie(&cluster, node, "misplaced writes", what);
+            true
+        });
+        told
+    }
+
+    /// Each kind of file is as likely as any other, however many there are of it. Segments and journals count more.
+    fn any_file(&self) -> Option<PathBuf> {
+        let is_any_partition = matches!(self.reach, Reach::Everything);
+        let leaves_partition = once_in(6);
+        let mut kinds: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
+        for (path, len) in self.disk().files() {
+            let is_in_reach = match &self.reach {
+                Reach::Everything => !path.starts_with("quarantine"),
+                Reach::Partition(_) if leaves_partition => {
+                    path.ends_with("start.checkpoint") || path.ends_with("metadata/snapshot")
+                }
+                Reach::Partition(folder) => path.starts_with(folder),
+            };
+            if is_in_reach && len > 0 {
+                let kind = path.to_str().unwrap().rsplit('/').next().unwrap();
+                let kind = kind.replace(|it: char| it.is_ascii_digit(), "");
+                kinds.entry(kind).or_default().push(path);
+            }
+        }
+        let favourite = match draw(0..6) {
+            0..2 => kinds.remove(".log"),
+            2 if is_any_partition => kinds.remove("shard--.journal"),
+            _ => None,
+        };
+        any(favourite.or_else(|| any(kinds.into_values()))?)
+    }
+
+    fn any_folder(&self) -> PathBuf {
+        if let Reach::Partition(folder) = &self.reach {
+            return folder.clone();
+        }
+        let files = self.disk().files().into_iter();
+        let of_partitions = files.filter(|(path, _)| path.starts_with("data"));
+        let partition = any(of_partitions).filter(|_| once_in(2));
+        match partition {
+            Some((file, _)) => file.parent().unwrap().to_owned(),
+            None => pick(&["metadata", "metadata", "journal", "data"]).into(),
+        }
+    }
+
+    fn flip_any_bit(&self, file: &Path) {
+        let bytes = self.disk().contents(file).unwrap();
+        let is_segment = file.extension() == Some(OsStr::new("log"));
+        let batches = split_batches(if is_segment { &bytes } else { &[] }).map_while(Result::ok);
+        let starts = batches.scan(0, |end, batch| {
+            *end += batch.size_in_bytes() as u64;
+            Some(*end - batch.size_in_bytes() as u64)
+        });
+        match any(starts).filter(|_| once_in(3)) {
+            Some(start) => self.flip(file, start + draw(0..UNCHECKED_BYTES)),
+            None => self.flip(file, any_used_byte(&bytes, any_used_block(&bytes))),
+        }
+    }
+
+    /// In the newest write to a journal, or to the metadata log: a start cannot tell that from a torn write.
+    pub(super) fn flip_in_last_write(&self, folder: &str) {
+        let is_log = |path: &Path| {
+            let name = path.file_name().unwrap().to_str().unwrap();
+            path.starts_with(folder) && (name.ends_with(".journal") || name.starts_with("log-"))
+        };
+        let Some((file, write)) = self.disk().last_write(is_log) else {
+            return;
+        };
+        let bytes = self.disk().contents(&file).unwrap();
+        if write.end <= bytes.len() as u64 {
+            self.flip(&file, any_used_byte(&bytes, write));
+        }
+    }
+
+    pub(super) fn flip(&self, file: &Path, position: u64) {
+        let bit = draw(0..8) as u8;
+        self.disk().flip_bit(file, position, bit).unwrap();
+        let what = format_args!("flips bit {bit} of byte {position} of {file:?}");
+        self.lied("flipped bits", what);
+    }
+
+    fn shorten(&self, file: &Path) {
+        let bytes = self.disk().contents(file).unwrap();
+        let block = any_used_block(&bytes);
+        let len = pick(&[0, block.start, any_used_byte(&bytes, block)]);
+        self.disk().shorten(file, len).unwrap();
+        let what = format_args!("cuts {file:?} from {} to {len} bytes", bytes.len());
+        self.lied("shortened files", what);
+    }
+
+    pub(super) fn lose(&self, path: &Path) {
+        let kind = match self.disk().contents(path) {
+            Some(_) => "lost files",
+            None => "lost folders",
+        };
+        if self.disk().lose(path).is_ok() {
+            self.lied(kind, format_args!("loses {path:?}"));
+        }
+    }
+
+    /// To a state that was [remembered](Self::remember), if the folder was there.
+    pub(super) fn go_back(&self, folder: &Path) {
+        let copies = self.copies.iter();
+        let parts = copies.filter_map(|(time, copy)| Some((time, copy.part(folder)?)));
+        if let Some((time, copy)) = any(parts) {
+            self.disk().restore(&copy).unwrap();
+            let (folder, time) = (Path::new(".").join(folder), time.as_secs_f64());
+            let what = format_args!("takes {folder:?} back to {time:.6}");
+            self.lied("folders gone back", what);
+        }
+    }
+
+    fn come_back_empty(&mut self) {
+        self.disk().lose(Path::new("")).unwrap();
+        let server = &self.cluster.servers[self.node];
+        server.directory.set(DirectoryId::draw());
+        server.cluster_id.take();
+        // They belong to the `meta.properties` that is gone.
+        self.copies.clear();
+        self.lied("emptied disks", "comes back empty");
+    }
+}
+
+fn note_lie(cluster: &Cluster, node: Node, kind: &'static str, what: impl Display) {
+    cluster.tell(node, format_args!("has a DISK THAT LIES: it {what}"));
+    cluster.servers[node].may_fail.set(true);
+    cluster.model().lied(node);
+    cluster.model().count(kind);
+}
+
+fn is_zeros(bytes: &[u8]) -> bool {
+    bytes.chunks(BLOCK).all(|it| it == &[0; BLOCK][..it.len()])
+}
+
+/// One that holds more than zeros, or else the first.
+fn any_used_block(bytes: &[u8]) -> Range<u64> {
+    let used = bytes.chunks(BLOCK).enumerate().filter(|it| !is_zeros(it.1));
+    let start = any(used).map_or(0, |(index, _)| index * BLOCK);
+    start as u64..bytes.len().min(start + BLOCK) as u64
+}
+
+/// One before the zeros with which the range ends.
+fn any_used_byte(bytes: &[u8], range: Range<u64>) -> u64 {
+    let within = &bytes[range.start as usize..range.end as usize];
+    let last = within.iter().rposition(|it| *it != 0).unwrap_or(0);
+    range.start + draw(0..last as u64 + 1)
+}

@@ -1,0 +1,128 @@
+//! Scenes in which one disk of three lies, and the two sound ones must be enough.
+
+use std::cell::RefCell;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::PartitionIndex;
+
+use super::super::chance::pause;
+use super::super::clients::client::FOR_EVER;
+use super::super::clients::{admin, inspector, moves};
+use super::super::cluster::Cluster;
+use super::super::lies::{BadDisk, Reach};
+use super::super::plan::{Node, id_of};
+use super::stage::{Stage, within};
+use crate::runtime::timeout;
+
+const FOLDER: &str = "data/scene-0";
+
+/// Two replicas hold the newest records, and lose power. On one a bit of the journal's last write flips, which looks
+/// like a torn write. It starts first. Were it to lead, the other would cut away the last copy.
+pub(super) async fn a_bit_flips_in_the_last_write(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    stage.kill(third);
+    stage.until_in_sync(&[leader, second]).await;
+    stage.write(3).await;
+    stage.cut_power(leader);
+    stage.cut_power(second);
+    BadDisk::new(cluster, second, Reach::Everything).flip_in_last_write("journal");
+    stage.start(second).await;
+    time_to_elect(&stage, leader).await;
+}
+
+/// All three die at once. One starts on an older copy of its folder, and the last one much later.
+pub(super) async fn all_die_and_one_folder_goes_back(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    let mut disk = BadDisk::new(cluster, second, Reach::Everything);
+    disk.remember();
+    stage.write(4).await;
+    cluster.nodes().for_each(|node| stage.kill(node));
+    disk.go_back(Path::new(""));
+    cluster.start(third);
+    pause(0..100).await;
+    cluster.start(second);
+    time_to_elect(&stage, leader).await;
+}
+
+/// Longer than the session of a leader that is down, unless another is elected sooner.
+async fn time_to_elect(stage: &Stage, down: Node) {
+    let _ = timeout(Duration::from_secs(3), stage.until_deposed(down)).await;
+    pause(50..100).await;
+}
+
+/// A stopped broker loses a closed segment, then its first one, then the partition's whole folder. Each time its start
+/// must notice: nobody reads the replica before it is in sync again.
+pub(super) async fn segments_are_lost(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let all @ [leader, ..] = stage.cast();
+    let disk = BadDisk::new(cluster, leader, Reach::Everything);
+    for lost in [Some(1), Some(0), None] {
+        while segments(cluster, leader).len() < 3 {
+            stage.write(4).await;
+        }
+        stage.stop(leader).await;
+        disk.lose(&lost.map_or(FOLDER.into(), |it| segments(cluster, leader).remove(it)));
+        stage.start(leader).await;
+        stage.until_in_sync(&all).await;
+        let waits_for = RefCell::default();
+        let compared = inspector::compare_replicas(cluster, stage.place, FOLDER, &waits_for);
+        let compared = timeout(Duration::from_secs(3), compared).await;
+        let compared = compared.unwrap_or_else(|_| Err(waits_for.take()));
+        cluster.check(compared.map_err(|why| format!("an incomplete replica is in sync: {why}")));
+    }
+    stage.give_lead_back(leader).await;
+}
+
+/// A bit of a record flips in a closed segment of the leader. A consumer gets the record as it was written.
+pub(super) async fn a_bit_flips_on_the_leader(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let all @ [leader, ..] = stage.cast();
+    while segments(cluster, leader).len() < 2 {
+        stage.write(4).await;
+    }
+    stage.stop(leader).await;
+    // In the value of the first record.
+    BadDisk::new(cluster, leader, Reach::Everything).flip(&segments(cluster, leader)[0], 80);
+    stage.start(leader).await;
+    stage.until_in_sync(&all).await;
+    stage.give_lead_back(leader).await;
+    let reading = inspector::read(&mut stage.client, stage.place);
+    within(cluster, "all records", reading).await;
+}
+
+/// The only replica of a partition moves to a broker, whose `metadata` then goes back to before the move. Its disk
+/// still has all records, and no other has.
+pub(super) async fn the_metadata_goes_back(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let topic = admin::topic("single", 1, 1, &[]);
+    admin::create(&mut stage.client, FOR_EVER, vec![topic]).await;
+    let image = cluster.model().metadata.newest().unwrap();
+    stage.place = (image.topic("single").unwrap().id, PartitionIndex::new(0));
+    stage.write(2).await;
+    let is_other = |node: &Node| stage.state().leader != Some(id_of(*node));
+    let node = cluster.brokers().find(is_other).unwrap();
+    let mut disk = BadDisk::new(cluster, node, Reach::Everything);
+    disk.remember();
+
+    moves::reassign(&mut stage.client, stage.place, Some(vec![node])).await;
+    stage
+        .until("the move", |it| it.replicas[..] == [id_of(node)])
+        .await;
+    stage.write(2).await;
+    stage.stop(node).await;
+    disk.go_back(Path::new("metadata"));
+    stage.start(node).await;
+}
+
+/// Those of the scene's partition, the oldest first.
+fn segments(cluster: &Cluster, node: Node) -> Vec<PathBuf> {
+    let files = cluster.machine(node).disk().files().into_iter();
+    let is_segment =
+        |it: &PathBuf| it.starts_with(FOLDER) && it.extension() == Some(OsStr::new("log"));
+    files.map(|(path, _)| path).filter(is_segment).collect()
+}
