@@ -7,6 +7,7 @@ mod control;
 mod controller;
 pub mod data_dir;
 mod field_reader;
+pub mod folder_check;
 mod group;
 mod listener;
 pub mod log;

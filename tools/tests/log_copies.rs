@@ -11,7 +11,7 @@ use corelog_broker::log::{
 };
 use corelog_broker::runtime::{BufferPool, ExecutorOptions, Storage, launch_shard};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ShardId, TopicId};
-use log_folder::{assert_damage, batches, flip, log, segment, verify};
+use log_folder::{assert_damage, batches, damages, flip, log, segment, verify};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -56,10 +56,18 @@ fn dumped(path: &Path, kind: &str) -> Vec<Value> {
     lines.filter(|line| line["kind"] == kind).collect()
 }
 
+/// The report of a folder whose only damage is that it was written without a broker.
+#[track_caller]
+fn verify_log(folder: &Path) -> Value {
+    let (_, report) = verify(folder);
+    let missing = ("meta.properties".to_owned(), "it is missing".to_owned());
+    assert_eq!(damages(&report), [missing], "{report:#}");
+    report
+}
+
 #[track_caller]
 fn assert_is_well(folder: &Path) {
-    let (code, report) = verify(folder);
-    assert_eq!(code, 0, "{report:#}");
+    verify_log(folder);
     let accept = ["repair", "--partition", "events-0", "--accept", "--apply"];
     let checkpoint = || fs::read(folder.join("journal/shard-0.checkpoint")).unwrap();
     let before = checkpoint();
@@ -111,8 +119,7 @@ fn a_segment_that_was_closed_after_a_cut_into_a_gap_is_well() {
         .path()
         .join("data/events-0/cleaner-offset-checkpoint");
     fs::write(compacted, "0\n1\nevents 0 0\n").unwrap();
-    let (code, report) = verify(folder.path());
-    assert_eq!(code, 0, "{report:#}");
+    verify_log(folder.path());
 }
 
 #[test]
@@ -125,8 +132,7 @@ fn offsets_that_are_missing_before_the_log_start_are_no_damage() {
     // As a crash leaves it that comes before its removal.
     let partition = folder.path().join("data/events-0");
     fs::write(segment(&partition, 0), batches(0, 20, 1)).unwrap();
-    let (code, report) = verify(folder.path());
-    assert_eq!(code, 0, "{report:#}");
+    verify_log(folder.path());
 }
 
 #[test]
@@ -140,8 +146,8 @@ fn a_file_of_epochs_that_lags_is_no_damage_unless_the_checkpoint_agrees_with_it(
     let file = partition.join("leader-epoch-checkpoint");
     let whole = fs::read(&file).unwrap();
     fs::write(&file, "0\n2\n1 0\n2 10\n").unwrap();
-    let (code, report) = verify(folder.path());
-    assert_eq!((code, &report["notes"]), (0, &1.into()), "{report:#}");
+    let report = verify_log(folder.path());
+    assert_eq!(report["notes"], 1, "{report:#}");
     fs::write(&file, whole).unwrap();
     // The epoch of the third batch becomes 1.
     let third = batches(0, 20, 1).len();

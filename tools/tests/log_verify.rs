@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use corelog_broker::log::inspect::Checkpoint;
 use corelog_protocol::Compression;
 use harness::{BrokerProcess, Running};
 use log_folder::{
@@ -250,6 +251,128 @@ fn a_closed_segment_of_ours_that_is_missing_is_damage() {
     assert_eq!(report["damages"], 1, "{report:#}");
     fs::write(path, whole).unwrap();
     assert_eq!(verify(folder.path()).0, 0);
+}
+
+/// Runs `check` while a file or folder is moved out of its data folder.
+fn without(path: &Path, check: impl FnOnce()) {
+    let elsewhere = tempfile::tempdir().unwrap();
+    fs::rename(path, elsewhere.path().join("moved")).unwrap();
+    check();
+    fs::rename(elsewhere.path().join("moved"), path).unwrap();
+}
+
+/// An operator checks a backup with `verify`, and finds out only at the restore that no broker starts on it.
+#[test]
+fn what_a_start_would_refuse_is_damage() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    with_segments(root).terminate();
+    let logs = fs::read_dir(root.join("metadata")).unwrap();
+    let mut logs = logs.map(|it| it.unwrap().path());
+    let metadata_log = logs.find(|it| !it.ends_with("snapshot")).unwrap();
+    let partition = root.join("data/events-0");
+    for (path, file, what) in [
+        (root.join("meta.properties"), "meta.properties", "missing"),
+        (root.join("metadata"), "snapshot", "missing"),
+        (metadata_log.clone(), "metadata", "which is missing"),
+        (root.join("journal"), "start.checkpoint", "missing"),
+        (partition.clone(), "events-0", "the folder is missing"),
+    ] {
+        without(&path, || assert_damage(root, file, what));
+    }
+    let properties = fs::read_to_string(root.join("meta.properties")).unwrap();
+    let broker_id = properties.find("node.id=").unwrap() + "node.id=".len();
+    for (path, position, file, what) in [
+        (root.join("metadata/snapshot"), 60, "snapshot", "damaged"),
+        (metadata_log, 20, "metadata", "damaged"),
+        (
+            root.join("meta.properties"),
+            broker_id,
+            "metadata",
+            "another data folder",
+        ),
+        (
+            partition.join("partition.metadata"),
+            12,
+            "events-0",
+            "does not say whose",
+        ),
+    ] {
+        flip(&path, position, 1);
+        assert_damage(root, file, what);
+        flip(&path, position, 1);
+    }
+    assert_eq!(verify(root).1["findings"], serde_json::json!([]));
+}
+
+#[test]
+fn metadata_that_is_older_than_the_records_is_damage() {
+    let (folder, older) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let metadata = folder.path().join("metadata");
+    BrokerProcess::start(folder.path()).terminate();
+    for file in fs::read_dir(&metadata).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), older.path().join(file.file_name())).unwrap();
+    }
+    with_segments(folder.path()).terminate();
+    fs::remove_dir_all(&metadata).unwrap();
+    fs::rename(older.path(), &metadata).unwrap();
+    assert_damage(folder.path(), "events-0", "the metadata is older");
+}
+
+/// Saves the begun block of the folder's only partition, as a broker does before it writes that block again.
+fn save_block(root: &Path, block: &[u8]) {
+    let start = fs::read(root.join("journal/start.checkpoint")).unwrap();
+    let start = Checkpoint::decode(&start).unwrap();
+    let id = start.partitions.keys().next().unwrap();
+    let body = [
+        &start.generation.to_le_bytes()[..],
+        &start.salt.to_le_bytes(),
+        id.topic_id.as_bytes(),
+        &id.partition.get().to_le_bytes(),
+        &u16::try_from(block.len()).unwrap().to_le_bytes(),
+        block,
+    ];
+    let body = body.concat();
+    let file = [
+        &b"CLBB"[..],
+        &crc32c::crc32c(&body).to_le_bytes(),
+        &body[..],
+    ];
+    fs::write(root.join("journal/start.blocks"), file.concat()).unwrap();
+}
+
+/// Indexes and leader epochs are written without an fsync, and a block may be torn while it is written again.
+#[test]
+fn what_a_power_cut_leaves_is_no_damage() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut broker = with_segments(folder.path());
+    let partition = folder.path().join("data/events-0");
+    let bases = bases(&partition);
+    let active = segment(&partition, *bases.last().unwrap());
+    let checkpointed = fs::metadata(&active).unwrap().len() as usize;
+    let mut producing = Running::start(broker.corelog(&["produce", "events"]));
+    producing.feed(b"one more\n");
+    assert_eq!(producing.finish().len(), 1);
+    broker.kill();
+    let index = segment(&partition, bases[0]).with_extension("timeindex");
+    let torn = fs::read(&index).unwrap();
+    fs::write(&index, &torn[..torn.len() - 5]).unwrap();
+    for text in ["", "0\n2\n0", "\0\0\0\0"] {
+        fs::write(partition.join("leader-epoch-checkpoint"), text).unwrap();
+        let (code, report) = verify(folder.path());
+        assert_eq!(code, 0, "{report:#}");
+    }
+    if !checkpointed.is_multiple_of(4096) {
+        let block = fs::read(&active).unwrap()[checkpointed / 4096 * 4096..checkpointed].to_vec();
+        flip(&active, checkpointed - 1, 0);
+        assert_eq!(verify(folder.path()).0, 1, "nothing has a copy of it");
+        save_block(folder.path(), &block);
+        let (code, report) = verify(folder.path());
+        assert_eq!(code, 0, "{report:#}");
+    }
+    BrokerProcess::start(folder.path()).terminate();
+    let (code, report) = verify(folder.path());
+    assert_eq!(code, 0, "{report:#}");
 }
 
 /// The last batch of a segment says that it was written by a later leader. Nothing in the segment says

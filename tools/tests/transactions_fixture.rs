@@ -194,7 +194,7 @@ fn lists_are_compared_with_the_checkpoint() {
 }
 
 #[test]
-fn a_transaction_whose_marker_is_given_up_is_aborted_and_an_open_one_goes_on() {
+fn a_transaction_whose_marker_is_given_up_is_committed_again_and_an_open_one_goes_on() {
     let folder = unpack("clean");
     let (root, partition) = (folder.path(), folder.path().join("data/orders-0"));
     let last = segment(&partition, 7);
@@ -202,19 +202,70 @@ fn a_transaction_whose_marker_is_given_up_is_aborted_and_an_open_one_goes_on() {
     fs::write(&last, &fs::read(&last).unwrap()[..marker + 30]).unwrap();
     let output = log(&["repair", "--accept", "--apply"], &partition);
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("may have lost their marker: 1"), "{said}");
+    let commit = "commit the transaction of producer 0 from offset 7, as it was decided";
+    assert!(said.contains(commit), "{said}");
     assert_eq!(
         open_transactions(root),
         json!([[0, null], [1, null], [2, 6]])
     );
-    assert_eq!(lists(root), json!([[3, 1], [8, 1]]));
+    assert_eq!(lists(root), json!([[3, 1]]));
     assert_eq!(verify(root).1["findings"], json!([]));
 
     let broker = BrokerProcess::start_with_kafka(root);
     ask(&broker, &["transaction", "describe", "open"]);
     commit_the_open_one(&broker);
     let read = consume(&broker, "orders", "0", "read_committed");
-    assert_eq!(read, format!("{BEFORE_THE_OPEN_ONE}6 open\n"));
+    assert_eq!(
+        read,
+        format!("{BEFORE_THE_OPEN_ONE}6 open\n7 committed 3\n")
+    );
+}
+
+/// The end of `orders-0` is lost from the marker of "committed 3" on, and so is the last segment's list, without
+/// which the checkpoint does not tell how that transaction ended.
+fn without_marker_and_list() -> TempDir {
+    let folder = unpack("clean");
+    let last = segment(&folder.path().join("data/orders-0"), 7);
+    let marker = positions(&last)[1];
+    fs::write(&last, &fs::read(&last).unwrap()[..marker]).unwrap();
+    fs::remove_file(last.with_extension("txnindex")).unwrap();
+    folder
+}
+
+fn accept(root: &Path) -> String {
+    let output = log(
+        &["repair", "--accept", "--apply"],
+        &root.join("data/orders-0"),
+    );
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_commit_that_only_the_coordinator_recorded_is_kept() {
+    let folder = without_marker_and_list();
+    let said = accept(folder.path());
+    assert!(
+        said.contains("commit the transaction of producer 0"),
+        "{said}"
+    );
+    let broker = BrokerProcess::start_with_kafka(folder.path());
+    commit_the_open_one(&broker);
+    let read = consume(&broker, "orders", "0", "read_committed");
+    assert_eq!(
+        read,
+        format!("{BEFORE_THE_OPEN_ONE}6 open\n7 committed 3\n")
+    );
+}
+
+#[test]
+fn a_transaction_whose_decision_is_elsewhere_is_aborted_with_a_warning() {
+    let folder = without_marker_and_list();
+    fs::remove_dir_all(folder.path().join("data/__transaction_state-0")).unwrap();
+    let said = accept(folder.path());
+    let abort = "abort the transaction of producer 0 from offset 7, whose decision is not in this data folder";
+    assert!(said.contains(abort), "{said}");
+    assert_eq!(lists(folder.path()), json!([[3, 1], [8, 1]]));
 }
 
 /// Or the next commit of producer 1 would take "aborted 2" along.
@@ -227,7 +278,10 @@ fn an_abort_marker_that_is_given_up_with_the_end_is_written_again() {
     fs::write(&last, &fs::read(&last).unwrap()[..marker + 30]).unwrap();
     let output = log(&["repair", "--accept", "--apply"], &partition);
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("producer 1 from offset 9"), "{said}");
+    assert!(
+        said.contains("abort the transaction of producer 1 from offset 9, as it was decided"),
+        "{said}"
+    );
     assert_eq!(
         open_transactions(root),
         json!([[0, null], [1, null], [2, 6]])

@@ -19,7 +19,7 @@ use super::place::SegmentFile;
 use super::small_file::{LARGEST_INDEX, read_bounded};
 
 /// Producers whose last marker is remembered; beyond that the count begins anew.
-const MOST_PRODUCERS: usize = 1 << 20;
+pub(crate) const MOST_PRODUCERS: usize = 1 << 20;
 
 /// Where the list of a segment lies.
 pub(crate) fn path_of(segment: &SegmentFile) -> PathBuf {
@@ -58,8 +58,8 @@ impl Transactions {
         self.scan.open()
     }
 
-    /// Takes a marker that no list knows of, and returns the entry that it needs.
-    pub(crate) fn abort(&mut self, marker: &Batch) -> Option<Aborted> {
+    /// Takes a marker that no list knows of, and returns the entry that it needs if it aborts.
+    pub(crate) fn end(&mut self, marker: &Batch) -> Option<Aborted> {
         self.note(marker)?.needed
     }
 

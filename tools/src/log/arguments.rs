@@ -10,7 +10,7 @@ pub(crate) enum LogCommand {
     ///
     /// PATH is a data folder (Kafka's too), the folder of a partition, or one file.
     Dump(DumpArguments),
-    /// Check every batch, index and checkpoint, at the speed of the disk.
+    /// Check every batch, index, checkpoint and journal and the metadata, at the speed of the disk.
     ///
     /// PATH is a data folder (Kafka's too), the folder of a partition, or one file. Exits with 0 when all is well, 1 when
     /// something is damaged: each damage is named with its file, its place and the command that mends it. Reads only;
@@ -51,7 +51,8 @@ pub(crate) struct RepairArguments {
     #[arg(long, value_name = "NAME")]
     pub(crate) partition: Vec<String>,
     /// Serve a suspect partition with what its segments verifiably hold. What the broker acknowledged beyond that is lost to
-    /// its clients.
+    /// its clients. A transaction whose marker is lost ends as it was decided; if this data folder does not hold the
+    /// decision, it is aborted.
     #[arg(long)]
     pub(crate) accept: bool,
     /// Do it. Without this nothing is changed.

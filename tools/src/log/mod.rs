@@ -7,6 +7,7 @@ mod aborted_list;
 pub(crate) mod arguments;
 mod batch_search;
 mod batch_stream;
+mod begun_block;
 mod dump;
 mod headers;
 mod place;

@@ -8,6 +8,8 @@ use anyhow::Context;
 use corelog_broker::log::inspect::{DATA_FOLDER, JOURNAL_FOLDER, base_offset_of};
 use corelog_protocol::Offset;
 
+use super::small_file::{LARGEST_TEXT, read_bounded};
+
 /// A path that no log lies in. A mistake of the command line.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {problem}", .path.display())]
@@ -164,7 +166,7 @@ impl Place {
             return Err(not_a_log("is neither a file nor a folder").into());
         }
         let entries = list(path)?;
-        if path.join(DATA_FOLDER).is_dir() || path.join(JOURNAL_FOLDER).is_dir() {
+        if path.join(DATA_FOLDER).is_dir() || is_corelogs(path) {
             return Ok(Place::Data(DataFolder::ours(path, &entries)?));
         }
         if is_partition(path) {
@@ -227,6 +229,19 @@ impl DataFolder {
         }
         Ok(folder)
     }
+}
+
+/// Whether a Corelog broker has run in this folder, whichever of its files are lost.
+pub(crate) fn is_corelogs(root: &Path) -> bool {
+    let traces = [
+        JOURNAL_FOLDER,
+        "metadata/snapshot",
+        "ports.json",
+        "ports.json.tmp",
+    ];
+    let properties = read_bounded(&root.join("meta.properties"), LARGEST_TEXT);
+    traces.iter().any(|name| root.join(name).exists())
+        || properties.is_ok_and(|text| String::from_utf8_lossy(&text).contains("corelog."))
 }
 
 /// Holds segments, or says whose it is.

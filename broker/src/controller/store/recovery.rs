@@ -4,7 +4,7 @@
 //! The lost voters may have agreed on entries that no copy here has seen, and brokers and clients may have
 //! acted on them. So everything that the log counts makes a leap, beyond what such entries can have used.
 
-use corelog_protocol::{LeaderEpoch, ProducerId};
+use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
 
 use super::empty::{begin_alone, write_with_empty_log};
 use super::ledger::Ledger;
@@ -67,6 +67,12 @@ impl StoredCopy {
 
     pub(crate) fn cluster_id(&self) -> &str {
         &self.identity.cluster_id
+    }
+
+    /// The broker from whose data folder this metadata was copied; `None` if it is this folder's own.
+    pub(crate) fn copied_from(&self) -> Option<BrokerId> {
+        let own = (self.this.broker, self.this.directory);
+        ((self.identity.broker, self.identity.folder) != own).then_some(self.identity.broker)
     }
 
     /// `None` if it waits to join.

@@ -5,6 +5,7 @@
 //! left to the next start, which knows the journal.
 
 mod checkpoints;
+mod decisions;
 mod mend;
 mod partition;
 mod producers;
@@ -84,6 +85,10 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
     let checkpoints = is_ours
         .then(|| Checkpoints::load(&root, &journal))
         .transpose()?;
+    let state = match arguments.accept && is_ours {
+        true => transaction_state(&root)?,
+        false => Vec::new(),
+    };
     let mut report = Report {
         path: arguments.path.clone(),
         applied: arguments.apply,
@@ -95,6 +100,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
             root: &root,
             folder,
             checkpoints: checkpoints.as_ref(),
+            transaction_state: &state,
             accept: arguments.accept,
             apply: arguments.apply,
             steps: &mut report.steps,
@@ -123,6 +129,16 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
     })?;
     let is_mended = report.left.is_empty() && (report.applied || report.steps.is_empty());
     Ok(ExitCode::from(u8::from(!is_mended)))
+}
+
+/// The partitions of `__transaction_state` in a data folder.
+fn transaction_state(root: &Path) -> anyhow::Result<Vec<PartitionFolder>> {
+    let Place::Data(mut data) = Place::find(root)? else {
+        return Ok(Vec::new());
+    };
+    data.partitions
+        .retain(|it| it.name().starts_with(decisions::STATE_FOLDERS));
+    Ok(data.partitions)
 }
 
 /// The data folder of ours that a partition's folder lies in.

@@ -1,22 +1,20 @@
 //! Mending one partition's folder.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::Context;
 use corelog_broker::log::TopicPartition;
-use corelog_broker::log::inspect::{Aborted, BLOCK, Checkpointed, PartitionPlace, Summary};
-use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId};
+use corelog_broker::log::inspect::{Aborted, Checkpointed, PartitionPlace, Summary};
+use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionOutcome};
 
 use super::checkpoints::Checkpoints;
+use super::decisions::{self, Decision};
 use super::mend::{Freedom, mend, problems};
 use super::producers::remembered;
 use super::quarantine::{Act, Quarantine, reindex, replace, take_out};
-use super::transactions::{Aborts, Follower, List};
+use super::transactions::{Endings, Follower, List};
 use super::{Left, Step, segments_of};
-use crate::log::aborted_list;
 use crate::log::headers::{self, Headers};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::small_file::{
@@ -24,6 +22,7 @@ use crate::log::small_file::{
 };
 use crate::log::survey::{LogSurvey, Survey, survey};
 use crate::log::swap::{Fate, SettledLog, Swap};
+use crate::log::{aborted_list, begun_block};
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
@@ -32,6 +31,8 @@ pub(super) struct Repair<'a> {
     pub(super) folder: &'a PartitionFolder,
     /// Of our data folders.
     pub(super) checkpoints: Option<&'a Checkpoints>,
+    /// The partitions of `__transaction_state` in the same data folder, with `accept`.
+    pub(super) transaction_state: &'a [PartitionFolder],
     pub(super) accept: bool,
     pub(super) apply: bool,
     pub(super) steps: &'a mut Vec<Step>,
@@ -47,12 +48,14 @@ struct Mended {
     /// Who has a transaction open at its end, and since which offset.
     open: BTreeMap<ProducerId, Offset>,
     /// For those of them that may have lost their marker, if the log is accepted.
-    aborts: Aborts,
+    endings: Endings,
+    /// What becomes of those transactions, in words.
+    told: String,
 }
 
 impl Repair<'_> {
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
-        let id = self.owner();
+        let id = owner_of(self.folder);
         let checkpoints = self.checkpoints;
         let known = id.and_then(|id| Some(checkpoints?.known(id)));
         let known = known.unwrap_or_default();
@@ -94,6 +97,18 @@ impl Repair<'_> {
                 return Ok(());
             }
         };
+        let mut standing = survey(log.segments.iter());
+        let has_list = |segment| aborted_list::path_of(segment).exists();
+        let has_transactions = standing.has_transactions || log.segments.iter().any(has_list);
+        if self.accept && has_transactions && self.decisions_are_in_the_journal() {
+            let why = "the journals hold decisions about transactions that the segments lack: start the \
+                       broker and stop it, so that they are replayed, and look again";
+            self.leave(&self.folder.path.clone(), why.to_owned());
+            return Ok(());
+        }
+        let checkpointed = place.filter(|_| self.accept);
+        let checkpointed = checkpointed
+            .and_then(|it| decisions::Checkpointed::read(self.folder, it, suspicion.is_some()));
         let quarantine = Quarantine::new(self.root, &self.folder.name());
         for swap in &log.swaps {
             self.swap(swap, &quarantine)?;
@@ -106,9 +121,6 @@ impl Repair<'_> {
             None if known.is_for_the_replay() => Freedom::IndexesOnly,
             None => Freedom::Full,
         };
-        let mut standing = survey(log.segments.iter());
-        let has_list = |segment| aborted_list::path_of(segment).exists();
-        let has_transactions = standing.has_transactions || log.segments.iter().any(has_list);
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
             .then(|| Follower::new(place, !accept));
         let mut mended = self.segments(
@@ -119,16 +131,8 @@ impl Repair<'_> {
             &quarantine,
         )?;
         if let Some(follower) = follower.as_mut().filter(|_| accept) {
-            // The log of a suspect may have gone on behind its checkpoint.
-            let last_word = place.filter(|_| suspicion.is_none());
-            let known = last_word.map(|place| place.producers.transactions_by_producer());
-            let known = known.unwrap_or_default();
-            let goes_on = |id, first| {
-                known
-                    .get(&id)
-                    .is_some_and(|it| it.open_since == Some(first))
-            };
-            mended.aborts = follower.abort_open(standing.next_offset, goes_on);
+            let end = standing.next_offset;
+            (mended.endings, mended.told) = self.end_open(follower, checkpointed.as_ref(), end)?;
         }
         // Not from headers that are not what was written.
         let are_believed = standing
@@ -149,6 +153,51 @@ impl Repair<'_> {
             self.accept((id, place), checkpoints, standing, mended, &quarantine)?;
         }
         Ok(())
+    }
+
+    fn decisions_are_in_the_journal(&self) -> bool {
+        // What the journal holds of the repaired partition is given up.
+        let others = self
+            .transaction_state
+            .iter()
+            .filter(|it| it.name() != self.folder.name());
+        let mut known = others.filter_map(|it| Some(self.checkpoints?.known(owner_of(it)?)));
+        known.any(|it| it.is_behind_the_journal())
+    }
+
+    /// Makes markers for the transactions that are open at `end`, as they were decided, and says what it does.
+    fn end_open(
+        &self,
+        follower: &mut Follower<'_>,
+        checkpointed: Option<&decisions::Checkpointed>,
+        end: Offset,
+    ) -> anyhow::Result<(Endings, String)> {
+        use TransactionOutcome::{Abort, Commit};
+        let open = follower.open_transactions();
+        let recorded = decisions::recorded(self.transaction_state, &self.folder.name(), &open);
+        let recorded = recorded.context("cannot read __transaction_state")?;
+        let (mut outcomes, mut told) = (Vec::new(), String::new());
+        for (open, recorded) in open.iter().zip(recorded) {
+            let decision = checkpointed.map(|it| it.decision(open, end));
+            let decision = decision.filter(|it| *it != Decision::Unknown);
+            let (outcome, verb, why) = match decision.unwrap_or(recorded) {
+                Decision::Made(Commit) => (Some(Commit), "commit", ", as it was decided"),
+                Decision::Made(Abort) => (Some(Abort), "abort", ", as it was decided"),
+                Decision::Pending => (None, "leave", " open for its coordinator to end"),
+                Decision::Unknown => (
+                    Some(Abort),
+                    "abort",
+                    ", whose decision is not in this data folder (it is on another broker, or was compacted away): \
+                     if it was committed, its other partitions show it and this one does not",
+                ),
+            };
+            let (id, first) = (open.producer_id, open.first_offset);
+            told.push_str(&format!(
+                "; {verb} the transaction of producer {id} from offset {first}{why}"
+            ));
+            outcomes.extend(outcome.map(|outcome| (id, outcome)));
+        }
+        Ok((follower.end_open(end, &outcomes), told))
     }
 
     /// Mends the segments and their lists of aborted transactions. A log without transactions needs no
@@ -248,16 +297,6 @@ impl Repair<'_> {
             self.root.display(),
             self.folder.name()
         )
-    }
-
-    fn owner(&self) -> Option<TopicPartition> {
-        let name = self.folder.name();
-        let partition = name.rsplit_once('-')?.1.parse::<i32>().ok()?;
-        let metadata = self.folder.path.join("partition.metadata");
-        Some(TopicPartition {
-            topic_id: topic_id(&read_bounded(&metadata, LARGEST_TEXT).ok()?)?,
-            partition: PartitionIndex::try_from(partition).ok()?,
-        })
     }
 
     /// Mends one segment and returns its length afterwards; `None` when it is gone.
@@ -371,12 +410,16 @@ impl Repair<'_> {
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
         let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
+        let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
         if checkpoints.suspicion(id).is_none() {
             // Nobody knows of it: a broker takes over what is there. Or all is as it is known.
             let Some(known) = known else { return Ok(()) };
             // A log that was cut back into a gap ends behind its last batch.
             if (segment_base, position) == (known.segment_base, known.position)
                 && standing.next_offset <= known.next_offset
+                && (begun_block::range(position).is_empty()
+                    || begun_block::crc(&path_of(segment_base), position)
+                        .is_ok_and(|crc| crc == known.block_crc))
             {
                 return Ok(());
             }
@@ -385,38 +428,35 @@ impl Repair<'_> {
         let first = first.map_or(Offset::ZERO, |segment| segment.base_offset);
         let log_start = known.map_or(first, |known| known.log_start.max(first));
         let log_start = log_start.min(standing.next_offset);
-        let mut what = format!(
+        let what = format!(
             "serve it with what its segments hold, offsets {log_start} up to, but not including, \
-             {}",
-            standing.next_offset
+             {}{}",
+            standing.next_offset, mended.told
         );
-        let aborted = &mended.aborts.entries;
-        if let Some(earliest) = aborted.iter().min_by_key(|it| it.first_offset) {
-            what.push_str(&format!(
-                "; abort the transactions that may have lost their marker: {}, the earliest that of producer {} \
-                 from offset {}",
-                aborted.len(),
-                earliest.producer_id,
-                earliest.first_offset
-            ));
-        }
         if !self.step(&self.folder.path.clone(), what) {
             return Ok(());
         }
-        let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
         let (end, of_markers) = (standing.next_offset, path_of(standing.next_offset));
         let (mut kept, mut stands) = (kept.to_vec(), (segment_base, position, end));
-        if let Some(last) = aborted.last() {
-            write_aborts(&of_markers, end, &mended.aborts, quarantine)?;
+        let endings = &mended.endings;
+        if endings.count > 0 {
+            write_markers(&of_markers, end, endings, quarantine)?;
             kept.retain(|(base, _)| *base < end);
             kept.push((end, &of_markers));
-            let next_offset = Offset::new(last.last_offset.get() + 1);
-            stands = (end, mended.aborts.markers.len() as u64, next_offset);
+            let next_offset = Offset::new(end.get() + endings.count);
+            stands = (end, endings.markers.len() as u64, next_offset);
             mended.transactions.end = next_offset;
-            mended.transactions.lists.insert(end, Summary::of(aborted));
+            if !endings.entries.is_empty() {
+                mended
+                    .transactions
+                    .lists
+                    .insert(end, Summary::of(&endings.entries));
+            }
         }
         let (segment_base, position, next_offset) = stands;
         let producers = remembered(&kept, known, end, &mended.open)?;
+        let active = path_of(segment_base);
+        let block_crc = begun_block::crc(&active, position);
         let place = PartitionPlace {
             // No journal has a word in it any more.
             applied_sequence: u64::MAX,
@@ -424,7 +464,7 @@ impl Repair<'_> {
             position,
             next_offset,
             log_start,
-            block_crc: begun_block_crc(&path_of(segment_base), position)?,
+            block_crc: block_crc.with_context(|| format!("cannot read {}", active.display()))?,
             epochs: standing.epochs.clone(),
             producers: producers.with_transactions(mended.transactions),
         };
@@ -434,34 +474,31 @@ impl Repair<'_> {
 
 /// The markers get a segment of their own, which is there whole or not at all: a repair that was interrupted
 /// reads them like the rest.
-fn write_aborts(
+fn write_markers(
     path: &Path,
     base_offset: Offset,
-    aborts: &Aborts,
+    endings: &Endings,
     quarantine: &Quarantine,
 ) -> anyhow::Result<()> {
     let segment = SegmentFile {
         path: path.to_owned(),
         base_offset,
-        bytes: aborts.markers.len() as u64,
+        bytes: endings.markers.len() as u64,
     };
-    replace(path, &aborts.markers)?;
+    replace(path, &endings.markers)?;
     quarantine.perform(&reindex(&segment))?;
-    let list: Vec<u8> = aborts.entries.iter().flat_map(Aborted::encode).collect();
+    let list: Vec<u8> = endings.entries.iter().flat_map(Aborted::encode).collect();
     quarantine.replace_list(&aborted_list::path_of(&segment), &list)
 }
 
-/// The checksum by which a start knows the block that the log ends in.
-fn begun_block_crc(segment: &Path, position: u64) -> anyhow::Result<u32> {
-    let begun = usize::try_from(position % BLOCK as u64)?;
-    if begun == 0 {
-        return Ok(0);
-    }
-    let mut bytes = vec![0; begun];
-    let read = File::open(segment)
-        .and_then(|file| file.read_exact_at(&mut bytes, position - begun as u64));
-    read.with_context(|| format!("cannot read {}", segment.display()))?;
-    Ok(crc32c::crc32c(&bytes))
+fn owner_of(folder: &PartitionFolder) -> Option<TopicPartition> {
+    let name = folder.name();
+    let partition = name.rsplit_once('-')?.1.parse::<i32>().ok()?;
+    let metadata = folder.path.join("partition.metadata");
+    Some(TopicPartition {
+        topic_id: topic_id(&read_bounded(&metadata, LARGEST_TEXT).ok()?)?,
+        partition: PartitionIndex::try_from(partition).ok()?,
+    })
 }
 
 #[cfg(test)]

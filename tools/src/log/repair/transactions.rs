@@ -2,16 +2,17 @@
 //!
 //! An abort marker among the bytes that are lost is written again, from its entry in the list. Without it
 //! the aborted records would count with their producer's next transaction. For the same reason a transaction
-//! that may have lost its marker with the end of the log is aborted at the new end.
+//! that may have lost its marker with the end of the log gets a new one at the new end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 
 use corelog_broker::log::inspect::{Aborted, PartitionPlace, Summary};
 use corelog_protocol::record::{EndMarker, patch_base_offset};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerId, Timestamp, TransactionOutcome};
 
-use crate::log::aborted_list::{ListCheck, Transactions};
+use super::decisions::OpenTransaction;
+use crate::log::aborted_list::{ListCheck, MOST_PRODUCERS, Transactions};
 use crate::log::batch_stream::{Batch, BatchStream, each_batch};
 use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Restored, Survey};
@@ -27,9 +28,10 @@ pub(super) struct List {
     pub(super) summary: Summary,
 }
 
-/// Abort markers for the end of a log, and their list.
+/// Markers for the end of a log, and the list of those that abort.
 #[derive(Debug, Default)]
-pub(super) struct Aborts {
+pub(super) struct Endings {
+    pub(super) count: i64,
     pub(super) markers: Vec<u8>,
     pub(super) entries: Vec<Aborted>,
 }
@@ -43,6 +45,8 @@ pub(super) struct Follower<'a> {
     transactions: Transactions,
     /// Of the last batch.
     last: Option<(LeaderEpoch, Timestamp)>,
+    /// The times of each transactional producer's last batch and last marker.
+    times: HashMap<ProducerId, (Timestamp, Option<Timestamp>)>,
 }
 
 impl<'a> Follower<'a> {
@@ -52,6 +56,7 @@ impl<'a> Follower<'a> {
             ends_there,
             transactions: Transactions::default(),
             last: None,
+            times: HashMap::new(),
         }
     }
 
@@ -61,31 +66,46 @@ impl<'a> Follower<'a> {
         open.map(|(id, _, first)| (id, first)).collect()
     }
 
-    /// Aborts from `end` on what is open, unless `goes_on` says of its producer and first offset that it was
-    /// never ended.
-    pub(super) fn abort_open(
+    /// The transactions that are open behind the segments so far.
+    pub(super) fn open_transactions(&self) -> Vec<OpenTransaction> {
+        let open = self.transactions.open();
+        let open = open.map(|(producer_id, producer_epoch, first_offset)| {
+            let times = self.times.get(&producer_id).copied();
+            let (written, previous_marker) = times.unwrap_or((Timestamp::NONE, None));
+            OpenTransaction {
+                producer_id,
+                producer_epoch,
+                first_offset,
+                written,
+                previous_marker,
+            }
+        });
+        open.collect()
+    }
+
+    /// Ends the open transactions of these producers, with markers from offset `end` on.
+    pub(super) fn end_open(
         &mut self,
         end: Offset,
-        goes_on: impl Fn(ProducerId, Offset) -> bool,
-    ) -> Aborts {
-        let mut aborts = Aborts::default();
-        let open = self.open().into_iter();
-        let ended = open.filter(|(id, first)| !goes_on(*id, *first));
-        for (offset, (id, _)) in (end.get()..).zip(ended) {
-            let bytes = self.marker_of(id, Offset::new(offset));
+        outcomes: &[(ProducerId, TransactionOutcome)],
+    ) -> Endings {
+        let mut endings = Endings::default();
+        for (offset, &(id, outcome)) in (end.get()..).zip(outcomes) {
+            let bytes = self.marker_of(id, Offset::new(offset), outcome);
             let bytes = bytes.expect("its records are kept");
             let mut stream = BatchStream::new(0, bytes.len() as u64);
             let fed = stream.feed(&bytes, |batch| {
-                aborts.entries.extend(self.transactions.abort(batch));
+                endings.entries.extend(self.transactions.end(batch));
             });
             fed.expect("a marker is a batch");
-            aborts.markers.extend(bytes);
+            endings.markers.extend(bytes);
+            endings.count += 1;
         }
-        aborts
+        endings
     }
 
     /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back. The next
-    /// segment begins at `end`; what the last one has lost at its end is for [`Follower::abort_open`].
+    /// segment begins at `end`; what the last one has lost at its end is for [`Follower::end_open`].
     pub(super) fn segment(
         &mut self,
         segment: &SegmentFile,
@@ -137,6 +157,14 @@ impl<'a> Follower<'a> {
     fn observe(&mut self, check: &mut ListCheck, batch: &Batch) {
         let time = Timestamp::new(batch.header.max_timestamp.get());
         self.last = Some((batch.epoch().unwrap_or(LeaderEpoch::ZERO), time));
+        let producer = ProducerId::from_sentinel(batch.header.producer_id.get());
+        if let Some(id) = producer.filter(|_| batch.attributes().is_transactional()) {
+            if self.times.len() == MOST_PRODUCERS {
+                self.times.clear();
+            }
+            let times = self.times.entry(id).or_insert((time, None));
+            *times = (time, batch.marker.map(|_| time).or(times.1));
+        }
         check.observe(&mut self.transactions, batch);
     }
 
@@ -153,7 +181,11 @@ impl<'a> Follower<'a> {
         let awaited = awaited.take_while(|it| it.last_offset < offsets.end);
         let lost: Vec<_> = awaited.filter(|it| it.last_offset >= from).collect();
         for entry in lost {
-            let Some(bytes) = self.marker_of(entry.producer_id, entry.last_offset) else {
+            let Some(bytes) = self.marker_of(
+                entry.producer_id,
+                entry.last_offset,
+                TransactionOutcome::Abort,
+            ) else {
                 continue;
             };
             let mut stream = BatchStream::new(0, bytes.len() as u64);
@@ -167,15 +199,20 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// The abort marker of a producer's transaction, if records of it are kept.
-    fn marker_of(&self, producer_id: ProducerId, offset: Offset) -> Option<Vec<u8>> {
+    /// The marker of a producer's transaction, if records of it are kept.
+    fn marker_of(
+        &self,
+        producer_id: ProducerId,
+        offset: Offset,
+        outcome: TransactionOutcome,
+    ) -> Option<Vec<u8>> {
         let mut open = self.transactions.open();
         let (_, producer_epoch, _) = open.find(|(id, ..)| *id == producer_id)?;
         let (leader_epoch, time) = self.last?;
         let marker = EndMarker {
             producer_id,
             producer_epoch,
-            outcome: TransactionOutcome::Abort,
+            outcome,
             coordinator_epoch: -1,
         };
         let mut bytes = marker.batch(time).to_vec();

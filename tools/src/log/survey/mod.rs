@@ -15,7 +15,7 @@ use super::batch_stream::{Batch, BatchStream, Broken, each_batch};
 use super::headers::{HeaderCheck, Headers};
 use super::place::SegmentFile;
 use super::sequential::SequentialFile;
-use super::verify::finding::Findings;
+use super::verify::finding::{Findings, Severity};
 use super::verify::index::IndexCheck;
 
 /// Kafka's default; what the topic says is not known here.
@@ -218,7 +218,13 @@ struct Surveyor {
 impl Surveyor {
     fn segment(&mut self, number: usize, segment: &SegmentFile) -> io::Result<()> {
         let mut findings = Findings::default();
-        let mut check = IndexCheck::load(&segment.path, segment.base_offset, "", &mut findings);
+        let mut check = IndexCheck::load(
+            &segment.path,
+            segment.base_offset,
+            "",
+            Severity::Damage,
+            &mut findings,
+        );
         let mut headers = HeaderCheck::load(segment);
         let file = File::open(&segment.path)?;
         // Of whole batches: where the last one ends, and the least offset behind the last two.

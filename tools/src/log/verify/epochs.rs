@@ -6,6 +6,7 @@ use corelog_broker::log::inspect::PartitionPlace;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::finding::Finding;
+use super::journal::Known;
 use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded};
 
 /// What is wrong with the file in `folder`. `batches` has each of their epochs, with its first and its next
@@ -13,26 +14,39 @@ use crate::log::small_file::{LARGEST_TEXT, epochs_contradicted, leader_epochs, r
 pub(super) fn finding(
     folder: &Path,
     batches: &[(LeaderEpoch, Offset, Offset)],
-    place: Option<&PartitionPlace>,
+    known: Known<'_>,
 ) -> Option<Finding> {
     let path = folder.join("leader-epoch-checkpoint");
     let entries = match read_bounded(&path, LARGEST_TEXT) {
+        Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => {
+            return Some(torn(&path, "it is empty"));
+        }
         Ok(bytes) => leader_epochs(&bytes),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
         Err(error) => Err(format!("it cannot be read: {error}")),
     };
     let problem = match entries {
         Ok(entries) => epochs_contradicted(&entries, batches)?,
+        Err(problem) if known.is_brokers() => return Some(torn(&path, &problem)),
         Err(problem) => return Some(Finding::damage(&path, problem)),
     };
     // The file is written seldom, and a follower's epochs change with every cut.
-    Some(match place.is_some_and(|place| agrees(place, batches)) {
-        true => {
-            let why = "it is out of date, and the broker goes by its checkpoint, which is right";
-            Finding::note(&path, format!("{problem}: {why}"))
-        }
-        false => Finding::damage(&path, problem),
-    })
+    Some(
+        match known.place.is_some_and(|place| agrees(place, batches)) {
+            true => {
+                let why =
+                    "it is out of date, and the broker goes by its checkpoint, which is right";
+                Finding::note(&path, format!("{problem}: {why}"))
+            }
+            false => Finding::damage(&path, problem),
+        },
+    )
+}
+
+/// The file is written without an fsync.
+fn torn(path: &Path, problem: &str) -> Finding {
+    let why = "a power cut can leave it so, and the broker has the epochs in its checkpoint";
+    Finding::note(path, format!("{problem}: {why}"))
 }
 
 /// An epoch that had no batch at the checkpoint may have given way to a lower one since.

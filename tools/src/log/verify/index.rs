@@ -8,7 +8,7 @@ use std::vec::IntoIter;
 use corelog_broker::log::inspect::{OffsetEntry, TimeEntry, offset_entries, time_entries};
 use corelog_protocol::Offset;
 
-use super::finding::{Finding, Findings};
+use super::finding::{Finding, Findings, Severity};
 use crate::log::batch_stream::Batch;
 use crate::log::small_file::{LARGEST_INDEX, read_bounded};
 
@@ -20,6 +20,7 @@ pub(crate) struct IndexCheck {
     index_path: PathBuf,
     time_path: PathBuf,
     mend: String,
+    torn: Severity,
     /// The largest timestamp of the batches that went by.
     largest_timestamp: i64,
     /// Damage of each file is told once: the rest follows from it.
@@ -28,10 +29,12 @@ pub(crate) struct IndexCheck {
 
 impl IndexCheck {
     /// Reads the index files of a segment. One that is not there is made when it is needed.
+    /// `torn` is how serious a file is whose entries are not whole or do not ascend.
     pub(crate) fn load(
         segment: &Path,
         base_offset: Offset,
         mend: &str,
+        torn: Severity,
         findings: &mut Findings,
     ) -> IndexCheck {
         let mut check = IndexCheck {
@@ -41,6 +44,7 @@ impl IndexCheck {
             index_path: segment.with_extension("index"),
             time_path: segment.with_extension("timeindex"),
             mend: mend.to_owned(),
+            torn,
             largest_timestamp: i64::MIN,
             told: [false; 2],
         };
@@ -111,23 +115,28 @@ impl IndexCheck {
     fn check_whole(&mut self, file: usize, rest: usize, findings: &mut Findings) {
         if rest > 0 {
             self.tell(file, findings, |it| {
-                Finding::damage(
-                    it.path(file),
-                    format!("its last {rest} bytes are no whole entry"),
-                )
+                it.torn_file(file, format!("its last {rest} bytes are no whole entry"))
             });
         }
     }
 
     fn not_ascending(&self, file: usize, entry: usize, entry_bytes: usize) -> Finding {
-        Finding::damage(
-            self.path(file),
-            format!(
-                "entry {} does not ascend behind the one before it",
-                entry + 1
-            ),
-        )
-        .at(((entry + 1) * entry_bytes) as u64)
+        let what = format!(
+            "entry {} does not ascend behind the one before it",
+            entry + 1
+        );
+        self.torn_file(file, what)
+            .at(((entry + 1) * entry_bytes) as u64)
+    }
+
+    fn torn_file(&self, file: usize, what: String) -> Finding {
+        match self.torn {
+            Severity::Damage => Finding::damage(self.path(file), what),
+            Severity::Note => {
+                let why = "a power cut can leave an index so, and the broker rebuilds it from the batches";
+                Finding::note(self.path(file), format!("{what}: {why}"))
+            }
+        }
     }
 
     /// A batch goes by.

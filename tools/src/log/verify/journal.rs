@@ -1,6 +1,6 @@
 //! Checkpoints, saved blocks and journals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -16,6 +16,7 @@ use crc32c::crc32c_append;
 
 use super::finding::{Finding, Findings};
 use super::progress::Progress;
+use crate::log::begun_block;
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
 
 const WINDOW_BYTES: usize = 4 << 20;
@@ -28,9 +29,15 @@ pub(crate) struct JournalFolder {
     /// The checkpoint of the last start; without it nothing else means anything.
     pub(crate) start: Option<Checkpoint>,
     /// That one, overlaid by those of the shards.
-    pub(crate) places: BTreeMap<TopicPartition, PartitionPlace>,
+    places: BTreeMap<TopicPartition, PartitionPlace>,
     /// What the groups say that no checkpoint covers.
     news: BTreeMap<TopicPartition, News>,
+    /// The partitions that the shards' checkpoints name.
+    overlaid: BTreeSet<TopicPartition>,
+    /// The partitions that any group speaks of, covered or not.
+    touched: BTreeSet<TopicPartition>,
+    /// The partitions of whose begun block a journal or a file of saved blocks has a copy.
+    saved_blocks: BTreeSet<TopicPartition>,
     /// A flushed group is damaged or missing: it may have spoken of anyone.
     is_in_doubt: bool,
     shards: BTreeMap<u16, Shard>,
@@ -41,6 +48,8 @@ pub(crate) struct JournalFolder {
 pub(crate) struct News {
     /// The newest log start.
     log_start: Offset,
+    /// The log end with the newest append.
+    next_offset: Offset,
     is_deleted: bool,
 }
 
@@ -51,6 +60,8 @@ pub(crate) struct Known<'a> {
     pub(crate) place: Option<&'a PartitionPlace>,
     news: Option<News>,
     journal_is_in_doubt: bool,
+    /// A start restores its begun block if a power cut tore it.
+    pub(crate) has_saved_block: bool,
 }
 
 impl Known<'_> {
@@ -58,6 +69,16 @@ impl Known<'_> {
     /// there, whatever they hold.
     pub(crate) fn is_for_the_replay(&self) -> bool {
         self.place.is_none() && (self.news.is_some() || self.journal_is_in_doubt)
+    }
+
+    /// A checkpoint or a journal knows it, so a start does not take it over from its files.
+    pub(crate) fn is_brokers(&self) -> bool {
+        self.place.is_some() || self.is_for_the_replay()
+    }
+
+    /// The journals hold something of it that no checkpoint covers.
+    pub(crate) fn is_behind_the_journal(&self) -> bool {
+        self.news.is_some()
     }
 
     /// Where the log begins.
@@ -74,6 +95,7 @@ impl Known<'_> {
 
 #[derive(Debug, Default)]
 struct Shard {
+    has_checkpoint: bool,
     covered: u64,
     flushed: u64,
     groups: Vec<Group>,
@@ -109,19 +131,16 @@ pub(super) fn check(
         )),
     }
     // What a checkpoint covers must be known before the journals are read.
-    let is_journal = |path: &&PathBuf| path.extension().is_some_and(|it| it == "journal");
-    let (journals, others): (Vec<_>, Vec<_>) = files
-        .iter()
-        .filter(|path| path.is_file())
-        .partition(is_journal);
-    for path in others.into_iter().chain(journals) {
+    let mut files: Vec<_> = files.iter().filter(|path| path.is_file()).collect();
+    files.sort_by_key(|path| path.extension().is_none_or(|it| it != "checkpoint"));
+    for path in files {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let checked = match ShardFile::of(path) {
             Some((shard, ShardFile::Checkpoint)) => found.overlay(shard.get(), path),
             Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
-            Some((_, ShardFile::SavedBlocks)) => check_blocks(path),
+            Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
             None if name == START_CHECKPOINT => Ok(()),
-            None if name.ends_with(".blocks") => check_blocks(path),
+            None if name.ends_with(".blocks") => found.blocks(path),
             None => {
                 let what = "no broker puts this file here";
                 findings.add(Finding::note(path, what));
@@ -151,12 +170,6 @@ fn read_checkpoint(path: &Path) -> Result<Checkpoint, String> {
     }
 }
 
-fn check_blocks(path: &Path) -> Result<(), String> {
-    let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
-    let blocks = saved_blocks(&bytes);
-    blocks.map(drop).ok_or_else(|| "it is damaged".to_owned())
-}
-
 impl JournalFolder {
     /// Whether a start would find something in the journals that is not in the segments.
     pub(crate) fn has_uncovered_groups(&self) -> bool {
@@ -171,25 +184,79 @@ impl JournalFolder {
             place: self.places.get(&id),
             news: self.news.get(&id).copied(),
             journal_is_in_doubt: self.is_in_doubt,
+            has_saved_block: self.touched.contains(&id) && self.saved_blocks.contains(&id),
         }
     }
 
-    /// Whether the partition holds nothing any more, or is gone, for all that is known.
-    pub(crate) fn has_emptied(&self, id: TopicPartition, place: &PartitionPlace) -> bool {
-        let news = self.news.get(&id);
-        news.is_some_and(|news| news.is_deleted || news.log_start >= place.next_offset)
+    /// The partitions that hold records, each with a clause that says who knows that.
+    pub(super) fn partitions_with_records(&self) -> Vec<(TopicPartition, String)> {
+        let ids: BTreeSet<_> = self.places.keys().chain(self.news.keys()).collect();
+        let with_records = ids.into_iter().filter_map(|&id| {
+            let known = self.known(id);
+            let checkpointed = known.place.map(|it| (it.next_offset, "the checkpoint"));
+            let journaled = known.news.map(|it| (it.next_offset, "the journal"));
+            let (end, witness) = checkpointed.max(journaled)?;
+            let is_deleted = known.news.is_some_and(|it| it.is_deleted);
+            (!is_deleted && Some(end) > known.log_start()).then(|| {
+                (
+                    id,
+                    format!("{witness} says that its log ends at offset {end}"),
+                )
+            })
+        });
+        with_records.collect()
+    }
+
+    /// Whether a start looks into the partition's folder for signs of a checkpoint that is lost.
+    pub(super) fn may_leave_out(&self, id: TopicPartition) -> bool {
+        let Some(start) = &self.start else {
+            return false;
+        };
+        let is_suspect = start.suspects.iter().any(|it| it.topic_partition == id);
+        // A run that ended before its first checkpoint left its journals, which say everything.
+        let may_lag = self.shards.values().any(|it| it.has_checkpoint)
+            || self.shards.values().all(|it| it.files.is_empty());
+        !is_suspect
+            && !self.overlaid.contains(&id)
+            && !self.touched.contains(&id)
+            && (may_lag || !self.places.contains_key(&id))
+    }
+
+    fn is_current(&self, generation: u64, salt: u64) -> bool {
+        let start = self.start.as_ref();
+        start.is_some_and(|start| (start.generation, start.salt) == (generation, salt))
+    }
+
+    fn blocks(&mut self, path: &Path) -> Result<(), String> {
+        let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
+        let (generation, salt, blocks) = saved_blocks(&bytes).ok_or("it is damaged")?;
+        if self.is_current(generation, salt) {
+            for (id, block) in blocks {
+                self.note_saved(id, &block);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_saved(&mut self, id: TopicPartition, bytes: &[u8]) {
+        if self
+            .places
+            .get(&id)
+            .is_some_and(|place| begun_block::is_copy(bytes, place))
+        {
+            self.saved_blocks.insert(id);
+        }
     }
 
     fn overlay(&mut self, shard: u16, path: &Path) -> Result<(), String> {
         let overlay =
             read_checkpoint(path).map_err(|problem| format!("the checkpoint is {problem}"))?;
-        let same = |start: &Checkpoint| {
-            (start.generation, start.salt) == (overlay.generation, overlay.salt)
-        };
-        if self.start.as_ref().is_some_and(same) {
+        if self.is_current(overlay.generation, overlay.salt) {
             let known = self.shards.entry(shard).or_default();
+            known.has_checkpoint = true;
             known.covered = overlay.covered_sequence;
             known.flushed = known.flushed.max(overlay.flushed_sequence);
+            self.overlaid.extend(overlay.partitions.keys());
             self.places.extend(overlay.partitions);
         }
         Ok(())
@@ -202,6 +269,7 @@ impl JournalFolder {
         let length = file.metadata().map_err(unreadable)?.len();
         let known = self.shards.entry(shard).or_default();
         known.files.push(path.to_owned());
+        let covered = known.covered;
         let mut window = vec![0; WINDOW_BYTES];
         let mut position = 0;
         let mut next = 0;
@@ -217,14 +285,12 @@ impl JournalFolder {
                 let Some(group) = group.filter(|_| here >= next) else {
                     continue;
                 };
-                let is_of_this = self.start.as_ref().is_some_and(|start| {
-                    (start.generation, start.salt) == (group.generation(), group.salt())
-                }) && group.shard() == shard;
-                if is_of_this {
+                if self.is_current(group.generation(), group.salt()) && group.shard() == shard {
                     let is_intact = body_is_intact(&file, here, &group).map_err(unreadable)?;
-                    if group.sequence() > known.covered {
-                        listen(&mut self.news, &file, here, &group).map_err(unreadable)?;
-                    }
+                    let is_covered = group.sequence() <= covered;
+                    self.listen(&file, here, &group, is_covered)
+                        .map_err(unreadable)?;
+                    let known = self.shards.entry(shard).or_default();
                     known.groups.push(Group {
                         sequence: group.sequence(),
                         is_intact,
@@ -237,6 +303,48 @@ impl JournalFolder {
             }
             position += read as u64;
             progress.add(read);
+        }
+        Ok(())
+    }
+
+    /// Takes note of what a group says. The headers of entries have checksums of their own, so those of
+    /// a damaged group tell as much as is left of them.
+    fn listen(
+        &mut self,
+        file: &File,
+        position: u64,
+        group: &JournalGroup,
+        is_covered: bool,
+    ) -> io::Result<()> {
+        let start = position + GROUP_HEADER_BYTES as u64;
+        let left = file.metadata()?.len().saturating_sub(start);
+        let held = u64::from(group.body_length()).min(left).min(LARGEST_BODY);
+        let mut body = vec![0; usize::try_from(held).unwrap_or(0)];
+        file.read_exact_at(&mut body, start)?;
+        for (entry, bytes) in group.entries(&body).map_while(|entry| entry) {
+            let id = entry.topic_partition;
+            self.touched.insert(id);
+            if entry.position.is_multiple_of(BLOCK as u64) {
+                self.note_saved(id, bytes);
+            }
+            if is_covered {
+                continue;
+            }
+            let said = self.news.entry(id).or_insert(News {
+                log_start: Offset::ZERO,
+                next_offset: Offset::ZERO,
+                is_deleted: false,
+            });
+            said.log_start = said.log_start.max(entry.log_start);
+            // A partition's own checkpoint may be ahead of its shard's, after a cut or a departure.
+            let is_applied = self
+                .places
+                .get(&id)
+                .is_some_and(|it| group.sequence() <= it.applied_sequence);
+            if matches!(entry.kind, "append" | "extent") && !is_applied {
+                said.next_offset = said.next_offset.max(entry.next_offset);
+            }
+            said.is_deleted |= entry.kind == "delete";
         }
         Ok(())
     }
@@ -257,30 +365,6 @@ fn body_is_intact(file: &File, position: u64, group: &JournalGroup) -> io::Resul
         done += read;
     }
     Ok(crc == group.body_crc())
-}
-
-/// Takes note of what a group says. The headers of entries have checksums of their own, so those of
-/// a damaged group tell as much as is left of them.
-fn listen(
-    news: &mut BTreeMap<TopicPartition, News>,
-    file: &File,
-    position: u64,
-    group: &JournalGroup,
-) -> io::Result<()> {
-    let start = position + GROUP_HEADER_BYTES as u64;
-    let left = file.metadata()?.len().saturating_sub(start);
-    let held = u64::from(group.body_length()).min(left).min(LARGEST_BODY);
-    let mut body = vec![0; usize::try_from(held).unwrap_or(0)];
-    file.read_exact_at(&mut body, start)?;
-    for (entry, _) in group.entries(&body).map_while(|entry| entry) {
-        let said = news.entry(entry.topic_partition).or_insert(News {
-            log_start: Offset::ZERO,
-            is_deleted: false,
-        });
-        said.log_start = said.log_start.max(entry.log_start);
-        said.is_deleted |= entry.kind == "delete";
-    }
-    Ok(())
 }
 
 impl Shard {

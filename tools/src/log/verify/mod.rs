@@ -5,6 +5,8 @@ mod epochs;
 pub(crate) mod finding;
 pub(crate) mod index;
 pub(crate) mod journal;
+mod left_out;
+mod metadata;
 mod partition;
 mod progress;
 
@@ -14,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use corelog_broker::log::TopicPartition;
-use corelog_broker::log::inspect::{Checkpoint, DATA_FOLDER, JOURNAL_FOLDER};
+use corelog_broker::log::inspect::{Checkpoint, DATA_FOLDER, JOURNAL_FOLDER, START_CHECKPOINT};
+use corelog_broker::log::{ShardFile, TopicPartition};
 use corelog_protocol::PartitionIndex;
 use serde::Serialize;
 
@@ -26,7 +28,7 @@ use self::partition::{PartitionCheck, Totals};
 use self::progress::Progress;
 use super::aborted_list::Transactions;
 use super::arguments::VerifyArguments;
-use super::place::{DataFolder, NotALog, PartitionFolder, Place, segment_of, swap_of};
+use super::place::{DataFolder, NotALog, PartitionFolder, Place, is_corelogs, segment_of, swap_of};
 use super::small_file::{LARGEST_CHECKPOINT, LARGEST_TEXT, leader_epochs, read_bounded, topic_id};
 use crate::args::Format;
 use crate::output;
@@ -157,13 +159,24 @@ impl Verify<'_> {
             let what = "no broker puts this here";
             self.findings.add(Finding::note(path, what));
         }
-        let is_ours = folder.root.join(JOURNAL_FOLDER).is_dir();
-        let journal = if is_ours {
+        let is_ours = is_corelogs(&folder.root);
+        // Before its first start has come that far, a folder has no checkpoint.
+        let is_journal = |path: &PathBuf| ShardFile::of(path).is_some();
+        let has_log = !folder.partitions.is_empty() || folder.journal.iter().any(is_journal);
+        let has_start = folder
+            .root
+            .join(JOURNAL_FOLDER)
+            .join(START_CHECKPOINT)
+            .exists();
+        let journal = if is_ours && (has_log || has_start) {
             let path = folder.root.join(JOURNAL_FOLDER);
             journal::check(&path, &folder.journal, &mut self.findings, self.progress)
         } else {
             JournalFolder::default()
         };
+        // After the journals: beside a running broker it then knows all partitions that those name.
+        let assignment = is_ours.then(|| metadata::check(&folder.root, &mut self.findings));
+        let assignment = assignment.flatten();
         let mut owners: BTreeMap<TopicPartition, &PartitionFolder> = BTreeMap::new();
         for partition in &folder.partitions {
             let owner = self.owner(partition, is_ours);
@@ -180,20 +193,23 @@ impl Verify<'_> {
             );
             let known = owner.map(|owner| journal.known(owner)).unwrap_or_default();
             self.partition(partition, known, &mend);
-        }
-        self.suspects(folder, &journal, &owners);
-        for (id, place) in &journal.places {
-            let held_records = place.next_offset > place.log_start;
-            if !owners.contains_key(id) && held_records && !journal.has_emptied(*id, place) {
-                let what = format!(
-                    "the checkpoint says that partition {id} ends at offset {}, and no folder is \
-                     its",
-                    place.next_offset
-                );
-                let path = folder.root.join(DATA_FOLDER);
-                self.findings.add(Finding::damage(&path, what));
+            let is_here = |id: &TopicPartition| {
+                assignment
+                    .as_ref()
+                    .is_some_and(|it| it.here.contains_key(id))
+            };
+            if owner
+                .filter(is_here)
+                .is_some_and(|id| journal.may_leave_out(id))
+                && let Some(finding) = left_out::finding(partition, known.place)
+            {
+                let mend = mend.replace(" --apply", " --accept --apply");
+                self.findings.add(finding.mended_by(&mend));
             }
         }
+        self.suspects(folder, &journal, &owners);
+        let (root, findings) = (&folder.root, &mut self.findings);
+        metadata::check_folders(root, assignment.as_ref(), &journal, &owners, findings);
     }
 
     fn suspects(
@@ -286,6 +302,7 @@ impl Verify<'_> {
             epochs: Vec::new(),
             end_is_lost: false,
             told: 0,
+            torn_from: None,
             has_damaged_batches: false,
             is_compacted: false,
             is_compacted_by_us: false,
@@ -381,6 +398,7 @@ impl Verify<'_> {
             &log,
             corelog_protocol::Offset::ZERO,
             mend,
+            Severity::Damage,
             &mut self.findings,
         );
         drop(check);

@@ -1,10 +1,11 @@
 //! The segments of one partition, in order.
 
 use std::fs::File;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use corelog_protocol::record::BatchView;
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView};
 use corelog_protocol::{LeaderEpoch, Offset};
 use serde::Serialize;
 
@@ -16,6 +17,7 @@ use super::{aborted, epochs};
 use crate::log::aborted_list::{ListCheck, Transactions};
 use crate::log::batch_search::{Search, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream, Broken};
+use crate::log::begun_block;
 use crate::log::headers::{self, HeaderCheck, Headers};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::sequential::SequentialFile;
@@ -62,6 +64,8 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) end_is_lost: bool,
     /// Findings about segments.
     pub(super) told: u64,
+    /// Where the active segment's begun block starts, if a power cut tore it and a start restores it.
+    pub(super) torn_from: Option<u64>,
     /// Only compaction leaves gaps inside a segment.
     pub(super) is_compacted: bool,
     /// Our compaction has been here. What it writes ends where its sources ended.
@@ -88,15 +92,43 @@ impl PartitionCheck<'_> {
             self.swap(swap);
         }
         self.check_place(folder, &log.segments);
+        let changed = self.changed_begun_block(&log.segments);
+        if self.known.has_saved_block {
+            self.torn_from = changed.map(|(_, from)| from);
+        }
         let last = log.segments.len().saturating_sub(1);
         for (number, segment) in log.segments.iter().enumerate() {
             self.segment(segment, number == last);
         }
         self.end(folder, log.segments.last());
-        let place = self.known.place;
-        if let Some(finding) = epochs::finding(&folder.path, &self.epochs, place) {
+        if let Some((active, from)) = changed.filter(|_| !self.has_damaged_batches) {
+            let what = "its last block is not what the checkpoint says";
+            let finding = match self.torn_from {
+                Some(_) => {
+                    Finding::note(&active.path, format!("{what}; the next start restores it"))
+                }
+                None => Finding::damage(&active.path, what),
+            };
+            let mend = self.mend.replace(" --apply", " --accept --apply");
+            self.findings.add(finding.at(from).mended_by(&mend));
+        }
+        if let Some(finding) = epochs::finding(&folder.path, &self.epochs, self.known) {
             self.findings.add(finding.mended_by(&self.mend));
         }
+    }
+
+    /// The active segment and the start of its begun block, if that block lacks the checkpoint's CRC.
+    fn changed_begun_block<'s>(
+        &self,
+        segments: &'s [SegmentFile],
+    ) -> Option<(&'s SegmentFile, u64)> {
+        let place = self.known.place?;
+        let active = segments
+            .iter()
+            .find(|it| it.base_offset == place.segment_base)?;
+        let block = begun_block::range(place.position);
+        let crc = begun_block::crc(&active.path, place.position).ok()?;
+        (!block.is_empty() && crc != place.block_crc).then_some((active, block.start))
     }
 
     /// A segment that waits to take the place of others.
@@ -160,20 +192,39 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// What lies behind the checkpoint is the journal's to say.
-    fn severity(&self, segment: &SegmentFile, position: u64) -> Severity {
+    /// What lies behind the checkpoint is the journal's to say, and so is a torn block of which it has a copy.
+    fn severity(&self, segment: &SegmentFile, bytes: Range<u64>) -> Severity {
         let is_behind = self.known.place.is_some_and(|place| {
-            (segment.base_offset, position) >= (place.segment_base, place.position)
+            (segment.base_offset, bytes.start) >= (place.segment_base, place.position)
         });
-        match is_behind || self.known.is_for_the_replay() {
+        match is_behind || self.is_torn(segment, bytes.end) || self.known.is_for_the_replay() {
             true => Severity::Note,
             false => Severity::Damage,
         }
     }
 
+    /// Whether the bytes before `end` reach into a begun block that a start has yet to restore.
+    fn is_torn(&self, segment: &SegmentFile, end: u64) -> bool {
+        let is_active = self
+            .known
+            .place
+            .is_some_and(|it| it.segment_base == segment.base_offset);
+        is_active && self.torn_from.is_some_and(|from| end > from)
+    }
+
     fn tell(&mut self, segment: &SegmentFile, position: u64, what: String) {
+        self.tell_of(
+            segment,
+            position..position + BATCH_HEADER_BYTES as u64,
+            what,
+        );
+    }
+
+    /// Something is wrong somewhere in these bytes.
+    fn tell_of(&mut self, segment: &SegmentFile, bytes: Range<u64>, what: String) {
         self.told += 1;
-        let severity = self.severity(segment, position);
+        let position = bytes.start;
+        let severity = self.severity(segment, bytes);
         self.has_damaged_batches |= severity == Severity::Damage;
         let mut finding = Finding::damage(&segment.path, what)
             .at(position)
@@ -204,7 +255,12 @@ impl PartitionCheck<'_> {
         self.next_offset = Some(base);
         self.end_is_lost = false;
         let told = self.told;
-        let mut index = IndexCheck::load(&segment.path, base, &self.mend, self.findings);
+        // A broker writes its indexes without an fsync.
+        let torn = match self.known.is_brokers() {
+            true => Severity::Note,
+            false => Severity::Damage,
+        };
+        let mut index = IndexCheck::load(&segment.path, base, &self.mend, torn, self.findings);
         let mut headers = HeaderCheck::load(segment);
         let mut list = ListCheck::load(segment, self.known.place, true);
         let mut start = 0;
@@ -225,12 +281,14 @@ impl PartitionCheck<'_> {
                 None => break,
             }
         }
-        index.finish(end, self.findings);
+        if !self.is_torn(segment, segment.bytes) {
+            index.finish(end, self.findings);
+        }
         self.aborted_list(segment, list);
         match headers.finish() {
             Headers::AsWritten => {}
             Headers::Unreadable(problem) => {
-                let severity = self.severity(segment, 0);
+                let severity = self.severity(segment, 0..0);
                 let what = format!("it is {problem}");
                 let finding = Finding::damage(&headers::path_of(&segment.path), what);
                 let finding = finding.with_severity(severity);
@@ -252,7 +310,7 @@ impl PartitionCheck<'_> {
         // Damaged batches, here or before, may have been markers. The list beside a swap is that of the
         // segment which it replaces, and goes with that one.
         let is_moot = self.has_damaged_batches || segment.is_swap();
-        if is_moot || self.known.is_for_the_replay() {
+        if is_moot || self.torn_from.is_some() || self.known.is_for_the_replay() {
             return;
         }
         if let Some(finding) = aborted::finding(segment, list.finish(), self.known.place) {
@@ -274,7 +332,7 @@ impl PartitionCheck<'_> {
             let fed = stream.feed(&piece, |batch| {
                 self.batch(segment, batch);
                 headers.observe(batch);
-                if !batch.is_out_of_range() {
+                if !batch.is_out_of_range() && !self.is_torn(segment, batch.end()) {
                     index.observe(batch, self.findings);
                 }
                 if batch.is_intact() && !batch.is_out_of_range() {
@@ -305,7 +363,7 @@ impl PartitionCheck<'_> {
                 batch.header.crc.get(),
                 batch.crc
             );
-            self.tell(segment, batch.position, what);
+            self.tell_of(segment, batch.position..batch.end(), what);
             // Its header may be what is damaged.
             self.end_is_lost = base != next;
             if base == next {

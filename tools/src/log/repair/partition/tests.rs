@@ -93,6 +93,7 @@ impl Folder {
             root: self.root.path(),
             folder: &self.read(),
             checkpoints: None,
+            transaction_state: &[],
             accept: false,
             apply: true,
             steps: &mut steps,

@@ -1,0 +1,153 @@
+//! Checks `meta.properties` and `metadata/` of a data folder as a start would, for `corelog log verify`.
+//!
+//! It takes no lock and changes nothing, so it also works on a backup and beside a running broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use corelog_protocol::{BrokerId, TopicId};
+
+use crate::controller::{Member, MetadataError, StoredCopy};
+use crate::data_dir::{DataDirError, cluster_id, read_properties};
+use crate::log::TopicPartition;
+use crate::log::inspect::{DATA_FOLDER, JOURNAL_FOLDER};
+use crate::metadata::MetadataImage;
+use crate::runtime::{ExecutorOptions, Storage, launch_shard};
+
+const PROPERTIES: &str = "meta.properties";
+const METADATA_FOLDER: &str = "metadata";
+const SNAPSHOT: &str = "metadata/snapshot";
+
+/// Where the committed metadata of a data folder places partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Assignment {
+    /// The partitions of which this broker has a replica, each with the name of its folder.
+    pub here: BTreeMap<TopicPartition, String>,
+    /// The partitions that are on other brokers only.
+    pub elsewhere: BTreeSet<TopicPartition>,
+    /// Deleted topics that a journal may still name.
+    pub deleted: BTreeSet<TopicId>,
+}
+
+/// Why [`check_metadata`] found no [`Assignment`].
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CheckError {
+    /// A broker cannot use this file or folder.
+    #[error("{problem}")]
+    Damaged { path: PathBuf, problem: String },
+    /// This machine cannot read the metadata, for example without io_uring. It may be sound.
+    #[error("it was not checked: {cause}")]
+    NotChecked { path: PathBuf, cause: String },
+}
+
+/// Reads the identity and the metadata of a data folder. `None`: it has never been a member of a cluster.
+pub fn check_metadata(folder: &Path) -> Result<Option<Assignment>, CheckError> {
+    let damaged = |name: &str, problem: String| CheckError::Damaged {
+        path: folder.join(name),
+        problem,
+    };
+    let used = [JOURNAL_FOLDER, DATA_FOLDER].map(|name| has_entries(&folder.join(name)));
+    let has_records = used.contains(&true);
+    let properties = match read_properties(folder) {
+        Ok(Some(properties)) => properties,
+        Ok(None) if !has_records && !has_entries(&folder.join(METADATA_FOLDER)) => return Ok(None),
+        Ok(None) => return Err(damaged(PROPERTIES, "it is missing".to_owned())),
+        Err(DataDirError::Meta { reason, .. }) => return Err(damaged(PROPERTIES, reason)),
+        Err(error) => return Err(damaged(PROPERTIES, error.to_string())),
+    };
+    let this = Member {
+        broker: properties.node_id,
+        directory: properties.directory(),
+        wants_vote: true,
+    };
+    let options = ExecutorOptions {
+        name: "metadata".to_owned(),
+        ..ExecutorOptions::default()
+    };
+    let root = folder.to_owned();
+    let thread = launch_shard(options, move || async move {
+        let storage = Storage::real(root).await?;
+        Ok(read(&storage, this, has_records).await)
+    });
+    let ended = thread.and_then(|thread| thread.join()).flatten();
+    let not_checked = |cause: std::io::Error| CheckError::NotChecked {
+        path: folder.join(METADATA_FOLDER),
+        cause: cause.to_string(),
+    };
+    match ended.map_err(not_checked)? {
+        Ok(assignment) => Ok(assignment),
+        // The file system has no direct I/O.
+        Err(MetadataError::Io(error)) if error.kind() == ErrorKind::InvalidInput => {
+            Err(not_checked(error))
+        }
+        Err(error @ (MetadataError::Snapshot { .. } | MetadataError::SnapshotMissing { .. })) => {
+            Err(damaged(SNAPSHOT, error.to_string()))
+        }
+        Err(error) => Err(damaged(METADATA_FOLDER, error.to_string())),
+    }
+}
+
+async fn read(
+    storage: &Storage,
+    this: Member,
+    has_records: bool,
+) -> Result<Option<Assignment>, MetadataError> {
+    let named = cluster_id::read(storage).await?;
+    if !storage.exists(Path::new(SNAPSHOT)).await? {
+        let found = match (has_records, named.was_adopted) {
+            (true, _) => "journal or data",
+            (false, true) => "a cluster's id in meta.properties",
+            (false, false) => return Ok(None),
+        };
+        let found = found.to_owned();
+        return Err(MetadataError::SnapshotMissing { found });
+    }
+    let stored = StoredCopy::read(storage, this).await?;
+    if let Some(expected) = named.id.filter(|id| id != stored.cluster_id()) {
+        let found = stored.cluster_id().to_owned();
+        return Err(MetadataError::OtherCluster { expected, found });
+    }
+    if let Some(broker) = stored.copied_from() {
+        return Err(MetadataError::OtherFolder { broker });
+    }
+    let committed = stored.committed();
+    // A node that has joined and was sent nothing yet knows no topics.
+    let assignment = || Assignment::of(&committed.image, this.broker);
+    Ok(committed.id.is_some().then(assignment))
+}
+
+impl Assignment {
+    fn of(image: &MetadataImage, broker: BrokerId) -> Self {
+        let mut assignment = Self {
+            deleted: image.deleted_topic_ids().collect(),
+            ..Self::default()
+        };
+        for topic in image.topics() {
+            for (index, partition) in topic.indexed_partitions() {
+                let id = TopicPartition {
+                    topic_id: topic.id,
+                    partition: index,
+                };
+                if partition.replicas.contains(&broker) {
+                    assignment.here.insert(id, topic.partition_folder(index));
+                } else {
+                    assignment.elsewhere.insert(id);
+                }
+            }
+        }
+        assignment
+    }
+
+    /// Whether the partition has left this broker, or its topic was deleted.
+    pub fn has_given_up(&self, id: TopicPartition) -> bool {
+        self.elsewhere.contains(&id) || self.deleted.contains(&id.topic_id)
+    }
+}
+
+fn has_entries(folder: &Path) -> bool {
+    fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
+}

@@ -1,0 +1,42 @@
+//! Partitions that no shard's checkpoint names although one did. A start makes them suspect; see
+//! "A partition is in no shard's checkpoint" in `broker/docs/journal.md`.
+
+use corelog_broker::log::inspect::{BLOCK, PartitionPlace};
+use corelog_protocol::Offset;
+
+use super::finding::Finding;
+use crate::log::place::PartitionFolder;
+use crate::log::small_file::{LARGEST_TEXT, leader_epochs, read_bounded};
+
+/// Looks for what only a checkpoint leaves in the folder. `start` is what `start.checkpoint` says of it.
+pub(super) fn finding(folder: &PartitionFolder, start: Option<&PartitionPlace>) -> Option<Finding> {
+    let sign = match start {
+        Some(start) => segment_cut_behind(folder, start)?,
+        None => epochs_beside_records(folder)?,
+    };
+    let what = format!("no shard's checkpoint names it, and one did once: {sign}");
+    Some(Finding::damage(&folder.path, what))
+}
+
+/// A crash leaves whole blocks behind the known end.
+fn segment_cut_behind(folder: &PartitionFolder, start: &PartitionPlace) -> Option<String> {
+    let cut = folder.segments.iter().find(|segment| {
+        let known = match segment.base_offset == start.segment_base {
+            true => start.position,
+            false => 0,
+        };
+        segment.base_offset >= start.segment_base
+            && segment.bytes > known
+            && !segment.bytes.is_multiple_of(BLOCK as u64)
+    })?;
+    let (base, bytes) = (cut.base_offset, cut.bytes);
+    Some(format!("segment {base} was cut to its {bytes} bytes"))
+}
+
+fn epochs_beside_records(folder: &PartitionFolder) -> Option<String> {
+    let text = read_bounded(&folder.path.join("leader-epoch-checkpoint"), LARGEST_TEXT).ok()?;
+    let has_epochs = leader_epochs(&text).is_ok_and(|epochs| !epochs.is_empty());
+    let mut segments = folder.segments.iter();
+    let is_begun = segments.any(|it| it.base_offset > Offset::ZERO || it.bytes > 0);
+    (has_epochs && is_begun).then(|| "it has a leader-epoch-checkpoint".to_owned())
+}
