@@ -12,7 +12,8 @@
 //! 4. **The control thread serves** `/metrics` and `/health`, which tells how far the start has come.
 //! 5. **The executors start,** the shards' and the metadata thread's. From here on other nodes are
 //!    answered.
-//! 6. **The metadata thread reads the metadata.** An empty folder founds a cluster, or joins one.
+//! 6. **The metadata thread reads the metadata.** An empty folder founds a cluster, or joins one. In a
+//!    cluster it then catches up with the controller: the folder's own metadata may be older than its partitions.
 //! 7. **Shard 0 replays all journals,** whatever the number of shards that wrote them. The
 //!    metadata comes first, because it says which topic ids were deleted. What another broker wrote and
 //!    somebody put into `import/` joins the partitions here.
@@ -22,7 +23,7 @@
 //!    its first append. A broker that is alone does this before step 7.
 //! 10. **The broker serves:** clients, then `ports.json`, whose presence means that all of this is done.
 //!
-//! A dedicated controller has no shards, and serves after step 6.
+//! A dedicated controller has no shards, and serves once it has read the metadata.
 //!
 //! # Stop
 //! Every shard finishes a step before any begins the next, because a connection on one shard uses

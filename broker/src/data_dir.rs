@@ -17,6 +17,7 @@ pub(crate) mod cluster_id;
 mod error;
 mod journal_room;
 mod properties;
+mod restore;
 
 #[cfg(test)]
 mod tests;
@@ -83,6 +84,7 @@ impl DataDir {
             });
         }
         let lock = lock(&path)?;
+        restore::restore_properties(&path, config)?;
         let mut properties = match read_properties(&path)? {
             Some(properties) => properties,
             None => found(&path, config)?,
@@ -369,11 +371,11 @@ fn read_bounded(path: &Path) -> Result<Option<String>, DataDirError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed("open", path)(error)),
     };
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     file.take(META_BYTES_MAX)
-        .read_to_string(&mut text)
+        .read_to_end(&mut bytes)
         .map_err(failed("read", path))?;
-    Ok(Some(text))
+    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirError {

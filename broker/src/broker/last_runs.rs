@@ -2,8 +2,8 @@
 //! replicas below `sync` still hold all that they had acknowledged. `broker/docs/on_disk_format.md` shows it.
 //!
 //! A run is noted before it registers, and the controller believes only a report on the start that is registered.
-//! So whatever goes wrong with the file, a run passes for one that lost power, and never for a better one. A broker
-//! that is the only one of its cluster keeps no such file.
+//! So a folder whose file lacks that start is older than it, or passes for that: whatever goes wrong with the file, a
+//! run never passes for a better one. A broker that is the only one of its cluster keeps no such file.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -14,6 +14,8 @@ use crate::runtime::Storage;
 
 const FILE: &str = "last_runs";
 const FILE_BYTES_MAX: u64 = 4096;
+/// So many runs are remembered beside the registered one. Each may have asked to be registered before it ended.
+const UNREGISTERED_MAX: usize = 16;
 
 pub(super) struct LastRuns {
     storage: Storage,
@@ -35,8 +37,8 @@ impl LastRuns {
         Self { storage, runs }
     }
 
-    /// Notes this run, and returns how earlier ones ended: the last, which may have registered unbeknown to this
-    /// folder's metadata, and the one that is `registered` there. After a failure of the disk, what was only
+    /// Notes this run, and returns how earlier ones ended: the one that is `registered`, and those after it,
+    /// whose registration may still be on its way. After a failure of the disk, what was only
     /// written is as uncertain as after a power cut.
     pub(super) async fn begin(
         &self,
@@ -44,11 +46,11 @@ impl LastRuns {
         registered: Option<Incarnation>,
         has_disk_failed: bool,
     ) -> Vec<LastRun> {
-        let mut noted = self.read(has_disk_failed).await.into_iter();
-        let last = noted.next();
-        let earlier = last
-            .into_iter()
-            .chain(noted.find(|it| Some(it.incarnation) == registered));
+        let noted = self.read(has_disk_failed).await;
+        let is_registered = |run: &&Run| Some(run.incarnation) == registered;
+        let later = noted.iter().take_while(|run| !is_registered(run));
+        let later = later.take(UNREGISTERED_MAX);
+        let earlier = later.chain(noted.iter().find(is_registered)).copied();
         let this = Run {
             incarnation: own,
             boot: self.storage.boot(),
@@ -101,7 +103,7 @@ impl LastRuns {
             .await
         {
             tracing::warn!(
-                "{error}: the next start cannot tell how this run ended, so its replicas of topics below `sync` \
+                "{error}: the next start cannot tell how this run ended, so its replicas \
                  will lead only after they have caught up, or if no other can"
             );
         }
@@ -221,8 +223,30 @@ mod tests {
         disk.power_cut();
         assert_eq!(
             start(&disk, 4, 1, false),
-            [(3, RunEnd::PowerLost), (1, RunEnd::PowerLost)]
+            [
+                (3, RunEnd::PowerLost),
+                (2, RunEnd::Stopped),
+                (1, RunEnd::PowerLost)
+            ]
         );
+        for own in 5..40 {
+            let earlier = start(&disk, own, 1, false);
+            assert!(earlier.len() <= UNREGISTERED_MAX + 1);
+            assert_eq!(earlier.last(), Some(&(1, RunEnd::PowerLost)));
+        }
+    }
+
+    #[test]
+    fn a_restored_folder_never_reports_the_registered_run() {
+        let disk = SimulatedDisk::new(0);
+        start(&disk, 1, 0, true);
+        let restore = disk.snapshot();
+        start(&disk, 2, 1, true);
+        restore();
+        for own in [3, 4] {
+            let earlier = start(&disk, own, 2, false);
+            assert!(earlier.iter().all(|(run, _)| *run != 2), "{earlier:?}");
+        }
     }
 
     #[test]

@@ -17,9 +17,9 @@ use super::last_runs::LastRuns;
 use super::pulses::Pulses;
 use super::{ShardError, StartError};
 use crate::config::ConfigError;
-use crate::controller::{Controller, ControllerError, EnterError, Node, Own};
+use crate::controller::{CaughtUp, Controller, ControllerError, EnterError, Node, Own};
 use crate::log::failure_mark;
-use crate::metadata::{BrokerRegistration, MetadataImage};
+use crate::metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, RunEnd};
 use crate::peer::{self, Arrivals, Door};
 use crate::runtime::latest::Publisher;
 use crate::runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
@@ -56,6 +56,10 @@ pub(super) struct Start {
 pub(super) struct Known {
     /// It knows all that any shard of an earlier start had applied.
     pub(super) image: Arc<MetadataImage>,
+    /// Other nodes stand behind the image: what it does not know does not exist.
+    pub(super) is_confirmed: bool,
+    /// The image that this start found on its disk, unless it has joined since.
+    pub(super) before: Option<Arc<MetadataImage>>,
     pub(super) import: Import,
 }
 
@@ -86,6 +90,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
     let starting = spawn({
         let (node, mesh, last_runs) = (Rc::clone(&node), mesh.sender(), last_runs.clone());
         async move {
+            let kept = storage.as_ref().ok().map(|(_, it)| it.clone());
             let begun = async {
                 let (runs, storage) =
                     storage.map_err(|error| at_start(ShardError::Storage(error)))?;
@@ -94,8 +99,12 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
             if let Either::Left((result, _)) = select(pin!(begun), go_on).await {
                 let serves = result.is_ok();
                 let _ = started.send(result);
-                if let Some(runs) = last_runs.filter(|_| serves) {
-                    note_run_once_joined(&node, &runs).await;
+                match last_runs.zip(kept).filter(|_| serves) {
+                    Some((_, storage)) if node.own().shards == 0 => {
+                        run_dedicated(&node, &storage).await;
+                    }
+                    Some((runs, _)) => note_run_once_joined(&node, &runs).await,
+                    None => {}
                 }
             }
         }
@@ -123,12 +132,11 @@ async fn begin(
 ) -> Result<(), StartError> {
     let own = node.own();
     let entered = node.enter(storage.clone(), start.cluster_id, start.arrivals);
-    let controller = entered.await?;
+    entered.await?;
     let Some(registration) = start.registration else {
-        controller.publish(drop);
-        controller.send_heartbeats(None, || None);
         return Ok(());
     };
+    let CaughtUp { controller, before } = node.catch_up(&storage).await?;
     let import = Import::find(&storage).await;
     let mut import = import.map_err(|error| at_start(ShardError::Import(error)))?;
     // Nobody waits for the partitions of a broker that is alone, so it need not be ready before it leads. Its
@@ -151,7 +159,12 @@ async fn begin(
     let image = controller.image();
     let opened = image.offset;
     controller.publish(move |image| start.publisher.publish(image));
-    let _ = start.known.send(Known { image, import });
+    let _ = start.known.send(Known {
+        image,
+        is_confirmed: controller.is_image_confirmed(),
+        before,
+        import,
+    });
 
     // The shard that fails says why.
     let deletions_finished = start.deletions_finished.await;
@@ -173,14 +186,7 @@ async fn begin(
     let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
     controller.send_heartbeats(deletions_finished, move || pulses.feel());
     if !is_alone {
-        let registered = controller
-            .image()
-            .brokers
-            .get(&registration.id)
-            .map(|it| it.incarnation);
-        let earlier = last_runs
-            .begin(own.incarnation, registered, has_disk_failed)
-            .await;
+        let earlier = note_run(own, &controller, last_runs, has_disk_failed).await;
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
@@ -195,14 +201,54 @@ async fn begin(
     Ok(())
 }
 
-/// A broker that has started alone has nobody to tell how it ends, until a second one registers.
+/// Notes this run, and returns what the data folder knows of earlier ones. It knows the registered one unless it has
+/// gone back to a time before that.
+async fn note_run(
+    own: &Own,
+    controller: &Controller,
+    last_runs: &LastRuns,
+    has_disk_failed: bool,
+) -> Vec<LastRun> {
+    let image = controller.image();
+    let registered = image.brokers.get(&own.config.broker_id);
+    let incarnation = registered.map(|it| it.incarnation);
+    let noted = last_runs.begin(own.incarnation, incarnation, has_disk_failed);
+    let mut earlier = noted.await;
+    let is_known = earlier.iter().any(|it| Some(it.incarnation) == incarnation);
+    match registered.filter(|_| !is_known) {
+        // A broker that was alone has kept no such file.
+        Some(it) if image.brokers.len() == 1 || it.incarnation == Incarnation::UNKNOWN => {
+            earlier.push(LastRun {
+                incarnation: it.incarnation,
+                end: RunEnd::PowerLost,
+            });
+        }
+        Some(it) if it.directory == own.directory => controller.report_older_folder(),
+        Some(_) | None => {}
+    }
+    earlier
+}
+
+/// A dedicated controller serves before it has caught up: it has no partitions that old metadata could harm.
+async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
+    let caught_up = node.catch_up(storage).await;
+    match (node.controller(), caught_up) {
+        // What keeps it from catching up is in its log and in `/health`.
+        (Some(controller), _) => {
+            controller.publish(drop);
+            controller.send_heartbeats(None, || None);
+        }
+        (None, Err(error)) => tracing::error!("this node cannot join its cluster again: {error}"),
+        (None, Ok(_)) => unreachable!("a node that has caught up has a controller"),
+    }
+}
+
+/// A broker that has started alone has nobody to tell how it ends, until a second node joins.
 async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
     let own = node.own();
-    if let Some(controller) = node
-        .controller()
-        .filter(|_| own.shards > 0 && !last_runs.has_begun())
-    {
-        controller.until(|image| image.brokers.len() > 1).await;
+    if let Some(controller) = node.controller().filter(|_| !last_runs.has_begun()) {
+        let is_joined = |image: &MetadataImage| image.brokers.len() > 1 || !controller.is_alone();
+        controller.until(is_joined).await;
         last_runs.begin(own.incarnation, None, false).await;
     }
 }
@@ -211,7 +257,7 @@ async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
 pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
     loop {
         let (from, message) = mesh.recv().await;
-        match (message, node.controller()) {
+        match (message, node.controller().as_ref()) {
             (
                 ShardMessage::Stop {
                     phase: StopPhase::Exit,

@@ -263,11 +263,12 @@ async fn begin_broker(
     let native = first.native.into_listener().map_err(ShardError::Storage)?;
     let entrance = Entrance::open(native, first.door, options);
     let known = first.known.await;
-    let Known { image, import } = known.map_err(|_| ShardError::FirstShardFailed)?;
+    let known = known.map_err(|_| ShardError::FirstShardFailed)?;
+    let image = Arc::clone(&known.image);
     progress.begin("reading the journals", 0);
     let topics = known_topics(&image, config.broker_id);
     let began = now();
-    let absence = |id| absence_in(&image, id);
+    let absence = |id| absence_in(&known, config.broker_id, id);
     let recovered = recover_with_absences(storage, &topics, &absence, progress).await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
@@ -288,7 +289,12 @@ async fn begin_broker(
         }
     };
     let _ = first.deletions_finished.send(deletions_finished);
-    let moved = import.move_folders(storage, &image, &recovered).await;
+    if known.is_confirmed
+        && let Err(error) = recovered.set_aside_unplaced(storage, &topics).await
+    {
+        tracing::error!(%error, "folders of partitions that do not belong here are left until the next start");
+    }
+    let moved = known.import.move_folders(storage, &image, &recovered).await;
     moved.map_err(ShardError::Import)?;
     progress.begin("opening partitions", topics.partitions.len());
     let found = Arc::new(Found {
@@ -359,13 +365,19 @@ pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopi
     known
 }
 
-/// Why a partition is not among the [`known_topics`], if its topic is known.
-fn absence_in(image: &MetadataImage, id: TopicPartition) -> Option<Absence> {
-    let topic = image.topic_by_id(id.topic_id)?;
+/// Why a partition is not among the [`known_topics`], if the metadata can tell.
+fn absence_in(known: &Known, broker: BrokerId, id: TopicPartition) -> Option<Absence> {
+    let Some(topic) = known.image.topic_by_id(id.topic_id) else {
+        return known.is_confirmed.then_some(Absence::TopicGone);
+    };
     let folder = topic.partition_folder(id.partition);
+    let before = known.before.as_ref();
+    let before = before.and_then(|it| it.partition(id.topic_id, id.partition));
+    let was_here = before.is_some_and(|(_, it)| it.replicas.contains(&broker));
     Some(match topic.partition(id.partition) {
-        Some(_) => Absence::Elsewhere { folder },
-        None => Absence::NotInTopic { folder },
+        Some(_) if was_here => Absence::Moved { folder },
+        None if !known.is_confirmed => Absence::NotInTopic { folder },
+        Some(_) | None => Absence::Elsewhere { folder },
     })
 }
 

@@ -164,6 +164,13 @@ config_table! {
             broker_heartbeat_interval: Duration = Duration::from_millis(250),
             Allowed::millis(10, 60_000);
 
+        /// A voter's disk may have gone back to an earlier state, so after a start it compares its metadata with that of
+        /// the other voters before it votes. It waits so long for absent ones, from when a majority runs. 0: it trusts
+        /// its disk.
+        "controller.quorum.restart.timeout.ms" =>
+            controller_quorum_restart_timeout: Duration = Duration::from_secs(10),
+            Allowed::millis(0, 86_400_000);
+
         /// A follower that has lacked records of its leader for so long leaves the in-sync set. Until then it holds up
         /// produces with acks=all.
         "replica.lag.time.max.ms" =>

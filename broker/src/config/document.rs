@@ -42,7 +42,10 @@ const AREAS: [(&str, &[&str]); 13] = [
         "The broker",
         &["data.dir", "broker.id", "cluster.id", "cores", "shutdown."],
     ),
-    ("The cluster", &["cluster.", "broker.", "peer.", "process."]),
+    (
+        "The cluster",
+        &["cluster.", "broker.", "controller.", "peer.", "process."],
+    ),
     (
         "Replicas and leaders",
         &[

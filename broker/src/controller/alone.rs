@@ -1,13 +1,19 @@
 //! For tests that put their shards together themselves: the metadata of a broker that is alone.
 
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_protocol::BrokerId;
+
+use super::store::{Member, MetadataStore, Opened, SNAPSHOT};
 use super::{Controller, Node, Own};
-use crate::config::{BrokerConfig, ListenAddress};
-use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation};
+use crate::config::{BrokerConfig, ByteSize, ListenAddress};
+use crate::metadata::{
+    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation,
+};
 use crate::peer;
-use crate::runtime::{Progress, Storage};
+use crate::runtime::{Progress, Simulator, Storage};
 
 /// Has registered this start. `None` where the disk fails.
 pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controller)> {
@@ -31,4 +37,24 @@ pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, C
     let controller = entered.await.ok()?;
     controller.register_alone(registration).await.ok()?;
     Some((node, controller))
+}
+
+/// The snapshot with which that data folder would found that cluster.
+pub(crate) fn first_snapshot(broker: BrokerId, directory: DirectoryId, cluster: &str) -> Vec<u8> {
+    let mut simulator = Simulator::new(0);
+    let disk = simulator.disk();
+    let member = Member {
+        broker,
+        directory,
+        wants_vote: true,
+    };
+    simulator.run(async {
+        let (storage, defaults) = (Storage::simulated(disk.clone()), BrokerDefaults::default());
+        let opened = MetadataStore::open(storage, member, defaults, ByteSize::gib(1)).await;
+        let Ok(Opened::Empty(empty)) = opened else {
+            panic!("the disk is empty");
+        };
+        empty.found(cluster, 1).await.expect("the disk works");
+    });
+    disk.contents(Path::new(SNAPSHOT)).expect("it was written")
 }

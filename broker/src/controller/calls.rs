@@ -38,6 +38,9 @@ pub(super) struct Belonging {
     pub recoveries: u64,
     /// Who the controller is and where, if it knows of one.
     pub controller: Option<(BrokerId, ListenAddress)>,
+    /// The index of the last entry that it knows to be committed.
+    #[serde(default)]
+    pub committed: u64,
 }
 
 /// To the controller: a node with an empty folder wants to be a member.
@@ -88,6 +91,9 @@ pub(super) struct Heard {
     pub is_member: bool,
     /// Of the controller's image.
     pub offset: i64,
+    /// A later node stands for the sender's broker. This is the data folder that is registered, or the unknown one.
+    #[serde(default)]
+    pub replaced_in: Option<DirectoryId>,
 }
 
 /// A heartbeat in a cluster whose partitions may have several replicas.

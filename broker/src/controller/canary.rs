@@ -23,4 +23,8 @@ canaries! {
     VoterBeforeCatchUp,
     /// A node with an empty folder gets the number that its broker had.
     NumberUsedAgain,
+    /// A start recovers its partitions by the metadata on its own disk, before it has caught up.
+    OldMetadataTrusted,
+    /// A voter that starts takes part at once, as if its disk could not have gone back.
+    RestartedVoterTrusted,
 }

@@ -57,6 +57,18 @@ pub(super) fn next_step(me: &Identity, wanted: Option<&str>, asked: &[Asked]) ->
     }
 }
 
+/// What a node does next that has partitions, or a vote, and cannot use its metadata.
+pub(super) fn next_step_to_rejoin(wanted: Option<&str>, asked: &[Asked]) -> Step {
+    let words = match join(wanted, asked) {
+        Some(Step::Wait(words)) => words,
+        Some(step) => return step,
+        None => "waiting for a node in `cluster.nodes` that has the cluster's: start the others. If none has it any \
+                 more, restore `metadata` from a backup and run `corelog cluster recover`"
+            .to_owned(),
+    };
+    Step::Wait(format!("this node cannot use its metadata; {words}"))
+}
+
 /// Whether `me` is to be a voter.
 pub(super) fn wants_vote(me: &Identity, asked: &[Asked]) -> bool {
     let before = asked.iter().filter(|it| it.broker < me.broker);
@@ -178,6 +190,7 @@ mod tests {
                 id: cluster.to_owned(),
                 members: 3,
                 recoveries: 0,
+                committed: 0,
                 controller: controller
                     .map(|host| (BrokerId::new(4), ListenAddress::new(host, 9190))),
             });
@@ -249,6 +262,23 @@ mod tests {
     fn wiped_nodes_wait_beside_a_cluster_that_has_lost_its_quorum() {
         let words = waits(1, &[empty(2), member(3, "x", None)]);
         assert!(words.contains("corelog cluster recover"), "{words}");
+    }
+
+    #[test]
+    fn a_node_that_has_lost_its_metadata_joins_or_waits_and_never_founds() {
+        for others in [[empty(2), empty(3)], [silent(2), member(3, "x", None)]] {
+            let step = next_step_to_rejoin(Some("x"), &others);
+            let names_remedy = |words: &str| words.contains("corelog cluster recover");
+            assert!(
+                matches!(&step, Step::Wait(words) if names_remedy(words)),
+                "{step:?}"
+            );
+        }
+        let led = [silent(2), member(3, "x", Some("c"))];
+        assert!(matches!(
+            next_step_to_rejoin(Some("x"), &led),
+            Step::Join { .. }
+        ));
     }
 
     #[test]

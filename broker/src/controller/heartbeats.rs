@@ -22,8 +22,9 @@ use super::member::Controller;
 use super::node::identify;
 use super::quorum::Role;
 use super::sessions::Sessions;
+use super::store::NodeNumber;
 use super::turn::Work;
-use crate::metadata::FeatureLevels;
+use crate::metadata::{DirectoryId, FeatureLevels};
 use crate::partition::LEASE;
 use crate::peer::{LinkError, Seat};
 use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
@@ -47,7 +48,19 @@ impl Controller {
         deletions_finished: Option<i64>,
         vouch: impl FnMut() -> Option<String> + 'static,
     ) {
-        let first = Heartbeat {
+        self.keep(
+            self.clone()
+                .beat(self.first_beat(deletions_finished), vouch),
+        );
+    }
+
+    /// Sends the heartbeats of a node whose shards have not started, until the result is dropped.
+    pub(super) fn announce(&self) -> Task<()> {
+        spawn(self.clone().beat(self.first_beat(None), || None))
+    }
+
+    fn first_beat(&self, deletions_finished: Option<i64>) -> Heartbeat {
+        Heartbeat {
             broker: self.own.config.broker_id,
             node: self.quorum.node(),
             incarnation: self.own.incarnation,
@@ -57,8 +70,7 @@ impl Controller {
             applied: self.applied.lowest(),
             deletions_finished,
             trouble: None,
-        };
-        self.keep(self.clone().beat(first, vouch));
+        }
     }
 
     /// From now on `tell` is given a time, and the offset beyond which no image was committed then. It must not block.
@@ -193,7 +205,8 @@ impl Controller {
                     .answered
                     .replace(Some(heard))
                     .is_none_or(|it| it.is_member);
-                if was_member && !heard.is_member {
+                self.has_answer.notify_waiters();
+                if was_member && !heard.is_member && !self.is_replaced(heard) {
                     tracing::error!("{}", no_member(self.own.config.broker_id));
                 }
             }
@@ -247,14 +260,30 @@ impl Controller {
         let (broker, image) = (beat.broker, self.image());
         let is_member = self.is_member(beat.node, broker);
         let address = beat.address.clone();
+        let replaced_in = (!is_member && self.has_later_node(beat.node, broker)).then(|| {
+            let registered = image.brokers.get(&broker);
+            registered.map_or(DirectoryId::UNKNOWN, |it| it.directory)
+        });
         if is_member && self.sessions.borrow_mut().hear(beat, &image, now()) {
             if broker != self.own.config.broker_id {
                 self.peers.learn(broker, address);
             }
             self.heard.notify_waiters();
         }
-        let offset = image.offset;
-        matches!(self.quorum.role(), Role::Leads { .. }).then_some(Heard { is_member, offset })
+        matches!(self.quorum.role(), Role::Leads { .. }).then_some(Heard {
+            is_member,
+            offset: image.offset,
+            replaced_in,
+        })
+    }
+
+    /// Whether the broker has joined again since it was that node. What a recovery of the cluster has left out is for
+    /// the operator to bring back.
+    fn has_later_node(&self, node: NodeNumber, broker: BrokerId) -> bool {
+        let mut members = self.quorum.members().nodes.into_iter();
+        members.any(|(later, it)| {
+            it.broker == broker && later > node && later.recoveries() == node.recoveries()
+        })
     }
 
     /// A node's connection has closed. If nobody listens where it did, or another process, it is gone, and its

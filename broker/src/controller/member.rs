@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     pub(super) applied: Applied,
     /// What the controller last answered to a heartbeat.
     pub(super) answered: Cell<Option<Heard>>,
+    /// The controller has answered one.
+    pub(super) has_answer: Notify,
     /// Those that did not take the last heartbeat.
     pub(super) unreached: RefCell<BTreeSet<BrokerId>>,
     pub(super) vouchers: RefCell<Vouchers>,
@@ -68,6 +70,8 @@ pub(crate) struct Shared {
     pub(super) founded: Cell<Option<Instant>>,
     /// A listed node belongs to another cluster.
     pub(super) other_cluster: RefCell<Option<String>>,
+    /// This start has found that partitions without other replicas lack records.
+    pub(super) lost_records: RefCell<Option<String>>,
     jobs: RefCell<Option<queue::Sender<Job>>>,
     turns: RefCell<Option<Task<()>>>,
     /// They hold this, until it is closed.
@@ -105,6 +109,7 @@ impl Controller {
             decided,
             heard: Notify::new(),
             answered: Cell::default(),
+            has_answer: Notify::new(),
             unreached: RefCell::default(),
             vouchers: RefCell::default(),
             vouched: Notify::new(),
@@ -112,6 +117,7 @@ impl Controller {
             is_leaving: Event::new(),
             founded: Cell::default(),
             other_cluster: RefCell::default(),
+            lost_records: RefCell::default(),
             jobs: RefCell::new(Some(jobs)),
             turns: RefCell::new(Some(spawn(turns.take(waiting)))),
             tasks: RefCell::default(),
@@ -151,7 +157,7 @@ impl Controller {
     }
 
     /// A registration that was there at the start may be older than `cluster.nodes`; a new one is not.
-    fn learn_addresses(&self, old: Option<&MetadataImage>, new: &MetadataImage) {
+    pub(super) fn learn_addresses(&self, old: Option<&MetadataImage>, new: &MetadataImage) {
         for broker in new.brokers.values() {
             let is_new = old.is_some_and(|old| {
                 let before = old.brokers.get(&broker.id);

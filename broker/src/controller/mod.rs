@@ -6,7 +6,8 @@
 //! - `store` is one member's log on its disk, and `quorum` keeps those of all members equal.
 //! - `node` makes this process a member. Then `member` carries what is asked here to the active controller, which
 //!   is `active` and decides in `turn`s; `heartbeats` tell it who is there, and their answers are the
-//!   `vouchers` by which leaders are certain. `leaving` is a broker's part before its stop.
+//!   `vouchers` by which leaders are certain. `catch_up` is a node's part at its start, `leaving` a broker's before
+//!   its stop.
 //!
 //! A command is answered when every shard of the broker that was asked has applied the image that holds it: a
 //! client that created a topic may produce to it at once, on any core.
@@ -17,6 +18,7 @@ pub(crate) mod alone;
 mod applied;
 mod calls;
 pub(crate) mod canary;
+mod catch_up;
 mod cluster;
 mod command;
 mod decide;
@@ -42,6 +44,8 @@ pub(crate) use command::{
     Outcome, ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
 };
 pub(crate) use member::Controller;
-pub(crate) use node::{EnterError, Node, Own};
-pub(crate) use store::{Member, MetadataError, StoredCopy};
+pub(crate) use node::{CaughtUp, EnterError, Node, Own};
+pub(crate) use store::{
+    Member, MetadataError, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner, StoredCopy,
+};
 pub(crate) use topic_name::check_name;

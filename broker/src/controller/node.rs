@@ -1,6 +1,8 @@
 //! This process among the others: how it comes to be a member, and whom it answers meanwhile.
 
-use std::cell::{Cell, OnceCell, RefCell};
+mod rejoin;
+
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +10,14 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 
+pub(crate) use self::rejoin::CaughtUp;
 use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
 use super::cluster::ControllerError;
 use super::decide::brokers::RegistrationError;
-use super::forming::{Asked, Step, next_step, wants_vote};
+use super::forming::{Asked, Step, next_step, next_step_to_rejoin, wants_vote};
 use super::member::Controller;
 use super::quorum::{Quorum, QuorumOptions};
-use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened};
+use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened, State};
 use super::turn::random_id;
 use crate::config::{BrokerConfig, ListenAddress};
 use crate::metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
@@ -59,7 +62,9 @@ pub(crate) struct Node {
     peers: Rc<Peers>,
     /// As soon as the folder says so.
     cluster_id: RefCell<Option<String>>,
-    controller: OnceCell<Controller>,
+    /// What the folder held at the start, for as long as this node goes on from that and has not caught up.
+    opened: RefCell<Option<State>>,
+    controller: RefCell<Option<Controller>>,
     has_entered: Event,
 }
 
@@ -69,7 +74,8 @@ impl Node {
             peers: Peers::new(&own.config),
             own: Rc::new(own),
             cluster_id: RefCell::default(),
-            controller: OnceCell::new(),
+            opened: RefCell::default(),
+            controller: RefCell::default(),
             has_entered: Event::new(),
         })
     }
@@ -79,11 +85,12 @@ impl Node {
     }
 
     /// Once this node takes part in its quorum.
-    pub(crate) fn controller(&self) -> Option<&Controller> {
-        self.controller.get()
+    pub(crate) fn controller(&self) -> Option<Controller> {
+        self.controller.borrow().clone()
     }
 
     /// Reads the metadata. An empty folder founds a cluster or joins one, however long it must wait for that.
+    /// Where other nodes are listed, one whose metadata is damaged joins again.
     /// `cluster_id` is what the folder, or the configuration, says.
     pub(crate) async fn enter(
         self: &Rc<Self>,
@@ -95,9 +102,18 @@ impl Node {
         self.own.progress.begin("reading the metadata", 0);
         let defaults = BrokerDefaults::from(&**config);
         let interval = config.metadata_snapshot_interval_bytes;
-        let opened = MetadataStore::open(storage, self.member(), defaults, interval).await?;
+        let opened = MetadataStore::open(storage.clone(), self.member(), defaults, interval).await;
+        let damage = opened.as_ref().err().and_then(MetadataError::damage);
+        let opened = match damage.filter(|_| config.cluster_nodes.len() > 1) {
+            Some(damage) => Opened::Empty(Box::new(self.replacement(&storage, &damage))),
+            None => opened?,
+        };
+        if let Opened::Store(store) = &opened {
+            self.opened.replace(Some(store.state().clone()));
+        }
         self.cluster_id.replace(match &opened {
             Opened::Store(store) => Some(store.cluster_id().to_owned()),
+            Opened::Empty(empty) if empty.is_replacement() => cluster_id.clone(),
             Opened::Empty(empty) => empty.former_cluster().map(str::to_owned),
         });
         spawn(Rc::clone(self).answer_peers(arrivals)).detach();
@@ -108,21 +124,44 @@ impl Node {
             Opened::Store(store) => {
                 #[cfg(test)]
                 crate::witness::show(crate::witness::Sight::Opened(store.image()));
-                self.check_neighbours(&asking, &store).await?;
-                *store
+                let asked = self.ask_others(&asking).await;
+                self.check_neighbours(&asking, &store, &asked).await?;
+                match self.outdated_sole_voter(&asking, &store, asked).await {
+                    None => *store,
+                    Some(reason) => {
+                        let cluster_id = Some(store.cluster_id().to_owned());
+                        store.close().await?;
+                        let empty = self.replacement(&storage, &reason);
+                        self.form(&asking, empty, cluster_id).await?
+                    }
+                }
             }
             Opened::Empty(empty) => self.form(&asking, *empty, cluster_id).await?,
         };
+        self.take_part(store, asking).await
+    }
+
+    async fn take_part(
+        self: &Rc<Self>,
+        store: MetadataStore,
+        asking: Rc<Peers>,
+    ) -> Result<Controller, EnterError> {
+        let config = &self.own.config;
         self.cluster_id.replace(Some(store.cluster_id().to_owned()));
         self.peers.set_cluster_id(store.cluster_id());
-        let options = QuorumOptions::beside_snapshots_every(interval);
+        let mut options =
+            QuorumOptions::beside_snapshots_every(config.metadata_snapshot_interval_bytes);
+        if self.opened.borrow().is_some() {
+            options.restart_timeout = config.controller_quorum_restart_timeout;
+        }
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
         if config.cluster_nodes.len() > 1 {
             controller.keep(Rc::clone(self).watch_neighbours(asking, controller.clone()));
         }
+        self.controller.replace(Some(controller.clone()));
         self.has_entered.set();
-        Ok(self.controller.get_or_init(|| controller).clone())
+        Ok(controller)
     }
 
     fn member(&self) -> Member {
@@ -135,6 +174,11 @@ impl Node {
 
     fn identity(&self) -> Identity {
         let controller = self.controller();
+        let controller = controller.as_ref();
+        let committed = match controller {
+            Some(controller) => controller.quorum.committed(),
+            None => self.opened.borrow().as_ref().and_then(|it| it.id),
+        };
         Identity {
             broker: self.own.config.broker_id,
             directory: self.own.directory,
@@ -146,6 +190,7 @@ impl Node {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
                 recoveries: controller.map_or(0, |it| it.quorum.node().recoveries()),
+                committed: committed.map_or(0, |id| id.index),
                 controller: controller.and_then(|it| {
                     let active = it.active()?;
                     Some((active, it.address_of(active)?))
@@ -157,16 +202,20 @@ impl Node {
     async fn form(
         &self,
         asking: &Peers,
-        empty: EmptyStore,
+        mut empty: EmptyStore,
         cluster_id: Option<String>,
     ) -> Result<MetadataStore, EnterError> {
         let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
-        let mut waiting = Waiting::new(&self.own);
+        let (mut waiting, first_id) = (Waiting::new(&self.own), empty.directory());
         loop {
             let listed = self.own.config.cluster_nodes.address(self.member().broker);
             self.refuse_twin(asking, listed).await?;
             let (me, asked) = (self.identity(), self.ask_others(asking).await);
-            match next_step(&me, wanted.as_deref(), &asked) {
+            let step = match empty.is_replacement() {
+                true => next_step_to_rejoin(wanted.as_deref(), &asked),
+                false => next_step(&me, wanted.as_deref(), &asked),
+            };
+            match step {
                 Step::Found => {
                     let id = wanted.unwrap_or_else(|| random_id().to_string());
                     let others = asked.iter().filter_map(|it| it.answer.as_ref().ok());
@@ -195,6 +244,16 @@ impl Node {
                         .await
                     {
                         Ok(Ok(node)) => return Ok(empty.join(&join.cluster_id, node).await?),
+                        // The folder may have been a member, and have nothing left that says so.
+                        Ok(Err(error))
+                            if error.code() == ErrorCode::InvalidRequest
+                                && empty.directory() == first_id =>
+                        {
+                            tracing::warn!(
+                                "asking to join as a new node, for the controller says: {error}"
+                            );
+                            empty.draw_directory();
+                        }
                         Ok(Err(error)) => waiting.after(error).await?,
                         Err(error) => {
                             let words =
@@ -215,11 +274,11 @@ impl Node {
         &self,
         asking: &Peers,
         store: &MetadataStore,
+        asked: &[Asked],
     ) -> Result<(), EnterError> {
         let me = self.member().broker;
         let listed = self.own.config.cluster_nodes.address(me);
-        let asked = self.ask_others(asking).await;
-        refuse_if_recovered(store, &asked)?;
+        refuse_if_recovered(store, asked)?;
         if store.state().members.nodes.len() != 1 {
             let image = store.image();
             let registered = image.brokers.get(&me).map(|it| it.peer_address());
@@ -239,7 +298,7 @@ impl Node {
         while controller.quorum.members().nodes.len() == 1 {
             let asked = self.ask_others(&asking).await;
             let other =
-                other_cluster(&controller.image().cluster_id, asked).map(|(_, words)| words);
+                other_cluster(&controller.image().cluster_id, &asked).map(|(_, words)| words);
             if controller.other_cluster.replace(other.clone()) != other
                 && let Some(words) = other
             {
@@ -340,10 +399,10 @@ fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), Ent
 }
 
 /// Of the largest cluster other than `own` that a listed node belongs to: its members, and what to do.
-fn other_cluster(own: &str, asked: Vec<Asked>) -> Option<(usize, String)> {
+fn other_cluster(own: &str, asked: &[Asked]) -> Option<(usize, String)> {
     let clusters = asked
-        .into_iter()
-        .filter_map(|it| Some((it.broker, it.answer.ok()?.cluster?)));
+        .iter()
+        .filter_map(|it| Some((it.broker, it.answer.as_ref().ok()?.cluster.as_ref()?)));
     let (broker, other) = clusters
         .filter(|(_, it)| it.id != own)
         .max_by_key(|(_, it)| it.members)?;

@@ -61,6 +61,7 @@ impl Controller {
             failures.push(no_member(me));
         }
         let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());
+        troubles.extend(self.lost_records.borrow().clone());
         match (self.active(), self.missed_voters()) {
             (None, _) => troubles.push(self.why_no_controller()),
             (Some(_), Some(missed)) => troubles.push(missed),
@@ -118,7 +119,18 @@ impl Controller {
     }
 
     pub(super) fn why_no_controller(&self) -> String {
-        let missed = self.missed_voters().map(|it| format!("; {it}"));
+        let remedy = match self.quorum.awaits_voters() {
+            true => {
+                ". This voter has just started, and waits for absent ones for `controller.quorum.restart.timeout.ms` \
+                 once a majority runs"
+            }
+            false => "",
+        };
+        let missed = self.missed_voters().map(|it| {
+            format!(
+                "; {it}{remedy}. If most are gone for good, see `corelog cluster recover --help`"
+            )
+        });
         format!(
             "the cluster has no controller, for which most of its voters must run and reach each other{}",
             missed.unwrap_or_default()

@@ -4,7 +4,7 @@
 //! Invariant: what [`MetadataStore::write`] is given is durable when it returns. It becomes whole blocks
 //! that are only ever appended, under one checksum and one sync: a crash can tear the last write, which
 //! nobody was told about, and nothing before it. A bad write with a good one behind it is therefore
-//! damage, and the broker refuses to start rather than forget what was agreed.
+//! damage, and the store does not open rather than forget what was agreed.
 //!
 //! A full disk refuses what would need more of it, such as a new topic. What frees room, above all the
 //! deletion of a topic, is taken: the log holds space for it behind its end.
@@ -35,6 +35,7 @@ use std::sync::Arc;
 pub(crate) use self::empty::EmptyStore;
 pub(crate) use self::entry::{ENTRY_BYTES_MAX, Entry, EntryId, EntryKind, Vote};
 pub(crate) use self::error::{MetadataError, SnapshotError};
+pub(crate) use self::folder::{SNAPSHOT, SNAPSHOT_MAX_BYTES};
 use self::folder::{create_log, log_path, replace_snapshot};
 use self::item::Item;
 use self::ledger::Ledger;
@@ -42,6 +43,7 @@ use self::log_file::{HELD_BYTES, LogFile};
 pub(crate) use self::members::{Member, Members, NodeNumber};
 pub(crate) use self::open::Opened;
 pub(crate) use self::recovery::StoredCopy;
+pub(crate) use self::snapshot::Identity as SnapshotOwner;
 use self::snapshot::{Identity, LogStart, Snapshot};
 pub(crate) use self::state::State;
 use crate::config::ByteSize;
@@ -93,6 +95,12 @@ impl MetadataStore {
     /// All entries behind the snapshot, committed or not.
     pub(crate) fn entries(&self) -> &[Entry] {
         self.ledger.entries()
+    }
+
+    /// As of the last entry, committed or not.
+    pub(crate) fn newest_members(&self) -> &Members {
+        let newest = self.entries().iter().rev().find_map(|it| it.kind.members());
+        newest.unwrap_or(&self.state.members)
     }
 
     /// What the committed entries led to at the start, or what was noted or installed since.

@@ -291,3 +291,59 @@ fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
         assert_eq!(ids(config), ("joined".to_owned(), directory));
     }
 }
+
+/// The folder of a member of a cluster, with nothing but the snapshot that names its ids.
+fn member_s_folder(path: &Path) -> BrokerConfig {
+    let config = BrokerConfig {
+        cluster_nodes: "1@a:1, 2@b:1".to_owned().try_into().unwrap(),
+        ..config(path)
+    };
+    let directory = DataDir::open(&config).unwrap().directory();
+    let text = properties::with_adopted(&fs::read_to_string(path.join(META)).unwrap(), "ours");
+    fs::write(path.join(META), text).unwrap();
+    fs::create_dir(path.join("metadata")).unwrap();
+    let snapshot = crate::controller::alone::first_snapshot(config.broker_id, directory, "ours");
+    fs::write(path.join("metadata/snapshot"), snapshot).unwrap();
+    config
+}
+
+#[test]
+fn a_member_of_a_cluster_outlives_damage_to_its_properties() {
+    let folder = tempfile::tempdir().unwrap();
+    let (config, path) = (member_s_folder(folder.path()), folder.path().join(META));
+    let (sound, directory) = (
+        fs::read(&path).unwrap(),
+        DataDir::open(&config).unwrap().directory(),
+    );
+    let assert_opens = |what: &str| match DataDir::open(&config) {
+        Ok(opened) => {
+            assert_eq!(opened.directory(), directory, "{what}");
+            // Without the key, the metadata thread adds it again.
+            assert!(["ours", ""].contains(&opened.cluster_id()), "{what}");
+        }
+        Err(error) => assert!(
+            matches!(error, DataDirError::NewerFormat { .. }),
+            "{what}: {error}"
+        ),
+    };
+    for position in 0..sound.len() {
+        let mut flipped = sound.clone();
+        flipped[position] ^= 1 << (position % 8);
+        fs::write(&path, flipped).unwrap();
+        assert_opens(&format!("byte {position}"));
+    }
+    fs::remove_file(&path).unwrap();
+    assert_opens("missing");
+    assert!(folder.path().join("quarantine").exists());
+}
+
+#[test]
+fn the_metadata_of_an_earlier_disk_does_not_rename_a_folder() {
+    let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    member_s_folder(old.path());
+    let config = member_s_folder(new.path());
+    let directory = DataDir::open(&config).unwrap().directory();
+    let [from, to] = [&old, &new].map(|it| it.path().join("metadata/snapshot"));
+    fs::copy(from, to).unwrap();
+    assert_eq!(DataDir::open(&config).unwrap().directory(), directory);
+}

@@ -16,9 +16,10 @@ use crate::harness::{BrokerProcess, Refused};
 /// So that requests cross cores as well as brokers.
 const CORES: usize = 2;
 
-/// Few partitions of the cluster's own topics, which still reach every broker.
+/// Few partitions of the cluster's own topics, which still reach every broker, and a short wait for absent voters.
 const SETTINGS: &str = "offsets.topic.num.partitions = 6\n\
-                        transaction.state.log.num.partitions = 6\n";
+                        transaction.state.log.num.partitions = 6\n\
+                        controller.quorum.restart.timeout.ms = 300\n";
 
 /// So that a test knows which broker has a partition, and sees what goes away with it.
 const ONE_REPLICA: &str = "default.replication.factor = 1\n\

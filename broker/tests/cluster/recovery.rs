@@ -1,14 +1,22 @@
 //! Nodes that come back with their partitions and without their place in the quorum.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 use corelog_broker::metadata_copy::MetadataCopy;
 
 use super::Cluster;
-use super::users::{ALL, Operator, Traffic};
+use super::users::{ALL, Operator, Traffic, says};
 
 fn copy_of(cluster: &Cluster, id: i32) -> MetadataCopy {
     MetadataCopy::open(&cluster.data_dir(id)).unwrap()
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    let _ = fs::remove_dir_all(to);
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.unwrap().success());
 }
 
 fn assert_refused(cluster: &mut Cluster, ids: &[i32], words: &str) {
@@ -42,21 +50,35 @@ async fn old_voters_are_refused_beside_a_recovered_cluster_and_join_it_with_thei
     traffic.is_whole_without(&cluster, &[]).await;
 }
 
+/// Each partition has one replica, so every record that is read was kept by the broker whose metadata was harmed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_its_metadata_joins_again_with_that_of_another() {
+async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
     let mut cluster = Cluster::start(3, "");
     let operator = Operator::of(&cluster).await;
     operator.sees(&ALL, &ALL).await;
+    let [own, other] = [1, 2].map(|id| cluster.data_dir(id).join("metadata"));
+    let backup = cluster.folder().join("backup");
+    cluster.stop(1);
+    copy_folder(&own, &backup);
+    cluster.run(&[1]);
+    operator.sees(&ALL, &ALL).await;
     let mut traffic = Traffic::begin(&cluster, "orders", 6).await;
-    cluster.kill(1);
-    let [lost, other] = [1, 2].map(|id| cluster.data_dir(id).join("metadata"));
-    fs::remove_dir_all(&lost).unwrap();
-    assert_refused(&mut cluster, &[1], "copy it from a stopped node");
 
-    cluster.kill(2);
-    for file in fs::read_dir(other).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), lost.join(file.file_name())).unwrap();
+    let lose = || fs::remove_dir_all(&own).unwrap();
+    let restore = || copy_folder(&backup, &own);
+    // By the second restore, the node that it brings back has been replaced.
+    for harm in [&restore as &dyn Fn(), &lose, &restore] {
+        cluster.kill(1);
+        harm();
+        cluster.run(&[1]);
+        traffic.flows_without(&[]).await;
+        traffic.is_whole_without(&cluster, &[]).await;
+        operator.sees(&ALL, &ALL).await;
     }
+
+    cluster.kill(1);
+    cluster.kill(2);
+    copy_folder(&other, &own);
     assert_refused(&mut cluster, &[1], "was copied from another data folder");
     copy_of(&cluster, 1).prepare_to_join().unwrap();
     cluster.run(&[2, 1]);
@@ -67,4 +89,24 @@ async fn a_node_that_lost_its_metadata_joins_again_with_that_of_another() {
     operator.sees(&ALL, &ALL).await;
     cluster.stop(3);
     operator.sees(&[1, 2], &ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_broker_serves_again_and_names_the_partitions_that_only_it_had() {
+    let mut cluster = Cluster::start(3, "");
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&ALL, &ALL).await;
+    let (own, backup) = (cluster.data_dir(1), cluster.folder().join("backup"));
+    cluster.stop(1);
+    copy_folder(&own, &backup);
+    cluster.run(&[1]);
+    operator.sees(&ALL, &ALL).await;
+    let homes = operator.create("orders", 3).await;
+    let index = homes.iter().position(|home| *home == 1).unwrap();
+
+    cluster.stop(1);
+    copy_folder(&backup, &own);
+    cluster.run(&[1]);
+    operator.sees(&ALL, &ALL).await;
+    says(&cluster, 1, &format!("no other replica (orders-{index})")).await;
 }

@@ -86,6 +86,7 @@ impl Node {
             }
             last = Some(entry.id);
         }
+        self.check_may_follow().await?;
         let mut arriving = self.inbox.arriving.lock().await;
         let has_entries = !call.entries.is_empty();
         let request = AppendEntriesRequest {
@@ -114,6 +115,13 @@ impl Node {
     async fn vote(&self, call: AskVote) -> Answer<Voted> {
         self.check_sender(&call.envelope, call.vote)?;
         require(!call.vote.is_committed, "a leader that asks for votes")?;
+        if !self.restart.may_elect(call.last) {
+            return Ok(Voted {
+                vote: self.log.vote(),
+                is_granted: false,
+                last: self.last(),
+            });
+        }
         let request = VoteRequest {
             vote: call.vote.into(),
             last_log_id: call.last.map(Into::into),
@@ -134,6 +142,7 @@ impl Node {
     async fn take_piece(&self, piece: SnapshotPiece) -> Answer<Option<Vote>> {
         self.check_leader(&piece.envelope, piece.vote)?;
         require(piece.length <= SNAPSHOT_BYTES_MAX, "a snapshot above 1 GiB")?;
+        self.check_may_follow().await?;
         let mut arriving = self.inbox.arriving.lock().await;
         let own = Vote::from(self.report().vote);
         if own.term > piece.vote.term {
@@ -179,6 +188,13 @@ impl Node {
         // If this node cannot take over, the voters elect a leader when they miss the old one.
         let taken = self.raft.handle_transfer_leader(request).await;
         taken.map(drop).map_err(|_| Refusal::Stopped)
+    }
+
+    async fn check_may_follow(&self) -> Answer<()> {
+        self.may_follow()
+            .await
+            .then_some(())
+            .ok_or(Refusal::Stopped)
     }
 
     /// A number that this node has not heard of passes: it may be this node that lags.

@@ -31,7 +31,7 @@ pub(super) enum Refusal {
     Removed,
     #[error("it cannot use what was sent: {0}")]
     Malformed(String),
-    #[error("it has stopped")]
+    #[error("it has stopped, or waits for the other voters after its start")]
     Stopped,
 }
 

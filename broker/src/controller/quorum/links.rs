@@ -17,9 +17,11 @@ use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use super::calls::{
     Answer, Append, Appended, AskVote, Envelope, HandOver, PIECE_BYTES, SnapshotPiece,
 };
+use super::restart::Restart;
 use super::types::{RaftSnapshot, RaftVote, Types};
-use crate::controller::store::{NodeNumber, State};
+use crate::controller::store::{EntryId, NodeNumber, State};
 use crate::peer::{Call, Peers, Seat};
+use crate::runtime;
 
 /// For a call with entries or a piece of a snapshot. A member that is merely slow must be able to finish;
 /// heartbeats and votes, which must be quick, have openraft's own time-outs.
@@ -28,11 +30,14 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// After a call has failed the leader waits, twice as long each time.
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_LONGEST: Duration = Duration::from_millis(320);
+/// Before the same conflict is reported a second time: openraft tries again at once.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Links {
     pub(super) peers: Rc<Peers>,
     pub(super) cluster_id: String,
     pub(super) node: NodeNumber,
+    pub(super) restart: Rc<Restart>,
 }
 
 /// The way to one member.
@@ -40,6 +45,9 @@ pub(super) struct Link {
     peers: Rc<Peers>,
     broker: BrokerId,
     envelope: Envelope,
+    restart: Rc<Restart>,
+    /// The entry that the member lacked in the last call.
+    conflict: Option<EntryId>,
 }
 
 impl RaftNetworkFactory<Types> for Links {
@@ -54,6 +62,8 @@ impl RaftNetworkFactory<Types> for Links {
                 from: self.node,
                 to,
             },
+            restart: Rc::clone(&self.restart),
+            conflict: None,
         }
     }
 }
@@ -85,6 +95,9 @@ impl Link {
             is_trial,
             is_hand_over: request.leadership_transfer,
         };
+        if !self.restart.may_elect(call.last) {
+            return Err(Unreachable::from_string("this node may lack committed entries").into());
+        }
         let voted = self.call(call).await?;
         Ok(VoteResponse {
             vote: voted.vote.into(),
@@ -136,7 +149,13 @@ impl RaftNetworkV2<Types> for Link {
             entries: request.entries.into_iter().map(Into::into).collect(),
             committed: request.leader_commit.map(Into::into),
         };
-        match self.call(call).await? {
+        let after = call.after;
+        let appended = self.call(call).await?;
+        let conflict = after.filter(|_| appended == Appended::Conflict);
+        if std::mem::replace(&mut self.conflict, conflict) == conflict && conflict.is_some() {
+            runtime::sleep(CONFLICT_PAUSE).await;
+        }
+        match appended {
             Appended::Flushed => Ok(AppendEntriesResponse::Success),
             Appended::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
             Appended::Conflict if request.prev_log_id.is_some() => {

@@ -20,7 +20,9 @@ use openraft::{LogState, RaftLogReader};
 use super::calls::PIECE_BYTES;
 use super::disk::Disk;
 use super::types::{RaftEntry, RaftId, RaftVote, Types};
-use crate::controller::store::{Entry, EntryId, EntryKind, MetadataStore, Vote};
+use crate::controller::store::{
+    Entry, EntryId, EntryKind, Members, MetadataStore, NodeNumber, Vote,
+};
 use crate::runtime::BLOCK;
 
 /// A clone is the same log.
@@ -58,6 +60,22 @@ impl Log {
     pub(super) fn last(&self) -> Option<EntryId> {
         let last = self.tail.entries.borrow().back().map(|entry| entry.id);
         last.or(self.tail.dropped.get())
+    }
+
+    /// The vote that is flushed; one for nobody in term 0 if there is none.
+    pub(super) fn vote(&self) -> Vote {
+        self.tail.vote.get().unwrap_or(Vote {
+            term: 0,
+            node: NodeNumber::NONE,
+            is_committed: false,
+        })
+    }
+
+    /// The newest members that an entry behind `id` names.
+    pub(super) fn members_after(&self, id: Option<EntryId>) -> Option<Members> {
+        let entries = self.tail.entries.borrow();
+        let mut newer = entries.iter().rev().take_while(|it| Some(it.id) > id);
+        newer.find_map(|it| it.kind.members().cloned())
     }
 
     /// The index up to which entries may go so that `kept_bytes` are left, once a quarter more is there.

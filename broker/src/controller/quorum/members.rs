@@ -65,7 +65,7 @@ pub(super) fn admit(
         if is_voter(members, node) || sight.begun.contains(&node) {
             return refuse(format!(
                 "broker {broker} has been a member with this data folder, whose metadata is now gone: \
-                 put the folder `metadata` back, or start the broker with an empty data folder"
+                 it must join as a new node"
             ));
         }
         return Ok((node, None));

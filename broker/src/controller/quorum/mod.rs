@@ -2,8 +2,8 @@
 //! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/quorum.md` tells how it behaves.
 //!
 //! `engine` runs openraft on our `runtime`, `log` and `machine` on the store, `links` and `answers` on `peer`.
-//! `changes` is what a leader writes, `members` decides who votes, `keeper` acts unasked. All of it lives on the
-//! metadata thread.
+//! `changes` is what a leader writes, `members` decides who votes, `keeper` acts unasked, `restart` holds a voter
+//! back whose disk may have gone back. All of it lives on the metadata thread.
 //!
 //! Invariants: a term has one leader; an image is shown only when it is committed, and this node's disk says so;
 //! no call waits for a majority that is not there.
@@ -21,6 +21,7 @@ mod log;
 mod machine;
 mod members;
 mod node;
+mod restart;
 mod terms;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,7 @@ mod types;
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use corelog_protocol::BrokerId;
 
@@ -44,13 +46,18 @@ pub(crate) struct QuorumOptions {
     /// So much of the newest entries stays in memory for members that lag. One that lacks more is sent a
     /// snapshot.
     pub(crate) kept_bytes: usize,
+    /// How long a voter that starts waits for absent ones. Zero for a node that has never promised anything.
+    pub(crate) restart_timeout: Duration,
 }
 
 impl QuorumOptions {
     /// A fifth of what the log holds before a snapshot replaces it, and no more than by default.
     pub(crate) fn beside_snapshots_every(interval: ByteSize) -> Self {
         let kept_bytes = (interval.as_usize() / 5).min(Self::default().kept_bytes);
-        Self { kept_bytes }
+        Self {
+            kept_bytes,
+            ..Self::default()
+        }
     }
 }
 
@@ -58,6 +65,7 @@ impl Default for QuorumOptions {
     fn default() -> Self {
         Self {
             kept_bytes: 4 << 20,
+            restart_timeout: Duration::ZERO,
         }
     }
 }
@@ -66,7 +74,7 @@ impl Default for QuorumOptions {
 #[derive(Clone)]
 pub(crate) struct Quorum {
     node: Rc<Node>,
-    _keeper: Rc<[Task<()>; 2]>,
+    _keeper: Rc<[Task<()>; 3]>,
 }
 
 impl Quorum {
@@ -76,10 +84,11 @@ impl Quorum {
         peers: Rc<Peers>,
         options: QuorumOptions,
     ) -> Result<Self, MetadataError> {
-        let node = Rc::new(Node::start(store, peers).await?);
+        let node = Rc::new(Node::start(store, Rc::clone(&peers), options.restart_timeout).await?);
         let keeper = [
             runtime::spawn(keeper::watch(Rc::clone(&node), options.kept_bytes)),
             runtime::spawn(keeper::tend_members(Rc::clone(&node))),
+            runtime::spawn(restart::run(Rc::clone(&node), peers)),
         ];
         let is_ready = || {
             let others_vote = node
@@ -126,8 +135,13 @@ impl Quorum {
 
     /// No entry beyond this index was committed with this node's help.
     pub(crate) fn last_index(&self) -> u64 {
-        let index = |id: Option<EntryId>| id.map_or(0, |id| id.index);
-        index(self.node.log.last()).max(index(self.committed()))
+        let held = self.node.last().map_or(0, |id| id.index);
+        held.max(self.node.restart.forgotten_index())
+    }
+
+    /// This node is a voter that has started, and takes no part until more of the others have answered it.
+    pub(crate) fn awaits_voters(&self) -> bool {
+        self.node.awaits_voters()
     }
 
     /// As of the image; none on a node that has joined and was sent nothing yet.

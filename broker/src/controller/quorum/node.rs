@@ -18,10 +18,11 @@ use super::links::Links;
 use super::log::{Log, Tail};
 use super::machine::Machine;
 use super::members::{self, Sight};
+use super::restart::Restart;
 use super::types::{Raft, Types};
 use super::{Description, MemberState, Role};
 use crate::controller::canary::{Canary, is_planted};
-use crate::controller::store::{EntryKind, MetadataError, MetadataStore, NodeNumber, Vote};
+use crate::controller::store::{EntryId, Members, MetadataError, MetadataStore, NodeNumber, Vote};
 use crate::peer::Peers;
 use crate::runtime::{self, Instant, Notify, Semaphore};
 
@@ -44,6 +45,7 @@ pub(super) struct Node {
     pub(super) log: Log,
     pub(super) machine: Machine,
     pub(super) inbox: Inbox,
+    pub(super) restart: Rc<Restart>,
     /// Held from the decision about an entry until it is applied or void: one at a time is under way.
     pub(super) turn: Semaphore,
     /// Notified whenever something here may have changed.
@@ -61,16 +63,17 @@ impl Node {
     pub(super) async fn start(
         store: MetadataStore,
         peers: Rc<Peers>,
+        restart_timeout: Duration,
     ) -> Result<Self, MetadataError> {
         let (number, cluster_id) = (store.node(), store.cluster_id().to_owned());
         let state = store.state().clone();
-        let newest = store.entries().iter().rev().find_map(|it| match &it.kind {
-            EntryKind::Members(members) => Some(members),
-            EntryKind::Records { .. } | EntryKind::Blank => None,
-        });
-        let newest = newest.unwrap_or(&state.members);
+        let newest = store.newest_members();
         let is_sole_voter = newest.sole_voter() == Some(number);
         let config = config(is_sole_voter && newest.nodes.len() == 1);
+        let restart = Rc::new(Restart::new(match is_sole_voter {
+            true => Duration::ZERO,
+            false => restart_timeout,
+        }));
 
         let stirred = Rc::new(Notify::new());
         let (tail, inbox) = (Tail::of(&store), Inbox::new(store.defaults().clone()));
@@ -81,6 +84,7 @@ impl Node {
             peers,
             cluster_id: cluster_id.clone(),
             node: number,
+            restart: Rc::clone(&restart),
         };
         let stopped = |fatal: openraft::errors::Fatal<Types>| MetadataError::Stopped {
             cause: fatal.to_string(),
@@ -106,6 +110,7 @@ impl Node {
             log,
             machine,
             inbox,
+            restart,
             turn: Semaphore::new(1),
             stirred,
             leader_heard: Cell::new(None),
@@ -118,6 +123,18 @@ impl Node {
     /// What openraft said of itself last.
     pub(super) fn report(&self) -> Ref<'_, RaftMetrics<Types>> {
         self.reports.borrow_watched()
+    }
+
+    /// The last entry that is flushed here.
+    pub(super) fn last(&self) -> Option<EntryId> {
+        self.log.last().max(self.machine.shown().id)
+    }
+
+    /// As of the last entry, committed or not.
+    pub(super) fn newest_members(&self) -> Members {
+        let shown = self.machine.shown();
+        let newer = self.log.members_after(shown.id);
+        newer.unwrap_or_else(|| shown.members.clone())
     }
 
     /// By the clock as it is now: a leader that wakes from a pause does not take itself for one.
@@ -260,6 +277,8 @@ fn config(is_sole_member: bool) -> Config {
         // Going on in the old term costs no flush. With others it is not worth the risk: should the disk
         // lose its last entry, another would be sent under the same id.
         enable_leader_restore: Some(is_sole_member),
+        // A member whose disk has gone back is sent again what it had acknowledged.
+        allow_log_reversion: Some(true),
         // The keeper sets the clock going, drops entries, and hands over.
         enable_tick: false,
         snapshot_policy: SnapshotPolicy::Never,

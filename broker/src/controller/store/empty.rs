@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::folder::{create_log, remove_other_logs, replace_snapshot};
+use super::folder::{create_log, quarantine, remove_other_logs, replace_snapshot};
 use super::item::Item;
 use super::ledger::Ledger;
 use super::log_file::LogFile;
@@ -20,7 +20,7 @@ pub(super) const FOUNDING: EntryId = EntryId {
     index: 1,
 };
 
-/// A new folder, or one that `corelog cluster recover --join` took out of its cluster.
+/// A new folder, one that `corelog cluster recover --join` took out of its cluster, or one whose metadata is given up.
 pub(crate) struct EmptyStore {
     storage: Storage,
     this: Member,
@@ -28,6 +28,10 @@ pub(crate) struct EmptyStore {
     snapshot_interval: ByteSize,
     /// What is left of an earlier membership.
     former: Option<Snapshot>,
+    /// The id under which it asks for admission.
+    copy: DirectoryId,
+    /// The folder `metadata` holds what is to be replaced.
+    is_replacement: bool,
 }
 
 impl EmptyStore {
@@ -43,10 +47,32 @@ impl EmptyStore {
             defaults,
             snapshot_interval,
             former: None,
+            copy: this.directory,
+            is_replacement: false,
         }
     }
 
+    /// In the place of metadata that cannot be used. That goes to `quarantine` when this joins, and not before.
+    pub(crate) fn replacing(
+        storage: Storage,
+        this: Member,
+        defaults: BrokerDefaults,
+        snapshot_interval: ByteSize,
+    ) -> Self {
+        Self {
+            copy: DirectoryId::draw(),
+            is_replacement: true,
+            ..Self::new(storage, this, defaults, snapshot_interval)
+        }
+    }
+
+    /// It must not found a cluster.
+    pub(crate) fn is_replacement(&self) -> bool {
+        self.is_replacement
+    }
+
     pub(super) fn remember(&mut self, former: Snapshot) {
+        self.copy = former.identity.copy;
         self.former = Some(former);
     }
 
@@ -58,8 +84,12 @@ impl EmptyStore {
     /// The id under which to ask for admission. It is not the folder's if that was a member before, whose
     /// number must not be given to an empty log.
     pub(crate) fn directory(&self) -> DirectoryId {
-        let former = self.former.as_ref();
-        former.map_or(self.this.directory, |it| it.identity.copy)
+        self.copy
+    }
+
+    /// Draws another [id](Self::directory), for a folder that the cluster knows as a member already.
+    pub(crate) fn draw_directory(&mut self) {
+        self.copy = DirectoryId::draw();
     }
 
     /// Begins a new cluster, which this node leads alone, at a feature level that all its nodes know.
@@ -68,6 +98,7 @@ impl EmptyStore {
         cluster_id: &str,
         level: u16,
     ) -> Result<MetadataStore, MetadataError> {
+        assert!(!self.is_replacement, "its partitions are another cluster's");
         if let Some(cluster_id) = self.former_cluster().map(str::to_owned) {
             return Err(MetadataError::MustJoin { cluster_id });
         }
@@ -89,7 +120,7 @@ impl EmptyStore {
         cluster_id: &str,
         node: NodeNumber,
     ) -> Result<MetadataStore, MetadataError> {
-        let (identity, image, log_number) = match self.former.take() {
+        let (mut identity, image, log_number) = match self.former.take() {
             Some(former) => (former.identity, former.state.image, former.log.number + 1),
             None => {
                 let image = MetadataImage::empty(self.defaults.clone());
@@ -99,6 +130,10 @@ impl EmptyStore {
         if identity.cluster_id != cluster_id {
             let cluster_id = identity.cluster_id;
             return Err(MetadataError::MustJoin { cluster_id });
+        }
+        identity.copy = self.copy;
+        if self.is_replacement {
+            quarantine(&self.storage).await?;
         }
         let log = LogStart::of_empty(log_number);
         self.begin(begin_without_members(identity, node, image, log))

@@ -57,6 +57,13 @@ pub(crate) enum EntryKind {
 }
 
 impl EntryKind {
+    pub(crate) fn members(&self) -> Option<&Members> {
+        match self {
+            Self::Members(members) => Some(members),
+            Self::Records { .. } | Self::Blank => None,
+        }
+    }
+
     /// The entry for records that follow the image at `first_offset - 1`.
     pub(crate) fn records(
         first_offset: i64,

@@ -19,8 +19,8 @@ pub enum MetadataError {
     },
     #[error(
         "metadata/snapshot is missing although the data folder was used before (there is `{found}`): \
-         restore `metadata`. In a cluster, copy it from a stopped node and run `corelog cluster recover \
-         --join` here; or start with an empty data folder, and lose the partitions of this one"
+         restore `metadata`; or, if this node belongs to a cluster, list the others in `cluster.nodes`, and it \
+         copies theirs; or start with an empty data folder, and lose the partitions of this one"
     )]
     SnapshotMissing { found: String },
     #[error("the metadata snapshot names the log `{name}`, which is missing")]
@@ -73,6 +73,21 @@ impl MetadataError {
     /// The disk has no room. Nothing was changed, and the store goes on.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Io(error) if is_full(error))
+    }
+
+    /// What is wrong, if files are damaged or missing. What a newer broker wrote, or another folder's, is no damage.
+    pub(crate) fn damage(&self) -> Option<String> {
+        use SnapshotError::{Contents, Header, Length};
+        match self {
+            Self::SnapshotMissing { .. } => Some("metadata/snapshot is missing".to_owned()),
+            Self::Snapshot {
+                error: Length { .. } | Header | Contents,
+            }
+            | Self::LogMissing { .. }
+            | Self::Damaged { .. }
+            | Self::Entry { .. } => Some(self.to_string()),
+            _ => None,
+        }
     }
 }
 

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 
 use super::MetadataError;
 use crate::data_dir::cluster_id;
-use crate::runtime::{File, OpenMode, Storage};
+use crate::runtime::{File, OpenMode, Storage, unix_millis};
 
 pub(super) const FOLDER: &str = "metadata";
-pub(super) const SNAPSHOT: &str = "metadata/snapshot";
+pub(crate) const SNAPSHOT: &str = "metadata/snapshot";
 
 /// The largest snapshot that is read.
-const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
+pub(crate) const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
+
+const QUARANTINE: &str = "quarantine";
 
 /// Folders that are empty or missing as long as nothing was ever appended.
 const RECORD_FOLDERS: [&str; 2] = ["journal", "data"];
@@ -72,6 +74,24 @@ pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), Metadata
         return Err(MetadataError::SnapshotMissing { found });
     }
     Ok(())
+}
+
+/// Moves the folder to `quarantine`, unless it is empty, and leaves an empty one.
+pub(super) async fn quarantine(storage: &Storage) -> io::Result<()> {
+    let (root, folder, quarantine) = (Path::new(""), Path::new(FOLDER), Path::new(QUARANTINE));
+    if storage.list(folder).await?.is_empty() {
+        return Ok(());
+    }
+    storage.create_dir_all(quarantine).await?;
+    // Else a power cut could keep the move and lose the folder that it leads to.
+    storage.sync_dir(root).await?;
+    let to = quarantine.join(format!("{FOLDER}.{}.replaced", unix_millis()));
+    storage.rename(folder, &to).await?;
+    storage.sync_dir(quarantine).await?;
+    storage.sync_dir(root).await?;
+    tracing::error!(path = %to.display(), "the old metadata is in quarantine: delete it once this node serves");
+    storage.create_dir_all(folder).await?;
+    storage.sync_dir(root).await
 }
 
 /// Removes logs that a snapshot replaced, or that it never came to name.

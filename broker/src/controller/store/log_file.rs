@@ -109,7 +109,7 @@ impl LogFile {
             let position = self.position;
             tracing::info!(
                 position,
-                "cut a torn entry off the metadata log: it was never acknowledged"
+                "cut a torn or damaged last write off the metadata log"
             );
             self.file.truncate(position).await?;
         }

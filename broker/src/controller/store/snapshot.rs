@@ -26,16 +26,25 @@ pub(super) struct Snapshot {
 
 /// Whose copy of the metadata this is.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Identity {
-    pub(super) cluster_id: String,
+pub(crate) struct Identity {
+    pub(crate) cluster_id: String,
     /// As `meta.properties` says them: metadata that was copied into another folder is found out.
-    pub(super) broker: BrokerId,
-    pub(super) folder: DirectoryId,
+    pub(crate) broker: BrokerId,
+    pub(crate) folder: DirectoryId,
     /// What the members call this copy: the folder's id, until it has to join a second time.
     pub(super) copy: DirectoryId,
 }
 
 in_order!(Identity: cluster_id, broker, folder, copy);
+
+impl Identity {
+    /// Of a snapshot that is whole and has this build's version.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        let (header, body) = bytes.split_first_chunk()?;
+        let is_whole = version(bytes).ok()? == VERSION && is_whole(header, body);
+        is_whole.then(|| Field::get(&mut FieldReader::new(body)))?
+    }
+}
 
 /// Where the log goes on from a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,8 +116,7 @@ pub(super) fn decode(bytes: &[u8], defaults: BrokerDefaults) -> Result<Snapshot,
         number: u64::from_le_bytes(field(header, 8)),
         position: u64::from_le_bytes(field(header, 16)),
     };
-    let is_whole = u32::from_le_bytes(field(header, 28)) == crc32c::crc32c(body);
-    let parts = is_whole.then(|| split(body)).flatten();
+    let parts = is_whole(header, body).then(|| split(body)).flatten();
     let (identity, node, state, items) = parts.ok_or(SnapshotError::Contents)?;
     let state = State::decode(state, defaults)?;
     let mut ledger = Ledger::new(node, &state);
@@ -121,6 +129,10 @@ pub(super) fn decode(bytes: &[u8], defaults: BrokerDefaults) -> Result<Snapshot,
         state,
         log,
     })
+}
+
+fn is_whole(header: &[u8; HEADER_BYTES], body: &[u8]) -> bool {
+    u32::from_le_bytes(field(header, 28)) == crc32c::crc32c(body)
 }
 
 fn split(body: &[u8]) -> Option<(Identity, NodeNumber, &[u8], Vec<Item>)> {

@@ -8,6 +8,7 @@ mod full_disk;
 mod member;
 mod power_cuts;
 mod recovery;
+mod replacement;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +17,6 @@ use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::folder::SNAPSHOT;
 use super::*;
 use crate::metadata::{BrokerRegistration, DirectoryId, PartitionImage};
 use crate::runtime::sim::{Fault, Operation, seeds};

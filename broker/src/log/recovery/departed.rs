@@ -1,25 +1,33 @@
 //! Partitions that have left this broker while their topic lives on.
 //!
 //! No id of a deleted topic tells of them, and `start.checkpoint` and the journals of the run in which they
-//! left still name them. They are not lost records, so the start forgets them. It has not heard the controller
-//! yet, and its metadata may be an older copy: so it deletes none of their files.
+//! left still name them. They are not lost records, so the start forgets them. It deletes their files only if
+//! it has seen the metadata move them away; all others go to `quarantine`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use corelog_protocol::TopicId;
+
+use super::{KnownTopics, Recovered};
 use crate::log::partition::folder;
 use crate::log::paths::{ASIDE_FOLDER, DATA_FOLDER};
 use crate::log::{LogError, RecoveryError, TopicPartition};
-use crate::runtime::{Storage, unix_millis};
+use crate::runtime::{DirEntry, Storage, unix_millis};
 
-/// What the metadata says of a partition that this broker does not hold, and whose topic it knows.
+/// What the metadata says of a partition that this broker does not hold.
 #[derive(Debug)]
 pub(crate) enum Absence {
-    /// It is on other brokers.
+    /// A reassignment has taken it away since the last run, so its new replicas hold all that is committed.
+    Moved { folder: String },
+    /// It does not belong here, and nothing proves that others have its records.
     Elsewhere { folder: String },
     /// The topic has fewer partitions. Either a recovery of the cluster has dropped it, or the metadata has gone
     /// back in time: only a folder that was removed tells that a shard has given it up.
     NotInTopic { folder: String },
+    /// The cluster does not know its topic: that was deleted long ago, or dropped by a recovery of the cluster.
+    /// [`Recovered::set_aside_unplaced`] finds its folder.
+    TopicGone,
 }
 
 /// Those of `strangers` that have left. Their folders are durably out of the way when this returns: once no checkpoint
@@ -33,17 +41,14 @@ pub(super) async fn finish_departures(
     let mut departed = BTreeSet::new();
     for id in strangers {
         let is_gone = match absence(id) {
+            Some(Absence::Moved { folder }) => has_gone(
+                id,
+                folder::remove_unopened(storage, id, &data.join(folder)).await,
+            ),
             Some(Absence::Elsewhere { folder }) => {
-                let removed = set_aside(storage, id, &folder).await;
-                if let Err(error) = &removed {
-                    tracing::error!(
-                        partition = %id,
-                        %error,
-                        "the files of a partition that is on other brokers are left until the next start"
-                    );
-                }
-                removed.is_ok()
+                has_gone(id, set_aside(storage, id, &folder).await)
             }
+            Some(Absence::TopicGone) => true,
             Some(Absence::NotInTopic { folder }) => {
                 let path = data.join(folder);
                 let exists = storage.exists(&path).await;
@@ -63,13 +68,68 @@ pub(super) async fn finish_departures(
     Ok(departed)
 }
 
+fn has_gone(id: TopicPartition, removed: Result<(), LogError>) -> bool {
+    if let Err(error) = &removed {
+        tracing::error!(
+            partition = %id,
+            %error,
+            "the files of a partition that is on other brokers are left until the next start"
+        );
+    }
+    removed.is_ok()
+}
+
+impl Recovered {
+    /// Moves the folders that belong to none of `topics` to `quarantine`: they would keep their names from later topics.
+    /// Only for metadata that is known to be the cluster's newest.
+    pub(crate) async fn set_aside_unplaced(
+        &self,
+        storage: &Storage,
+        topics: &KnownTopics,
+    ) -> Result<(), LogError> {
+        let data = Path::new(DATA_FOLDER);
+        let placed = topics.partitions.iter().map(|(id, name)| (name, *id));
+        let placed: BTreeMap<_, _> = placed.collect();
+        let entries = storage.list(data).await;
+        for entry in entries.map_err(LogError::io("list", data))? {
+            let placed = placed.get(&entry.name);
+            // If the folder of a partition that has been here names another topic, that is damage.
+            if !entry.is_dir || placed.is_some_and(|id| self.knows(*id)) {
+                continue;
+            }
+            let path = data.join(&entry.name);
+            let owner = folder::owner_of(storage, &path).await?;
+            let owner = owner.and_then(|it| it.parse::<TopicId>().ok());
+            if owner.is_none() || owner == placed.map(|id| id.topic_id) {
+                continue;
+            }
+            let files = storage.list(&path).await;
+            let files = files.map_err(LogError::io("list", &path))?;
+            let is_empty = |it: &DirEntry| {
+                !it.is_dir && (it.len == 0 || it.name == folder::PARTITION_METADATA)
+            };
+            match files.iter().all(is_empty) {
+                true => folder::remove_folder(storage, &path, None).await?,
+                false => quarantine(storage, &entry.name).await?,
+            }
+            let synced = storage.sync_dir(data).await;
+            synced.map_err(LogError::io("sync", data))?;
+        }
+        Ok(())
+    }
+}
+
 /// Moves the partition's folder to `quarantine`, if it has one. The caller syncs the folder that it was in.
 async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
     let from = Path::new(DATA_FOLDER).join(name);
     if folder::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
         return folder::remove_unopened(storage, id, &from).await;
     }
-    let aside = Path::new(ASIDE_FOLDER);
+    quarantine(storage, name).await
+}
+
+async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
+    let (from, aside) = (Path::new(DATA_FOLDER).join(name), Path::new(ASIDE_FOLDER));
     let to = aside.join(format!("{name}.{}.elsewhere", unix_millis()));
     let created = storage.create_dir_all(aside).await;
     created.map_err(LogError::io("create", aside))?;
@@ -80,11 +140,11 @@ async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<
     moved.map_err(LogError::io("move", &from))?;
     let synced = storage.sync_dir(aside).await;
     synced.map_err(LogError::io("sync", aside))?;
-    tracing::warn!(
+    tracing::error!(
         partition = name,
         path = %to.display(),
-        "the metadata places the partition on other brokers, so its files here are set aside: delete them, unless \
-         this start had an older copy of the metadata"
+        "the metadata does not place the partition on this broker, so its files are in quarantine: delete them, \
+         unless its topic or records of it are missed"
     );
     Ok(())
 }

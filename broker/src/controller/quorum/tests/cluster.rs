@@ -24,6 +24,8 @@ const PORT: u16 = 9190;
 /// Small, so that snapshots are taken and sent all the time.
 const SNAPSHOT_INTERVAL: ByteSize = ByteSize::kib(96);
 const KEPT_BYTES: usize = 32 << 10;
+/// Longer than an election, and short enough for stories in which a voter is often away.
+pub(super) const RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a node with an empty folder asks.
 #[derive(Serialize, Deserialize)]
@@ -127,6 +129,21 @@ impl Cluster {
             directory,
             ..host.member.get()
         });
+    }
+
+    /// Restarts the broker, and returns what kills it and puts its disk back to the time of that restart.
+    pub(super) async fn back_up(&self, broker: i32) -> impl Fn() + use<> {
+        let (machine, model) = (self.machine(broker).clone(), Rc::clone(&self.model));
+        let node = self.quorum(broker).unwrap().node();
+        machine.kill();
+        let restore = machine.disk().snapshot();
+        self.start(broker);
+        self.settle().await;
+        move || {
+            machine.kill();
+            restore();
+            model.borrow_mut().promised.remove(&node);
+        }
     }
 
     pub(super) fn isolate(&self, broker: i32) {
@@ -282,7 +299,12 @@ impl Running {
         let defaults = BrokerDefaults::default();
         let opened = MetadataStore::open(storage, member, defaults, SNAPSHOT_INTERVAL);
         let is_first = model.borrow().owners.is_empty() && member.broker.get() == 1;
-        let store = match opened.await.unwrap() {
+        let opened = opened.await.unwrap();
+        let restart_timeout = match opened {
+            Opened::Store(_) => RESTART_TIMEOUT,
+            Opened::Empty(_) => Duration::ZERO,
+        };
+        let store = match opened {
             Opened::Store(store) => *store,
             Opened::Empty(empty) if is_first => empty.found(CLUSTER_ID, 1).await.unwrap(),
             Opened::Empty(empty) => self.join(*empty, &peers).await,
@@ -293,6 +315,7 @@ impl Running {
         }
         let options = QuorumOptions {
             kept_bytes: KEPT_BYTES,
+            restart_timeout,
         };
         let quorum = Quorum::start(store, Rc::clone(&peers), options)
             .await

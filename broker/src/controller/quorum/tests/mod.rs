@@ -6,6 +6,7 @@ mod leaders;
 mod membership;
 mod model;
 mod random;
+mod restored;
 
 use corelog_protocol::BrokerId;
 

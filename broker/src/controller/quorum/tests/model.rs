@@ -12,7 +12,7 @@ pub(super) struct Model {
     /// By index: the entry, the digest of the image, and the members.
     pub(super) committed: BTreeMap<u64, (EntryId, u32, Members)>,
     /// What each node has shown, and the term of the vote that it has called flushed.
-    promised: BTreeMap<NodeNumber, (Option<EntryId>, u64)>,
+    pub(super) promised: BTreeMap<NodeNumber, (Option<EntryId>, u64)>,
     pub(super) owners: BTreeMap<NodeNumber, DirectoryId>,
     /// Topics that were proposed: created, refused, or nobody knows.
     pub(super) topics: Vec<Option<bool>>,

@@ -1,0 +1,117 @@
+//! A start in a cluster waits for the controller's metadata before it touches a partition.
+//!
+//! Its own copy may be older than its partitions, or the whole folder may be. By an old image it would let go of
+//! partitions that belong here, and skip their records in the journals.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::select;
+
+use super::active::no_member;
+use super::calls::Heard;
+use super::canary::{Canary, is_planted};
+use super::member::Controller;
+use super::node::{EnterError, Waiting};
+use super::quorum::Role;
+use crate::metadata::DirectoryId;
+use crate::runtime::timeout;
+
+/// How often the words for which the start waits are renewed.
+const PAUSE: Duration = Duration::from_millis(100);
+/// So many partitions are named in a message.
+const NAMED: usize = 10;
+
+/// What the controller says of this node.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Membership {
+    Current,
+    /// This data folder has joined again since, and then went back to a time before that.
+    Replaced,
+}
+
+impl Controller {
+    /// Returns when the image holds all that a controller had at some time after this start.
+    pub(super) async fn catch_up(&self) -> Result<Membership, EnterError> {
+        if self.has_caught_up() || is_planted(Canary::OldMetadataTrusted) {
+            return Ok(Membership::Current);
+        }
+        // The controller learns from them where this node is, and answers with its own offset.
+        let _heartbeats = self.announce();
+        let (mut watch, mut waiting) = (self.quorum.watch(), Waiting::new(&self.own));
+        let mut seen = self.image();
+        loop {
+            let image = self.image();
+            self.learn_addresses(Some(&seen), &image);
+            seen = image;
+            if let Some(error) = self.quorum.failed().now_or_never() {
+                return Err(error.into());
+            }
+            match self.answered.get() {
+                Some(heard) if self.is_replaced(heard) => return Ok(Membership::Replaced),
+                Some(heard) if !heard.is_member => {
+                    return Err(EnterError::Refused(no_member(self.own.config.broker_id)));
+                }
+                _ if self.has_caught_up() => return Ok(Membership::Current),
+                _ => {}
+            }
+            waiting.tell(match self.active() {
+                Some(_) => "catching up with the controller's metadata".to_owned(),
+                None => self.why_no_controller(),
+            });
+            let changed = pin!(watch.changed());
+            let _ = timeout(PAUSE, select(self.has_answer.notified(), changed)).await;
+        }
+    }
+
+    fn has_caught_up(&self) -> bool {
+        let holds = |it: Heard| it.is_member && it.offset <= self.image().offset;
+        matches!(self.quorum.role(), Role::Leads { .. })
+            || self.quorum.committed().is_some() && self.answered.get().is_some_and(holds)
+    }
+
+    /// A dedicated controller registers no folder.
+    pub(super) fn is_replaced(&self, heard: Heard) -> bool {
+        let registered = match self.own.shards {
+            0 => DirectoryId::UNKNOWN,
+            _ => self.own.directory,
+        };
+        heard.replaced_in == Some(registered)
+    }
+
+    /// Whether other nodes stand behind the image that this one has caught up with. The only voter has nobody to tell
+    /// it that its metadata is an older copy.
+    pub(crate) fn is_image_confirmed(&self) -> bool {
+        self.quorum.members().sole_voter() != Some(self.quorum.node())
+            && !is_planted(Canary::OldMetadataTrusted)
+    }
+
+    /// This data folder does not know the start that is registered with it. Says what that costs, in the log and, for
+    /// as long as this run lasts, in `/health`.
+    pub(crate) fn report_older_folder(&self) {
+        let (image, me) = (self.image(), self.own.config.broker_id);
+        let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";
+        let mut only_here = image.topics().flat_map(|topic| {
+            let partitions = topic.indexed_partitions();
+            let only_here = partitions.filter(move |(_, it)| it.replicas[..] == [me]);
+            only_here.map(|(index, _)| topic.partition_folder(index))
+        });
+        let named: Vec<String> = only_here.by_ref().take(NAMED).collect();
+        if named.is_empty() {
+            return tracing::warn!("{cause}: its replicas copy what they lack from other brokers");
+        }
+        let more = match only_here.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let words = format!(
+            "{cause}: records written since then are lost in the partitions that have no other replica ({}{more}). \
+             They go on from what this folder holds; if a newer copy of the folder exists, stop the broker and \
+             restore that",
+            named.join(", ")
+        );
+        tracing::error!("{words}");
+        self.lost_records.replace(Some(words));
+    }
+}

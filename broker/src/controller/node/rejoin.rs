@@ -1,0 +1,108 @@
+//! A node whose metadata is damaged, missing or outdated gets it from the others, and keeps its partitions.
+//!
+//! It joins as a new node under its broker id: under its old number it would vote as if it had never promised anything.
+//! Its files stay as they are until a controller has admitted it, and it never founds a cluster.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::{EnterError, Node, Waiting};
+use crate::controller::catch_up::Membership;
+use crate::controller::forming::Asked;
+use crate::controller::member::Controller;
+use crate::controller::store::{EmptyStore, MetadataStore};
+use crate::metadata::{BrokerDefaults, MetadataImage};
+use crate::peer::Peers;
+use crate::runtime::{Storage, now};
+
+/// A node whose image holds all that was committed when it started.
+pub(crate) struct CaughtUp {
+    pub controller: Controller,
+    /// What its folder held at the start, unless it has joined since.
+    pub before: Option<Arc<MetadataImage>>,
+}
+
+impl Node {
+    /// After [`Node::enter`]: waits for the controller's metadata, however long there is no controller.
+    pub(crate) async fn catch_up(
+        self: &Rc<Self>,
+        storage: &Storage,
+    ) -> Result<CaughtUp, EnterError> {
+        loop {
+            let controller = self.controller().expect("the node has entered");
+            let before = self.opened.take().and_then(|it| it.id.map(|_| it.image));
+            if controller.catch_up().await? == Membership::Current {
+                return Ok(CaughtUp { controller, before });
+            }
+            self.has_entered.clear();
+            self.controller.take();
+            controller.close().await?;
+            let empty = self.replacement(storage, "the cluster has replaced this copy of it");
+            let cluster_id = self.cluster_id.borrow().clone();
+            let asking = Peers::new(&self.own.config);
+            let store = self.form(&asking, empty, cluster_id).await?;
+            self.take_part(store, asking).await?;
+        }
+    }
+
+    /// Gives up the metadata in this folder for that `reason`.
+    pub(super) fn replacement(&self, storage: &Storage, reason: &str) -> EmptyStore {
+        tracing::error!(
+            "the metadata of this node cannot be used: {reason}. It is copied anew from the controller, and the \
+             partitions stay"
+        );
+        self.opened.take();
+        let config = &self.own.config;
+        let defaults = BrokerDefaults::from(&**config);
+        let interval = config.metadata_snapshot_interval_bytes;
+        EmptyStore::replacing(storage.clone(), self.member(), defaults, interval)
+    }
+
+    /// Why the metadata is older than the cluster's, if this node is the only voter by it. Such a node would lead at
+    /// once, so it asks here what other voters ask in the quorum.
+    pub(super) async fn outdated_sole_voter(
+        &self,
+        asking: &Peers,
+        store: &MetadataStore,
+        mut asked: Vec<Asked>,
+    ) -> Option<String> {
+        let members = store.newest_members();
+        if members.sole_voter() != Some(store.node()) {
+            return None;
+        }
+        let last = store.entries().last().map(|it| it.id).or(store.state().id);
+        let is_ahead = |it: &&Asked| {
+            let cluster = it.answer.as_ref().ok().and_then(|it| it.cluster.as_ref());
+            let cluster = cluster.filter(|it| it.id == store.cluster_id());
+            cluster.is_some_and(|it| {
+                let has_other_controller = it.recoveries == store.node().recoveries()
+                    && (it.controller.as_ref()).is_some_and(|(id, _)| *id != self.member().broker);
+                has_other_controller || it.committed > last.map_or(0, |id| id.index)
+            })
+        };
+        // A new cluster waits for all listed nodes anyway.
+        let is_forming = store.image().brokers.is_empty();
+        let is_awaited = |it: &&Asked| {
+            let is_member = members.nodes.values().any(|node| node.broker == it.broker);
+            it.answer.is_err() && (is_forming || is_member)
+        };
+        let (began, mut waiting) = (now(), Waiting::new(&self.own));
+        loop {
+            if let Some(Asked { broker, .. }) = asked.iter().find(is_ahead) {
+                return Some(format!("it is older than that of node {broker}"));
+            }
+            let Asked {
+                broker, address, ..
+            } = asked.iter().find(is_awaited)?;
+            if began.elapsed() >= self.own.config.controller_quorum_restart_timeout {
+                return None;
+            }
+            let words = format!(
+                "waiting for node {broker} at {address}, which may have newer metadata, for \
+                 `controller.quorum.restart.timeout.ms` at most"
+            );
+            waiting.pause(words).await;
+            asked = self.ask_others(asking).await;
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! A voter's disk goes back to an earlier state.
+
+use std::time::Duration;
+
+use super::cluster::{Cluster, RESTART_TIMEOUT};
+use crate::controller::canary::{self, Canary};
+use crate::runtime::sim::{World, seeds};
+use crate::runtime::sleep;
+
+/// Long enough for elections, and within the time for which an absent voter is waited for.
+const A_WHILE: Duration = Duration::from_millis(2_500);
+
+/// The leader first.
+async fn cast(cluster: &Cluster) -> [i32; 3] {
+    let (leader, _) = cluster.leader().await;
+    [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+}
+
+/// Whether the voter follows a leader, or votes in a later term, within [`A_WHILE`]. Returns before an entry can take
+/// the place of a committed one, at which the model would panic.
+async fn takes_part(cluster: &Cluster, voter: i32, term: u64) -> bool {
+    let began = cluster.world.age();
+    while cluster.world.age() - began < A_WHILE {
+        let node = cluster.quorum(voter).map(|it| it.node);
+        if node.is_some_and(|it| it.leader_heard.get().is_some() || it.log.vote().term > term) {
+            return true;
+        }
+        sleep(Duration::from_micros(200)).await;
+    }
+    false
+}
+
+/// `is_sound` holds for every seed, and fails for one once a voter trusts its disk.
+fn holds_unless_the_disk_is_trusted(is_sound: impl Fn(u64) -> bool) {
+    for seed in seeds(2) {
+        assert!(is_sound(seed), "seed {seed}");
+    }
+    canary::plant(Some(Canary::RestartedVoterTrusted));
+    let is_caught = (0..10).any(|seed| !is_sound(seed));
+    canary::plant(None);
+    assert!(is_caught);
+}
+
+#[test]
+fn a_follower_is_sent_again_what_it_had_acknowledged() {
+    // The second time the leader has dropped those entries.
+    for topics in [2, 30] {
+        World::run(1, async |world| {
+            let cluster = Cluster::formed(&world, 3).await;
+            let [leader, restored, _] = cast(&cluster).await;
+            let restore = cluster.back_up(restored).await;
+            let before = cluster.leader().await;
+            for _ in 0..topics {
+                cluster.create(leader, 1).await.unwrap().unwrap();
+            }
+            cluster.settle().await;
+            restore();
+            let started = world.age();
+            cluster.start(restored);
+            cluster.settle().await;
+            assert!(world.age() - started < Duration::from_secs(1));
+            assert_eq!(cluster.leader().await, before);
+            assert_eq!(cluster.model.borrow().loss, None);
+            cluster.check_topics();
+        });
+    }
+}
+
+/// Two voters commit an entry while the third is down. All die, one of the two loses the entry, and starts with the third.
+#[test]
+fn voters_that_lack_a_committed_entry_wait_for_the_one_that_has_it() {
+    holds_unless_the_disk_is_trusted(|seed| {
+        World::run(seed, async |world| {
+            let cluster = Cluster::formed(&world, 3).await;
+            let [leader, restored, behind] = cast(&cluster).await;
+            let restore = cluster.back_up(restored).await;
+            let (_, term) = cluster.leader().await;
+            cluster.machine(behind).kill();
+            cluster.create(leader, 1).await.unwrap().unwrap();
+            cluster.machine(leader).kill();
+            restore();
+            cluster.start(restored);
+            // Time in which no majority runs does not count.
+            sleep(RESTART_TIMEOUT).await;
+            cluster.start(behind);
+            if takes_part(&cluster, restored, term).await {
+                return false;
+            }
+            cluster.start(leader);
+            cluster.settle().await;
+            cluster.check_topics();
+            true
+        })
+    });
+}
+
+/// A leader is cut off and deposed. One of those who elected the next forgets that, and reaches only the old one.
+#[test]
+fn a_voter_that_has_forgotten_an_election_does_not_follow_the_deposed_leader() {
+    holds_unless_the_disk_is_trusted(|seed| {
+        World::run(seed, async |world| {
+            let cluster = Cluster::formed(&world, 3).await;
+            let [deposed, restored, other] = cast(&cluster).await;
+            let restore = cluster.back_up(restored).await;
+            let (_, term) = cluster.leader().await;
+            cluster.isolate(deposed);
+            let (next, _) = cluster.leader_among([restored, other].into_iter()).await;
+            cluster.create(next, 1).await.unwrap().unwrap();
+            cluster.machine(other).kill();
+            restore();
+            world.heal_all();
+            cluster.start(restored);
+            if takes_part(&cluster, restored, term).await {
+                return false;
+            }
+            cluster.start(other);
+            cluster.settle().await;
+            cluster.check_topics();
+            true
+        })
+    });
+}
+
+#[test]
+fn all_voters_elect_at_once_after_a_start_and_two_of_three_after_the_timeout() {
+    World::run(2, async |world| {
+        let cluster = Cluster::formed(&world, 3).await;
+        for (running, least) in [(3, Duration::ZERO), (2, RESTART_TIMEOUT)] {
+            cluster
+                .brokers()
+                .for_each(|it| cluster.machine(it).cut_power());
+            let started = world.age();
+            (1..=running).for_each(|broker| cluster.start(broker));
+            cluster.leader().await;
+            let took = world.age() - started;
+            assert!(
+                (least..least + A_WHILE).contains(&took),
+                "{running}: {took:?}"
+            );
+        }
+    });
+}

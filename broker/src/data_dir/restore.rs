@@ -1,0 +1,74 @@
+//! A member of a cluster writes a damaged or missing `meta.properties` anew: its metadata names the same ids, under a
+//! checksum.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::Path;
+
+use super::properties::{self, FORMAT_VERSION, Properties, Unusable};
+use super::{DataDirError, META, failed, read_bounded, replace, sync};
+use crate::config::BrokerConfig;
+use crate::controller::{SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
+use crate::runtime::unix_millis;
+
+/// Does nothing where the file is sound, or the metadata may be another folder's.
+pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
+    if config.cluster_nodes.len() < 2 {
+        return Ok(());
+    }
+    let Some(owner) = owner_of_metadata(folder).filter(|it| it.broker == config.broker_id) else {
+        return Ok(());
+    };
+    let right = Properties {
+        format: FORMAT_VERSION,
+        cluster_id: String::new(),
+        was_adopted: false,
+        node_id: owner.broker,
+        directory_id: owner.folder.to_string(),
+    };
+    let path = folder.join(META);
+    let text = read_bounded(&path)?;
+    let damage = match text.as_deref().map(Properties::parse) {
+        None => "it is missing".to_owned(),
+        Some(Err(Unusable::Damaged(reason))) => reason,
+        Some(Ok(found)) if is_garbled(&found, &right, &owner.cluster_id) => {
+            "its ids are not those in the metadata".to_owned()
+        }
+        Some(Ok(_) | Err(Unusable::NewerFormat { .. })) => return Ok(()),
+    };
+    if let Some(text) = text {
+        let kept = folder.join(format!("quarantine/{META}.{}.replaced", unix_millis()));
+        fs::create_dir_all(&kept).map_err(failed("create", &kept))?;
+        replace(&kept, META, text.as_bytes())?;
+        sync(&folder.join("quarantine"))?;
+    }
+    let text = properties::with_adopted(&right.to_text(), &owner.cluster_id);
+    replace(folder, META, text.as_bytes())?;
+    tracing::error!(
+        "`{}` cannot be used: {damage}. It is written anew from the metadata",
+        path.display()
+    );
+    Ok(())
+}
+
+/// Directory ids are random, so two that differ in one character at most are the same folder's.
+fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool {
+    let (one, other) = (found.directory_id.chars(), right.directory_id.chars());
+    let lengths = one.clone().count().abs_diff(other.clone().count());
+    let differences = lengths + one.zip(other).filter(|(one, other)| one != other).count();
+    let is_other_cluster = !found.cluster_id.is_empty() && found.cluster_id != cluster_id;
+    match differences {
+        0 => found.node_id != right.node_id || is_other_cluster,
+        differences => differences == 1,
+    }
+}
+
+/// What is wrong with the metadata is for the metadata thread to tell.
+fn owner_of_metadata(folder: &Path) -> Option<SnapshotOwner> {
+    let mut file = File::open(folder.join(SNAPSHOT))
+        .ok()?
+        .take(SNAPSHOT_MAX_BYTES);
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).ok()?;
+    SnapshotOwner::read(&bytes)
+}
