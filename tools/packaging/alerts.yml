@@ -33,12 +33,12 @@ groups:
         annotations:
           summary: Partitions have no leader. `corelog cluster describe` names the brokers that hold them.
       - alert: CorelogPartitionsBelowMinimum
-        expr: max by (job) (corelog_partitions{state="under_min_isr"}) > 0
+        expr: max by (job) (corelog_cluster_partitions{state="under_min_isr"}) > 0
         for: 1m
         annotations:
           summary: Too few replicas are in sync, so produces at acks=all are refused. `corelog cluster describe` names the brokers.
       - alert: CorelogPartitionsUnderReplicated
-        expr: max by (job) (corelog_partitions{state="under_replicated"}) > 0
+        expr: max by (job) (corelog_cluster_partitions{state="under_replicated"}) > 0
         for: 15m
         annotations:
           summary: Replicas are away or behind, so one more failure may stop produces. `corelog cluster describe` names the brokers.
@@ -46,6 +46,10 @@ groups:
         expr: sum by (job) (increase(corelog_elections_total{kind="unclean"}[1h])) > 0
         annotations:
           summary: A replica leads that may lack acknowledged records. Tell the owners of the topic.
+      - alert: CorelogRecordsInQuarantine
+        expr: max by (instance) (corelog_quarantined_folders) > 0
+        annotations:
+          summary: A broker keeps what may be the last copy of acknowledged records. `corelog cluster describe` says what to do.
       - alert: CorelogDiskFull
         expr: max by (instance) (corelog_disk_full) > 0
         annotations:

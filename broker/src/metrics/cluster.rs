@@ -95,7 +95,8 @@ impl PartitionStates {
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Partitions of the cluster that have no leader, too few replicas in sync for acks=all, a replica that is \
                     not in sync, a leader that may have lacked records, or replicas on the move. Every node tells the same.";
-        let mut gauge = encoder.encode_descriptor("partitions", help, None, MetricType::Gauge)?;
+        let mut gauge =
+            encoder.encode_descriptor("cluster_partitions", help, None, MetricType::Gauge)?;
         for (state, count) in [
             ("offline", self.offline),
             ("under_min_isr", self.under_min_in_sync),

@@ -245,7 +245,7 @@ fn who_leaves_below_the_minimum_stays_eligible(cluster: &mut Cluster, client: &m
     assert_eq!(brokers(&left.eligible_leader_replicas.unwrap()), [3]);
     let metrics = cluster.broker(1).metrics();
     assert_eq!(
-        metrics.sum("corelog_partitions", "state=\"under_min_isr\""),
+        metrics.sum("corelog_cluster_partitions", "state=\"under_min_isr\""),
         1.0
     );
     assert_eq!(
