@@ -219,6 +219,7 @@ fn all_metadata() -> Vec<Vec<u8>> {
         metadata_of(&samples::remove_broker_response()),
         metadata_of(&samples::describe_replicas_request()),
         metadata_of(&samples::describe_replicas_response()),
+        metadata_of(&samples::describe_replicas_response_with_damage()),
         metadata_of(&samples::elect_leaders_request()),
         metadata_of(&samples::elect_leaders_response()),
         metadata_of(&samples::reassign_request()),

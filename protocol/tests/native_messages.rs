@@ -105,6 +105,7 @@ fn messages_about_the_cluster_round_trip() {
     round_trips(samples::remove_broker_response());
     round_trips(samples::describe_replicas_request());
     round_trips(samples::describe_replicas_response());
+    round_trips(samples::describe_replicas_response_with_damage());
     round_trips(samples::elect_leaders_request());
     round_trips(samples::elect_leaders_response());
     round_trips(samples::reassign_request());

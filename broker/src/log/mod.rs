@@ -10,7 +10,7 @@
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
-//! aside, shard_log, opening → recovery → compaction → checkpoint → journal → truncation → reading → partition
+//! aside, quarantine, shard_log, opening → recovery → compaction → checkpoint → journal → truncation → reading → partition
 //!     → producers → segments → transactions → resources
 //! ```
 //!
@@ -35,6 +35,7 @@ mod partition;
 pub mod parts;
 mod paths;
 mod producers;
+mod quarantine;
 mod reading;
 mod recovery;
 mod resources;
@@ -58,6 +59,7 @@ pub use partition::{
 pub(crate) use paths::DATA_FOLDER;
 pub use paths::ShardFile;
 pub(crate) use producers::{Producer, Producers, Run};
+pub(crate) use quarantine::quarantine_in;
 pub use reading::{LogSlice, Portion, ReadBatches, Room};
 pub(crate) use recovery::{Absence, recover_with_absences};
 pub use recovery::{KnownTopics, Recovered, Suspect, recover, recover_telling};

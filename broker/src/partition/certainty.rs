@@ -11,21 +11,26 @@
 //! matters to acks=all, which only the true set can complete, or to committed records, which are never wrong. Both matter
 //! to what is answered from this replica's word alone. Decision 26 has the reasons and a model.
 //!
+//! The next leader acknowledges records within that lease. So the end of the log is told only when the leader has been
+//! confirmed after the request came.
+//!
 //! A broker that reports trouble has itself deposed, and gives its leases up at once.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_protocol::{BrokerId, ErrorCode, OffsetQuery};
 
 use super::canary::{Canary, is_planted};
+use super::echo::Echo;
 use super::freshness::Freshness;
 use super::in_sync::InSync;
+use super::replica::Tenure;
 use super::reply::ProduceReply;
-use super::request::Refusal;
+use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
 use super::{Partition, Shared};
-use crate::runtime::{Instant, now, sleep, sleep_until, spawn};
+use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(1);
 /// Outlasts a lease where one clock runs 5 % slow and the other 5 % fast.
@@ -34,7 +39,7 @@ const _: () = assert!(QUIET.as_millis() * 95 >= LEASE.as_millis() * 105);
 
 /// Most doubts are a heartbeat that is late. For so long after one was noticed, clients are not sent away for it.
 const GRACE: Duration = Duration::from_millis(500);
-/// Confirmations wake nobody: they come for all partitions at once, and hardly ever does one wait.
+/// Confirmations by the voters wake nobody: they come for all partitions at once, and hardly ever does one wait.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// What the metadata says of the leadership of a partition that has several replicas.
@@ -143,6 +148,29 @@ impl Partition {
         self.shared.certain().await
     }
 
+    /// As [`Partition::list_offsets`], for a request that came at `asked`. An answer that depends on where the log ends
+    /// is given only if no later leader had begun by then: it is never below what was acknowledged before the request.
+    pub(crate) async fn list_confirmed_offsets(
+        &self,
+        command: ListOffsetsCommand,
+        asked: Instant,
+    ) -> ListOffsetsOutcome {
+        let depends_on_the_end = !matches!(
+            command.query,
+            OffsetQuestion::EpochEnd(_) | OffsetQuestion::Listed(OffsetQuery::Earliest)
+        );
+        let tenure = self.shared.replica.borrow().tenure();
+        let outcome = self.list_offsets(command).await;
+        if depends_on_the_end
+            && outcome.result.is_ok()
+            && !is_planted(Canary::EndNotConfirmed)
+            && let Err(refusal) = self.shared.confirm(tenure, asked).await
+        {
+            return self.shared.refused(refusal);
+        }
+        outcome
+    }
+
     /// Returns when no earlier leader is certain any more.
     pub(crate) async fn quiet_is_over(&self) {
         if let Some(until) = self.shared.quiet_until() {
@@ -197,20 +225,43 @@ impl Shared {
             return self.refuse(reply, refusal);
         }
         let (shared, tenure) = (Rc::clone(self), self.replica.borrow().tenure());
-        // It lasts a lease at most.
         spawn(async move {
-            let refusal = loop {
-                sleep(LOOK_AGAIN).await;
-                let leads = shared.replica.borrow().check_tenure(tenure);
-                match leads.and_then(|()| shared.check_certain()) {
-                    Ok(()) if shared.has_led_at(asked) => break refusal,
-                    Ok(()) => {}
-                    Err(doubt) => break doubt,
-                }
-            };
-            shared.refuse(reply, refusal);
+            let doubt = shared.confirm(tenure, asked).await.err();
+            shared.refuse(reply, doubt.unwrap_or(refusal));
         })
         .detach();
+    }
+
+    /// Returns when it is known that no later leader had begun at `time`. That takes a round trip to the rivals, or the
+    /// next heartbeat to the voters if a rival is away, and a lease at most.
+    async fn confirm(&self, tenure: Tenure, time: Instant) -> Result<(), Refusal> {
+        loop {
+            self.replica.borrow().check_tenure(tenure)?;
+            self.check_certain()?;
+            if self.has_led_at(time) {
+                return Ok(());
+            }
+            match self.request_echoes(time) {
+                Some(echo) => drop(timeout(LOOK_AGAIN, echo.heard()).await),
+                None => sleep(LOOK_AGAIN).await,
+            }
+        }
+    }
+
+    /// Asks the rivals that have confirmed nothing since `time`, and returns the echo of one of them.
+    fn request_echoes(&self, time: Instant) -> Option<Echo> {
+        let (certainty, replica) = (self.certainty.borrow(), self.replica.borrow());
+        let followers = replica.in_sync()?;
+        let rivals = certainty.as_ref()?.rivals.iter().copied();
+        let echoes = rivals
+            .chain(followers.joining())
+            .filter_map(|it| followers.echo_of(it));
+        let mut awaited = None;
+        for echo in echoes.filter(|it| it.get() < Some(time)) {
+            echo.request(time);
+            awaited = Some(echo);
+        }
+        awaited.cloned()
     }
 
     /// No later leader had begun at that time.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use corelog_protocol::record::split_batches;
-use corelog_protocol::{BrokerId, Durability, ErrorCode, LeaderEpoch, Offset};
+use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::batch_end::each_batch_end;
 use super::canary::{Canary, is_planted};
@@ -89,7 +89,6 @@ impl Partition {
         let high_watermark = self.marks().high_watermark;
         let epoch_start = shared.replica.borrow().epoch_start();
         let settled_start_offset = shared.replica.borrow().settled_start();
-        let is_sync = shared.replica.borrow().durability() == Durability::Sync;
         shared.with_followers(leader_epoch, |in_sync| {
             let agreed = in_sync
                 .agreed(follower)
@@ -107,7 +106,8 @@ impl Partition {
                 batches: (),
                 high_watermark,
                 epoch_start_offset: epoch_start.expect("who takes followers has begun"),
-                is_sync,
+                is_sync: in_sync.needs_flush_of(agreed),
+                is_gapless: false,
                 log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
                 settled_start_offset,
                 dropped_tombstones_end,

@@ -5,6 +5,8 @@
 //!   two ends of the last epoch that both have, and asks again: that epoch may not be the last that they share
 //!   (KIP-279).
 //! - Before the logs agree, it takes neither batches nor high watermarks (KAFKA-14704).
+//! - It copies a gap only where the leader's log may have one. Its topic's settings do not tell that: the log may
+//!   have been compacted earlier, imported or repaired.
 //! - It gives up nothing below its own high watermark that the leader has not deleted, unless the partition is
 //!   recovering. Otherwise its leader has lost committed records, and this may be their last copy.
 
@@ -162,12 +164,19 @@ impl Follower {
             ));
         }
         check_follows(share.from, log.log_end)?;
-        let mut first = None;
+        let (mut first, mut end) = (None, share.from);
         for batch in split_batches(&share.batches) {
             let batch = batch.map_err(|error| damaged(&error.to_string()))?;
             // No checksum covers it.
             check_epoch(batch.partition_leader_epoch(), share.leader_epoch)?;
+            if share.is_gapless && batch.base_offset() > end {
+                return Err(damaged(&format!(
+                    "the offsets from {end} to {} are missing, and the leader's log leaves none out there",
+                    batch.base_offset()
+                )));
+            }
             first.get_or_insert(batch.base_offset());
+            end = batch.next_offset();
         }
         Ok(first.filter(|first| *first < log.log_end && log.log_start == log.log_end))
     }

@@ -107,6 +107,7 @@ impl Shared {
         let high_watermark = self.high_watermark();
         let mending =
             self.as_follower(|follower, log| follower.obey(verdict, log, high_watermark))?;
+        self.quarantine_before(mending).await?;
         self.mend(mending).await
     }
 
@@ -122,7 +123,12 @@ impl Shared {
                 tracing::info!(%partition, "the log, which ended at {log_end}, is copied anew from {start}");
                 self.log.start_anew_at(start).await
             }
-            Mending::SetAside(kept) => return Err(self.set_aside(kept)),
+            Mending::SetAside(kept) => {
+                return Err(self.set_aside(&format!(
+                    "this replica holds committed records from offset {kept} to {} that its leader lacks",
+                    self.high_watermark()
+                )));
+            }
         };
         if let (Mending::CutTo(_), Ok(())) = (mending, &mended) {
             let cut = log_end.distance_from(self.log.log_end_offset());
@@ -135,11 +141,10 @@ impl Shared {
         })
     }
 
-    fn set_aside(&self, kept: Offset) -> Refusal {
+    /// Leaves the log as it is, for its shard to move it to the quarantine.
+    pub(super) fn set_aside(&self, cause: &str) -> Refusal {
         let reason = format!(
-            "this replica holds committed records from offset {kept} to {} that its leader lacks. It \
-             is copied anew, and its files are kept in the folder `quarantine`: they may be the last copy",
-            self.high_watermark()
+            "{cause}. It is copied anew, and its files are kept in the folder `quarantine`: they may be the last copy"
         );
         tracing::error!(partition = %self.log.id(), "{reason}");
         let refusal = Refusal::new(ErrorCode::KafkaStorageError, reason);
@@ -215,6 +220,7 @@ impl Shared {
                 log_end_offset: log.log_end_offset,
                 durable_end_offset: log.durable_end_offset,
                 flushed_end_offset: log.flushed_end_offset,
+                is_at_memory: marks.durability == Durability::Memory,
             },
             last_epoch: self.with_leader_epochs(|epochs| epochs.of_the_last_record()),
             dropped_tombstones_end: self.log.dropped_tombstones_end(),

@@ -12,14 +12,14 @@
 //!    flushed what transactions were told is flushed, and has deleted what the leader has.
 //! 5. One change is under way at a time.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
+use corelog_protocol::{BrokerId, Durability, LeaderEpoch, Offset};
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
+pub(super) use super::echo::Echo;
 use super::replication::{InSyncChange, Reached};
 use crate::runtime::Instant;
 
@@ -32,8 +32,8 @@ pub(super) struct InSync {
     epochs: Option<(LeaderEpoch, i32)>,
     /// [`Assignment::min_in_sync`]
     minimum: usize,
-    /// The leader's durability is `sync`.
-    pub(super) is_sync: bool,
+    /// The leader's.
+    pub(super) durability: Durability,
     proposed: Option<InSyncChange>,
     /// Where followers are asked to start their logs.
     log_start: Option<Offset>,
@@ -59,9 +59,6 @@ struct Progress {
     /// It has said that it cannot go on: nobody need wait to find that out.
     has_given_up: bool,
 }
-
-/// When the leader sent the last stamp that has come back on a stream. All partitions of the stream share it.
-pub(crate) type Echo = Rc<Cell<Option<Instant>>>;
 
 /// A follower whose log is a beginning of the leader's.
 #[derive(Clone, Copy, Debug)]
@@ -165,7 +162,12 @@ impl InSync {
 
     /// At this time of the leader's clock, the follower had not gone on to a later epoch.
     pub(super) fn confirmed_at(&self, broker: BrokerId) -> Option<Instant> {
-        self.follower(broker)?.echo.as_ref()?.get()
+        self.echo_of(broker)?.get()
+    }
+
+    /// Of the stream on which it follows in this epoch.
+    pub(super) fn echo_of(&self, broker: BrokerId) -> Option<&Echo> {
+        self.follower(broker)?.echo.as_ref()
     }
 
     /// It is in the committed set.
@@ -212,7 +214,12 @@ impl InSync {
 
     /// How far a follower has the log at the leader's durability.
     pub(super) fn durable_end_of(&self, broker: BrokerId) -> Option<Offset> {
-        Some(durable_end(self.agreed(broker)?.reached, self.is_sync))
+        Some(durable_end(self.agreed(broker)?.reached, self.durability))
+    }
+
+    /// Only what this follower has flushed counts, so it has to be asked to flush.
+    pub(super) fn needs_flush_of(&self, follower: &Agreed) -> bool {
+        counts_only_flushed(follower.reached, self.durability)
     }
 
     /// Notes how far a follower has come. False if its log was not found to agree.
@@ -232,7 +239,7 @@ impl InSync {
         };
         agreed.reached = reached;
         follower.known_end = Some(reached.durable_end_offset);
-        follower.chase(log_end, self.is_sync, now);
+        follower.chase(log_end, self.durability, now);
         true
     }
 
@@ -248,7 +255,7 @@ impl InSync {
                     Ends::at(all.durable.min(reached.log_end_offset))
                 }
                 Some(reached) => Ends {
-                    durable: all.durable.min(durable_end(reached, self.is_sync)),
+                    durable: all.durable.min(durable_end(reached, self.durability)),
                     flushed: all.flushed.min(reached.flushed_end_offset),
                 },
             })
@@ -305,7 +312,7 @@ impl InSync {
         let (mut joining, mut leaving) = (Vec::new(), Vec::new());
         for follower in &mut self.followers {
             let broker = follower.broker;
-            follower.chase(leader.log_end, self.is_sync, now);
+            follower.chase(leader.log_end, self.durability, now);
             let lags =
                 (follower.round).is_some_and(|(_, since)| now.duration_since(since) > lag_max);
             if follower.is_member {
@@ -323,7 +330,7 @@ impl InSync {
                 .filter(|it| keeps_up && is_live(broker, it.broker_epoch));
             follower.is_joining = live.is_some();
             let is_complete = |it: &Agreed| {
-                durable_end(it.reached, self.is_sync)
+                durable_end(it.reached, self.durability)
                     >= leader.high_watermark.max(leader.epoch_start)
                     && it.reached.flushed_end_offset >= flushed_end
                     && it.reached.log_start_offset >= log_start
@@ -381,8 +388,8 @@ impl Progress {
     /// Ends its round if it has met that log end, and begins the next if the log has grown. Time counts only
     /// while it lacks something, so the followers of an idle partition need not say a word. What it has is what is
     /// durable: one whose disk stalls holds everybody up as much as one that hears nothing.
-    fn chase(&mut self, log_end: Offset, is_sync: bool, now: Instant) {
-        let has = self.agreed.map(|it| durable_end(it.reached, is_sync));
+    fn chase(&mut self, log_end: Offset, durability: Durability, now: Instant) {
+        let has = self.agreed.map(|it| durable_end(it.reached, durability));
         if has >= Some(log_end) {
             (self.round, self.last_round) = (None, Some(Duration::ZERO));
             return;
@@ -395,10 +402,19 @@ impl Progress {
 }
 
 /// A follower tells what is durable by the setting that it knows, which may be weaker than the leader's.
-fn durable_end(reached: Reached, is_sync: bool) -> Offset {
-    match is_sync {
+fn durable_end(reached: Reached, durability: Durability) -> Offset {
+    match counts_only_flushed(reached, durability) {
         true => reached.durable_end_offset.min(reached.flushed_end_offset),
         false => reached.durable_end_offset,
+    }
+}
+
+/// A follower at `memory` does not tell what it has written.
+fn counts_only_flushed(reached: Reached, durability: Durability) -> bool {
+    match durability {
+        Durability::Sync => true,
+        Durability::Written => reached.is_at_memory,
+        Durability::Memory => false,
     }
 }
 

@@ -27,6 +27,7 @@ mod batches;
 pub(crate) mod canary;
 mod certainty;
 mod delete_records;
+mod echo;
 mod enlisting;
 mod feeding;
 mod follower;
@@ -54,6 +55,7 @@ mod task;
 mod tests;
 mod transaction_request;
 mod transactions;
+mod unproven_cuts;
 mod waiting_fetch;
 
 pub(crate) use assignment::not_leader;
@@ -62,11 +64,11 @@ pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::{batch_end, batch_end_of, next_offset};
 pub(crate) use batches::Batches;
 pub(crate) use certainty::{Beginning, LEASE, Terms};
+pub(crate) use echo::{Echo, StreamEcho};
 pub(crate) use enlisting::{Claim, Question, Questions};
 pub(crate) use following::StepAnswer;
 pub(crate) use freshness::Freshness;
 pub(crate) use hand_over::{Hold, Offer};
-pub(crate) use in_sync::Echo;
 pub(crate) use mailbox::Origin;
 pub(crate) use news::{Changed, Watch};
 pub(crate) use reading::{Source, has_more};
@@ -141,6 +143,8 @@ struct Shared {
     /// The task has made its last append.
     appends_ended: Cell<bool>,
     has_refused_to_cut: Cell<bool>,
+    /// See [`Partition::set_unproven_before`].
+    unproven_before: Cell<Option<LeaderEpoch>>,
     finished: Event,
     traffic: Traffic,
     metrics: Rc<ShardMetrics>,
@@ -207,6 +211,7 @@ impl Partition {
             closing: Cell::new(false),
             appends_ended: Cell::new(false),
             has_refused_to_cut: Cell::new(false),
+            unproven_before: Cell::new(None),
             finished: Event::new(),
             traffic: Traffic::default(),
             metrics,

@@ -22,6 +22,9 @@ pub struct Reached {
     pub durable_end_offset: Offset,
     /// Everything below has reached `sync`, which transactions wait for.
     pub flushed_end_offset: Offset,
+    /// The follower took the topic's durability for `memory`. It may not have heard of a change yet, or have a
+    /// setting of its own. Below feature level 3 the leader is not told.
+    pub is_at_memory: bool,
 }
 
 /// What a leader needs to know to tell whether a follower's log is a beginning of its own.
@@ -76,8 +79,12 @@ pub struct Share<B = Bytes> {
     pub high_watermark: Offset,
     /// Where the leader's epoch began. What lies below is flushed on every topic: it may hold markers.
     pub epoch_start_offset: Offset,
-    /// The leader acknowledges at `sync`. The follower may not have heard of that yet, or have a setting of its own.
+    /// The leader counts only what this follower has flushed: it acknowledges at `sync`, or at `written` while the
+    /// follower is at `memory`. The follower may not have heard of that yet, or have a setting of its own.
     pub is_sync: bool,
+    /// The leader knows that its log leaves no offset out from `from` on: that part was never compacted, imported or
+    /// repaired. Never set below feature level 3.
+    pub is_gapless: bool,
     /// Where the follower's log is to start.
     pub log_start_offset: Offset,
     /// Every replica that may lead has deleted what lies below.
@@ -98,6 +105,7 @@ impl<B> Share<B> {
             high_watermark: self.high_watermark,
             epoch_start_offset: self.epoch_start_offset,
             is_sync: self.is_sync,
+            is_gapless: self.is_gapless,
             log_start_offset: self.log_start_offset,
             settled_start_offset: self.settled_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,
@@ -122,6 +130,7 @@ impl<B> Share<B> {
             high_watermark: self.high_watermark,
             epoch_start_offset: self.epoch_start_offset,
             is_sync: self.is_sync,
+            is_gapless: self.is_gapless,
             log_start_offset: self.log_start_offset,
             settled_start_offset: self.settled_start_offset,
             dropped_tombstones_end: self.dropped_tombstones_end,

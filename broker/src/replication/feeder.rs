@@ -12,7 +12,7 @@ use super::first_of;
 use super::leading::Leading;
 use super::messages::{Ended, ITEMS_PER_FRAME, Opening, Report, ReportHead};
 use crate::field_reader::FieldReader;
-use crate::partition::{Changed, Echo};
+use crate::partition::{Changed, Echo, StreamEcho};
 use crate::peer::{Broken, Stream, StreamReader, StreamWriter};
 use crate::runtime::{Alarm, Instant, Notify, now, yield_now};
 
@@ -39,7 +39,8 @@ pub(super) async fn feed(leading: Rc<Leading>, stream: Stream) {
     let silence = reader.silence(|| ());
     let fed = async {
         let opening = Opening::decode(&reader.next().await?).ok_or(Ended::Unreadable)?;
-        let (changed, echo) = (Rc::<Changed>::default(), Echo::default());
+        let changed = Rc::<Changed>::default();
+        let echo = StreamEcho::new(&changed);
         let feeder = Feeder {
             leading: Rc::clone(&leading),
             feeds: RefCell::new(Feeds::new(&leading, node, opening, &changed, &echo)),
@@ -104,6 +105,11 @@ impl Feeder {
             self.changed.wait(&mut alarm, Some(deadline)).await;
             let now = now();
             frame.begin((now - self.began).as_nanos() as u64);
+            if self.echo.take_request(now) {
+                // A follower echoes a frame without items at once.
+                self.leading.home.metrics().replication_frames.increment();
+                writer.send(frame.metadata(), frame.payload()).await?;
+            }
             self.feeds.borrow_mut().fill(&mut frame, now);
             if frame.is_empty() && now < stamp_at {
                 continue;

@@ -15,6 +15,7 @@ use super::following::Following;
 use super::messages::{Cause, ITEMS_PER_FRAME, Lane, Report, cost};
 use super::throttle::Side;
 use crate::log::{Berth, TopicPartition};
+use crate::metadata::COMPARISON_LEVEL;
 use crate::partition::{
     Batches, Changed, Finding, Partition, Position, Reached, Refusal, Share, Step, StepAnswer,
     Verdict, Watch,
@@ -217,15 +218,29 @@ impl Followed {
         self.attempts.insert(number, attempt);
     }
 
+    /// A leader of a lower feature level cannot read a report that names `memory`.
+    fn may_tell_durability(&self) -> bool {
+        self.following.home.image.borrow().feature_level >= COMPARISON_LEVEL
+    }
+
     fn look_at(&mut self, number: u64) {
+        let may_tell_durability = self.may_tell_durability();
         while let Some(attempt) = self.attempts.get_mut(&number) {
             let answered = attempt
                 .steps
                 .front_mut()
                 .and_then(|(pending, answer)| Some((*pending, answer.try_recv()?)));
             let Some((pending, answer)) = answered else {
-                self.reports
-                    .extend(attempt.progress().map(|it| (number, Report::Reached(it))));
+                if let Some(reason) = attempt.partition.take_damage() {
+                    let id = attempt.id;
+                    self.give_up(number, id);
+                    return self.following.home.note_damaged(id, &reason);
+                }
+                self.reports.extend(
+                    attempt
+                        .progress(may_tell_durability)
+                        .map(|it| (number, Report::Reached(it))),
+                );
                 return;
             };
             attempt.steps.pop_front();
@@ -234,13 +249,15 @@ impl Followed {
     }
 
     fn answered(&mut self, number: u64, pending: Pending, answer: Result<Position, Refusal>) {
+        let may_tell_durability = self.may_tell_durability();
         let attempt = self.attempts.get_mut(&number).expect("it was just found");
         let id = attempt.id;
         if let Pending::Share { length, .. } = pending {
             self.freed += cost(length);
         }
         match (pending, answer) {
-            (Pending::Question, Ok(position)) => {
+            (Pending::Question, Ok(mut position)) => {
+                position.reached.is_at_memory &= may_tell_durability;
                 attempt.told = Some(position.reached);
                 self.reports
                     .push_back((number, Report::Follow(id, position)));
@@ -272,10 +289,7 @@ impl Followed {
         let is_damaged =
             refusal.code == ErrorCode::CorruptMessage && matches!(pending, Pending::Question);
         if has_diverged || is_damaged {
-            self.end(number, Cause::GivesUp);
-            self.members
-                .entry(id)
-                .and_modify(|member| member.state = State::SetAside);
+            self.give_up(number, id);
             if has_diverged {
                 home.parts.damaged.note(id, Harm::Diverged);
             } else {
@@ -298,6 +312,14 @@ impl Followed {
             ));
         }
         self.fail(number, cause);
+    }
+
+    /// Ends the attempt, and begins no other: the replica is to be set aside.
+    fn give_up(&mut self, number: u64, id: TopicPartition) {
+        self.end(number, Cause::GivesUp);
+        self.members
+            .entry(id)
+            .and_modify(|member| member.state = State::SetAside);
     }
 
     fn fail(&mut self, number: u64, cause: Cause) {
@@ -342,13 +364,15 @@ impl Attempt {
 
     /// What the leader has to hear. That the log has grown is no news before it is durable: so an append costs one
     /// report, and not two.
-    fn progress(&mut self) -> Option<Reached> {
-        let reached = self.is_agreed.then(|| self.partition.reached())??;
+    fn progress(&mut self, may_tell_durability: bool) -> Option<Reached> {
+        let mut reached = self.is_agreed.then(|| self.partition.reached())??;
+        reached.is_at_memory &= may_tell_durability;
         let counts = |it: Reached| {
             (
                 it.log_start_offset,
                 it.durable_end_offset,
                 it.flushed_end_offset,
+                it.is_at_memory,
             )
         };
         let before = self.told.replace(reached);

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// A connection without partitions stays for so long: a leader may come back, or somebody catch up again.
 const LINGER: Duration = Duration::from_secs(5);
-/// A stamp is echoed by itself if it is so much later than the last one echoed, in nanoseconds.
+/// A stamp that came with items is echoed by itself if it is so much later than the last one echoed, in nanoseconds.
 const ECHO_EVERY: u64 = 200_000_000;
 /// Bytes that are received before the partitions have their turn to append them.
 const BYTES_PER_TURN: usize = 256 << 10;
@@ -154,6 +154,11 @@ impl Link {
             exchange
                 .stamp
                 .set(Some(fields.u64().ok_or(Ended::Unreadable)?));
+            // The leader may be waiting for the echo of a stamp that comes alone.
+            if fields.rest().is_empty() {
+                exchange.is_report_due.set(true);
+                self.changed.ring();
+            }
             while !fields.rest().is_empty() {
                 match Push::read(fields).ok_or(Ended::Unreadable)? {
                     (number, Push::Share(share)) => {

@@ -144,14 +144,18 @@ impl Report {
     pub(super) fn put(&self, attempt: u64, bytes: &mut Vec<u8>) {
         match self {
             Self::Follow(id, position) => {
-                begin_item(1, attempt, bytes);
+                begin_item(
+                    if position.reached.is_at_memory { 6 } else { 1 },
+                    attempt,
+                    bytes,
+                );
                 id.put(bytes);
                 put_reached(&position.reached, bytes);
                 put_epoch(position.last_epoch, bytes);
                 put_offsets([position.dropped_tombstones_end], bytes);
             }
             Self::Reached(reached) => {
-                begin_item(2, attempt, bytes);
+                begin_item(if reached.is_at_memory { 7 } else { 2 }, attempt, bytes);
                 put_reached(reached, bytes);
             }
             Self::Forget(Cause::MovesOn) => begin_item(3, attempt, bytes),
@@ -166,15 +170,15 @@ impl Report {
     pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<(u64, Self)> {
         let (kind, attempt) = (fields.u8()?, fields.u64()?);
         let report = match kind {
-            1 => Self::Follow(
+            1 | 6 => Self::Follow(
                 TopicPartition::take(fields)?,
                 Position {
-                    reached: read_reached(fields)?,
+                    reached: read_reached(fields, kind == 6)?,
                     last_epoch: LeaderEpoch::from_sentinel(fields.i32()?),
                     dropped_tombstones_end: fields.offset()?,
                 },
             ),
-            2 => Self::Reached(read_reached(fields)?),
+            2 | 7 => Self::Reached(read_reached(fields, kind == 7)?),
             3 => Self::Forget(Cause::MovesOn),
             4 => Self::Forget(Cause::GivesUp),
             5 => Self::Forget(Cause::Damage(fields.offset()?)),
@@ -204,7 +208,13 @@ impl Push {
                 }
             }
             Self::Share(share) => {
-                begin_item(if share.is_sync { 5 } else { 2 }, attempt, bytes);
+                let kind = match (share.is_gapless, share.is_sync) {
+                    (false, false) => 2,
+                    (false, true) => 5,
+                    (true, false) => 6,
+                    (true, true) => 7,
+                };
+                begin_item(kind, attempt, bytes);
                 put_epoch(Some(share.leader_epoch), bytes);
                 bytes.extend(share.batches.to_le_bytes());
                 let offsets = [
@@ -234,13 +244,14 @@ impl Push {
                 log_start_offset: fields.offset()?,
                 finding: read_finding(fields)?,
             }),
-            2 | 5 => Self::Share(Share {
+            2 | 5..=7 => Self::Share(Share {
                 leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
                 batches: fields.u32()?,
                 from: fields.offset()?,
                 high_watermark: fields.offset()?,
                 epoch_start_offset: fields.offset()?,
-                is_sync: kind == 5,
+                is_sync: matches!(kind, 5 | 7),
+                is_gapless: matches!(kind, 6 | 7),
                 log_start_offset: fields.offset()?,
                 settled_start_offset: fields.offset()?,
                 dropped_tombstones_end: fields.offset()?,
@@ -279,13 +290,14 @@ fn put_reached(reached: &Reached, bytes: &mut Vec<u8>) {
     put_offsets(offsets, bytes);
 }
 
-fn read_reached(fields: &mut FieldReader<'_>) -> Option<Reached> {
+fn read_reached(fields: &mut FieldReader<'_>, is_at_memory: bool) -> Option<Reached> {
     let reached = Reached {
         leader_epoch: LeaderEpoch::from_sentinel(fields.i32()?)?,
         log_start_offset: fields.offset()?,
         log_end_offset: fields.offset()?,
         durable_end_offset: fields.offset()?,
         flushed_end_offset: fields.offset()?,
+        is_at_memory,
     };
     let furthest = (reached.log_start_offset).max(reached.durable_end_offset);
     (furthest.max(reached.flushed_end_offset) <= reached.log_end_offset).then_some(reached)

@@ -52,6 +52,7 @@ impl ShardState {
         led_in: Option<LeaderEpoch>,
     ) {
         let (state, leads_in) = (owned.state(), partition.leads_in());
+        partition.set_unproven_before(state.recovering_since.max(state.compared_since));
         if state.replicas.len() == 1 {
             return partition.take_terms(None);
         }

@@ -39,6 +39,8 @@ pub(crate) enum ShardMessage {
     },
     ListOffsets {
         command: ListOffsetsCommand,
+        /// When the client's request came.
+        asked: Instant,
         reply: remote::ReplySender<ListOffsetsOutcome>,
     },
     DeleteRecords {

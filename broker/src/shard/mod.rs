@@ -44,6 +44,7 @@ mod peers;
 mod pending_produce;
 mod postponed;
 mod producer_ids;
+mod quarantine;
 mod replica_logs;
 mod roles;
 mod router;

@@ -17,7 +17,16 @@ use crate::runtime::yield_now;
 /// Partitions that are looked at before the shard's other tasks have their turn.
 const PARTITIONS_PER_TURN: usize = 256;
 
-pub(crate) type ReplicaLogs = BTreeMap<TopicPartition, ReplicaLog>;
+pub(crate) type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
+
+/// What a broker knows of one of its replicas.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OwnReplica {
+    /// Absent if it cannot be opened.
+    pub(crate) log: Option<ReplicaLog>,
+    /// It was found damaged, and is not being copied anew yet.
+    pub(crate) is_damaged: bool,
+}
 
 impl ShardState {
     pub(super) async fn replica_logs(&self, topics: &BTreeSet<TopicId>) -> ReplicaLogs {
@@ -27,8 +36,20 @@ impl ShardState {
             if looked_at % PARTITIONS_PER_TURN == PARTITIONS_PER_TURN - 1 {
                 yield_now().await;
             }
-            let Some(Slot::Open(partition)) = self.partitions.get(id) else {
-                continue;
+            let is_damaged = self.damaged.contains(id);
+            let partition = match self.partitions.get(id) {
+                Some(Slot::Open(partition)) => partition,
+                Some(Slot::Unusable(_)) => {
+                    logs.insert(
+                        id,
+                        OwnReplica {
+                            log: None,
+                            is_damaged,
+                        },
+                    );
+                    continue;
+                }
+                None => continue,
             };
             let figures = partition.figures(id.partition);
             let log = ReplicaLog {
@@ -39,14 +60,20 @@ impl ShardState {
                 last_epoch: partition.epoch_of_the_last_record(),
                 size_bytes: figures.size_bytes,
             };
-            logs.insert(id, log);
+            logs.insert(
+                id,
+                OwnReplica {
+                    log: Some(log),
+                    is_damaged,
+                },
+            );
         }
         logs
     }
 }
 
 impl Router {
-    /// The replicas of these topics on all shards. One that is being opened, or cannot be, is left out.
+    /// The replicas of these topics on all shards. One that is being opened is left out.
     pub(crate) async fn replica_logs(&self, topics: BTreeSet<TopicId>) -> ReplicaLogs {
         let (shard, topics) = (&self.shard, Arc::new(topics));
         let asking = (0..shard.shards).map(ShardId::new).map(async |owner| {

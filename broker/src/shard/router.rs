@@ -21,7 +21,7 @@ use crate::partition::{
     ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, Refusal, Sender,
     Source, not_leader,
 };
-use crate::runtime::{FreeSpace, now};
+use crate::runtime::{FreeSpace, Instant, now};
 
 /// What a listener holds of its shard. Cheap to clone; stays on its core.
 ///
@@ -181,15 +181,21 @@ impl Router {
         hinted(answer, self.hint(owner))
     }
 
-    pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
+    /// `asked` is when the client's request came: one confirmation of a leader after that serves all its partitions.
+    pub(crate) async fn list_offsets(
+        &self,
+        command: ListOffsetsCommand,
+        asked: Instant,
+    ) -> ListOffsetsOutcome {
         match self.find(command.topic_partition) {
-            Place::Here(partition) => partition.list_offsets(command).await,
+            Place::Here(partition) => partition.list_confirmed_offsets(command, asked).await,
             Place::Elsewhere(owner) => {
                 let forwarder = self.shard.request_forwarder(owner);
                 forwarder.room().await;
                 let answer = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
                         command,
+                        asked,
                         reply,
                     })
                     .await;

@@ -51,11 +51,15 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move { drop(reply.send(fetch_copy(&shard, source, command).await)) })
                     .detach();
             }
-            ShardMessage::ListOffsets { command, reply } => {
+            ShardMessage::ListOffsets {
+                command,
+                asked,
+                reply,
+            } => {
                 let partition = local(&shard, command.topic_partition);
                 spawn(async move {
                     let outcome = match partition {
-                        Ok(partition) => partition.list_offsets(command).await,
+                        Ok(partition) => partition.list_confirmed_offsets(command, asked).await,
                         Err(refusal) => Outcome::refused(refusal, None),
                     };
                     let _ = reply.send(outcome);
@@ -163,6 +167,15 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                         .connections_rejected
                         .increment("hand_off_queue_full");
                 }
+            }
+            // The first shard tells of what all have in common.
+            ShardMessage::Snapshot { reply } if shard.id.get() == 0 => {
+                let shard = Rc::clone(&shard);
+                spawn(async move {
+                    shard.list_quarantine().await;
+                    let _ = reply.send(shard.snapshot());
+                })
+                .detach();
             }
             ShardMessage::Snapshot { reply } => drop(reply.send(shard.snapshot())),
             ShardMessage::Lags { reply } => drop(reply.send(shard.replication.lags())),

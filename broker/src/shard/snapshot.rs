@@ -221,6 +221,14 @@ impl ShardState {
                 ending_for.unwrap_or_default().as_secs(),
             ),
         ]);
+        if self.id == ShardId::new(0) {
+            snapshot.gauges.push((
+                "quarantined_folders",
+                "Folders in quarantine/ that may hold the last copy of acknowledged records, and stay until an \
+                 operator removes them. `corelog cluster describe` names them.",
+                self.quarantine.count() as u64,
+            ));
+        }
         // All shards write to the same file system: one of them tells, and a sum is right.
         if self.id == ShardId::new(0)
             && let Some(free) = self.log.free_space()

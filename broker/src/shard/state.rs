@@ -23,6 +23,7 @@ use super::partitions::{Partitions, Slot};
 use super::peers::OtherBrokers;
 use super::postponed::Postponed;
 use super::producer_ids::ProducerIds;
+use super::quarantine::QuarantineListing;
 use super::sent::SentElsewhere;
 use super::transactions::Transactions;
 use crate::group::coordinator::CoordinatorConfig;
@@ -87,6 +88,7 @@ pub(crate) struct ShardState {
     pub(super) others: OtherBrokers,
     pub(super) replication: Replication,
     pub(super) damaged: Rc<Damaged>,
+    pub(super) quarantine: QuarantineListing,
     pub(super) producer_ids: ProducerIds,
     /// What its partitions want to know of the coordinators of transactions.
     pub(super) questions: Rc<Questions>,
@@ -158,6 +160,7 @@ impl ShardState {
             others: OtherBrokers::default(),
             replication: Replication::default(),
             damaged: Rc::default(),
+            quarantine: QuarantineListing::default(),
             producer_ids: ProducerIds::default(),
             questions: Rc::default(),
             housekeeping: RefCell::default(),

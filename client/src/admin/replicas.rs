@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tracing::debug;
 
 use super::calls::{Destination, OneBroker, Repeat};
-use super::{Admin, BrokerStanding, TopicReplicas, accept, selectors};
+use super::{Admin, BrokerStanding, Quarantine, TopicReplicas, accept, selectors};
 use crate::error::{AdminError, RequestError};
 
 const ACTION: &str = "describing replicas";
@@ -23,6 +23,8 @@ pub struct Replicas {
     pub brokers: Vec<BrokerStanding>,
     /// The disks of the brokers that were asked, and have answered.
     pub disks: BTreeMap<BrokerId, Disk>,
+    /// What the brokers that were asked keep for an operator to look at. Those that keep nothing are left out.
+    pub quarantines: BTreeMap<BrokerId, Quarantine>,
     /// The topics: in the order of the question, or all by name.
     pub topics: Vec<TopicReplicas>,
 }
@@ -83,6 +85,7 @@ impl Admin {
             feature_level: response.feature_level,
             brokers: response.brokers,
             disks: BTreeMap::new(),
+            quarantines: BTreeMap::new(),
             topics: response.topics,
         })
     }
@@ -109,6 +112,8 @@ impl Admin {
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
         for answer in answers.into_iter().flatten() {
             replicas.note_disk(&answer);
+            let quarantine = answer.quarantine.map(|it| (answer.broker, it));
+            replicas.quarantines.extend(quarantine);
             for told in answer.topics {
                 let Some(place) = places.get(&told.id) else {
                     continue;
@@ -116,6 +121,7 @@ impl Admin {
                 let partitions = replicas.topics[*place].partitions.iter_mut();
                 for (partition, told) in partitions.zip(told.partitions) {
                     partition.logs.extend(told.logs);
+                    partition.damaged.extend(told.damaged);
                 }
             }
         }

@@ -92,6 +92,8 @@ pub(crate) fn describe_replicas_response() -> DescribeReplicasResponse {
             last_epoch: Some(LeaderEpoch::new(6)),
             size_bytes: 4096,
         }],
+        awaited: Vec::new(),
+        damaged: Vec::new(),
     };
     DescribeReplicasResponse {
         broker: BrokerId::new(2),
@@ -113,7 +115,19 @@ pub(crate) fn describe_replicas_response() -> DescribeReplicasResponse {
             throttled: true,
             partitions: vec![partition],
         }],
+        quarantine: None,
     }
+}
+
+pub(crate) fn describe_replicas_response_with_damage() -> DescribeReplicasResponse {
+    let mut response = describe_replicas_response();
+    let partition = &mut response.topics[0].partitions[0];
+    (partition.awaited, partition.damaged) = (brokers(&[1, 4]), brokers(&[2]));
+    let quarantine = response.quarantine.insert(Quarantine::default());
+    quarantine.path = "/var/lib/corelog/quarantine".to_owned();
+    quarantine.count = 101;
+    quarantine.folders = vec!["orders-3.1700000000000.cut".to_owned()];
+    response
 }
 
 pub(crate) fn elect_leaders_request() -> ElectLeadersRequest {

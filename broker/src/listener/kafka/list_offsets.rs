@@ -13,6 +13,7 @@ use crate::listener::close::Close;
 use crate::log::TopicPartition;
 use crate::metadata::TopicImage;
 use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
+use crate::runtime::{Instant, now};
 
 /// Partitions of one request that are asked at the same time. A search by timestamp may read from the disk.
 const CONCURRENT_PARTITIONS: usize = 32;
@@ -39,12 +40,12 @@ const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: ListOffsetsRequest<'_> = call.decode()?;
     let isolation = isolation_level(call, request.isolation_level)?;
-    let image = call.server().router.image();
+    let (image, came) = (call.server().router.image(), now());
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = stream::iter(&topic.partitions)
-            .map(|partition| list(call, found, isolation, partition))
+            .map(|partition| list(call, found, isolation, partition, came))
             .buffered(CONCURRENT_PARTITIONS);
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
@@ -74,9 +75,10 @@ async fn list(
     topic: Option<&TopicImage>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
+    came: Instant,
 ) -> ListOffsetsPartitionResponse {
     let outcome = match command(call.version, topic, isolation, asked) {
-        Ok(Some(command)) => call.server().router.list_offsets(command).await,
+        Ok(Some(command)) => call.server().router.list_offsets(command, came).await,
         Ok(None) => return nothing(asked, ErrorCode::None.code()),
         Err(refusal) => ListOffsetsOutcome::refused(refusal, None),
     };

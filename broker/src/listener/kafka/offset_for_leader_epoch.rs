@@ -13,6 +13,7 @@ use crate::listener::close::Close;
 use crate::log::TopicPartition;
 use crate::metadata::TopicImage;
 use crate::partition::{ListOffsetsCommand, OffsetQuestion};
+use crate::runtime::now;
 
 pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: OffsetForLeaderEpochRequest<'_> = call.decode()?;
@@ -66,7 +67,7 @@ async fn end_of_epoch(
         isolation: IsolationLevel::ReadUncommitted,
         query: OffsetQuestion::EpochEnd(epoch),
     };
-    let outcome = call.server().router.list_offsets(command).await;
+    let outcome = call.server().router.list_offsets(command, now()).await;
     let found = outcome.result.map_err(|refusal| refusal.code)?;
     Ok(EpochEndOffset {
         leader_epoch: LeaderEpoch::to_sentinel(found.leader_epoch),

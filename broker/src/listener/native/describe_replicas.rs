@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     BrokerStanding, DescribeReplicasRequest, DescribeReplicasResponse, PartitionReplicas,
     TopicReplicas, TopicSelector,
 };
+use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::metadata::{find, missing};
 use crate::config::THROTTLED_REPLICAS;
@@ -29,24 +29,29 @@ pub(super) async fn answer(
             found.collect()
         }
     };
-    let logs = match request.with_logs {
+    let (logs, quarantine) = match request.with_logs {
         true => {
             let ids = topics.iter().flatten().map(|topic| topic.id);
-            router.replica_logs(ids.collect()).await
+            (
+                router.replica_logs(ids.collect()).await,
+                router.quarantine().await,
+            )
         }
-        false => ReplicaLogs::new(),
+        false => (ReplicaLogs::new(), None),
     };
     let topics = topics.into_iter();
     let disk = router.free_space();
+    let broker = router.broker_id();
     DescribeReplicasResponse {
-        broker: router.broker_id(),
+        broker,
         feature_level: image.feature_level,
         disk_bytes: disk.map(|disk| disk.total_bytes),
         disk_free_bytes: disk.map(|disk| disk.bytes),
         brokers: image.brokers.values().map(standing).collect(),
         topics: topics
-            .map(|topic| topic.map_or_else(unknown, |topic| describe(topic, &logs)))
+            .map(|topic| topic.map_or_else(unknown, |topic| describe(topic, broker, &logs)))
             .collect(),
+        quarantine,
     }
 }
 
@@ -60,12 +65,14 @@ fn standing(broker: &BrokerRegistration) -> BrokerStanding {
     }
 }
 
-fn describe(topic: &TopicImage, logs: &ReplicaLogs) -> TopicReplicas {
+fn describe(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> TopicReplicas {
     let partitions = topic.indexed_partitions().map(|(index, partition)| {
         let id = TopicPartition {
             topic_id: topic.id,
             partition: index,
         };
+        let own = logs.get(&id);
+        let is_damaged = own.is_some_and(|it| it.is_damaged || it.log.is_none());
         PartitionReplicas {
             index,
             leader: partition.leader,
@@ -79,7 +86,9 @@ fn describe(topic: &TopicImage, logs: &ReplicaLogs) -> TopicReplicas {
             last_known_leader: partition.last_known_leader,
             successor: partition.successor,
             recovering_since: partition.recovering_since,
-            logs: Vec::from_iter(logs.get(&id).copied()),
+            logs: Vec::from_iter(own.and_then(|it| it.log)),
+            awaited: partition.awaited().collect(),
+            damaged: Vec::from_iter(is_damaged.then_some(broker)),
         }
     });
     let mut lists = THROTTLED_REPLICAS

@@ -10,13 +10,14 @@ use futures_util::{StreamExt, stream};
 use super::server::Server;
 use crate::log::TopicPartition;
 use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
+use crate::runtime::now;
 
 /// Partitions of one request that are asked at the same time. A search by timestamp may read
 /// from the disk.
 const CONCURRENT_PARTITIONS: usize = 32;
 
 pub(super) async fn answer(server: Rc<Server>, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let isolation = request.isolation;
+    let (isolation, asked) = (request.isolation, now());
     let server = &*server;
     let partitions = stream::iter(request.partitions)
         .map(|partition| async move {
@@ -30,7 +31,7 @@ pub(super) async fn answer(server: Rc<Server>, request: ListOffsetsRequest) -> L
                 isolation,
                 query: OffsetQuestion::Listed(partition.query),
             };
-            let outcome = server.router.list_offsets(command).await;
+            let outcome = server.router.list_offsets(command, asked).await;
             server.note_error(outcome.error_code());
             partition_response(topic_partition, outcome)
         })

@@ -47,6 +47,7 @@ impl Log {
                 log_end_offset: end,
                 durable_end_offset: end,
                 flushed_end_offset: end,
+                is_at_memory: false,
             },
             last_epoch: self.epochs().of_the_last_record(),
             dropped_tombstones_end: Offset::new(self.dropped_tombstones_end),
@@ -202,10 +203,11 @@ fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
         Share {
             leader_epoch: EPOCH,
             from: Offset::new(from),
-            batches: bytes.into(),
+            batches: bytes::Bytes::from(bytes),
             high_watermark: Offset::new(70),
             epoch_start_offset: Offset::new(80),
             is_sync: false,
+            is_gapless: false,
             settled_start_offset: Offset::ZERO,
             log_start_offset: Offset::new(61),
             dropped_tombstones_end: Offset::ZERO,
@@ -233,6 +235,26 @@ fn a_share_is_taken_only_behind_an_agreement_and_in_its_place() {
     );
     assert_eq!(check(&follower, share(61, 61, 4)), Ok(None));
     assert_eq!(check(&follower, share(61, 65, 4)), Ok(None), "a gap");
+    let gapless = |bases: &[i64]| {
+        let batches = bases.iter().flat_map(|base| share(61, *base, 4).batches);
+        Share {
+            batches: batches.collect::<bytes::Bytes>(),
+            is_gapless: true,
+            ..share(61, 61, 4)
+        }
+    };
+    let next = BatchView::parse(&gapless(&[61]).batches)
+        .unwrap()
+        .0
+        .next_offset()
+        .get();
+    assert_eq!(check(&follower, gapless(&[61, next])), Ok(None));
+    for bases in [&[62][..], &[61, next + 1]] {
+        assert_eq!(
+            check(&follower, gapless(bases)),
+            Err(ErrorCode::CorruptMessage)
+        );
+    }
     assert_eq!(
         check(&follower, share(61, 60, 4)),
         Ok(Some(Offset::new(60)))

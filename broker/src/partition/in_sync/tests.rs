@@ -24,7 +24,10 @@ struct Bench {
 impl Bench {
     fn new(members: usize, minimum: usize) -> Self {
         let mut bench = Self {
-            in_sync: InSync::default(),
+            in_sync: InSync {
+                durability: Durability::Written,
+                ..InSync::default()
+            },
             leader: LeaderMarks {
                 log_start: Offset::ZERO,
                 epoch_start: Offset::new(100),
@@ -99,6 +102,7 @@ fn durable_to(end: i64) -> Reached {
         log_end_offset: Offset::new(end),
         durable_end_offset: Offset::new(end),
         flushed_end_offset: Offset::new(end),
+        is_at_memory: false,
     }
 }
 
@@ -361,7 +365,7 @@ fn at_sync_a_follower_joins_and_stays_only_with_what_it_has_flushed() {
         ..durable_to(end)
     };
     let mut bench = Bench::new(1, 1);
-    bench.in_sync.is_sync = true;
+    bench.in_sync.durability = Durability::Sync;
     bench.leader.high_watermark = Offset::new(200);
     bench.agree(SECOND, 100);
     bench.review(1, 200);
@@ -371,7 +375,7 @@ fn at_sync_a_follower_joins_and_stays_only_with_what_it_has_flushed() {
     assert_eq!(bench.review(1, 200).0, [SECOND]);
 
     let mut bench = Bench::new(2, 1);
-    bench.in_sync.is_sync = true;
+    bench.in_sync.durability = Durability::Sync;
     bench.agree(ALL[1], 100);
     bench.review(1, 200);
     assert!(bench.reach(ALL[1], unflushed(200)));

@@ -218,9 +218,9 @@ impl<P, F> Replica<P, F> {
         // not readable yet, or its answer would be skipped.
         let durable_end = log.durable_end_offset.min(self.log_end_offset);
         let flushed_end = log.flushed_end_offset.min(self.log_end_offset);
-        let is_sync = self.config.durability == Durability::Sync;
+        let durability = self.config.durability;
         if let Some(in_sync) = self.in_sync_mut() {
-            in_sync.is_sync = is_sync;
+            in_sync.durability = durability;
         }
         let elsewhere = self.ends_elsewhere();
         let shown = self.high_watermark;

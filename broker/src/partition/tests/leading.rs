@@ -136,6 +136,7 @@ fn reached(end: i64) -> Reached {
         log_end_offset: Offset::new(end),
         durable_end_offset: Offset::new(end),
         flushed_end_offset: Offset::new(end),
+        is_at_memory: false,
     }
 }
 
@@ -438,6 +439,7 @@ fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
                 high_watermark: Offset::new(high_watermark),
                 epoch_start_offset: Offset::ZERO,
                 is_sync: false,
+                is_gapless: false,
                 settled_start_offset: Offset::ZERO,
                 log_start_offset: Offset::ZERO,
                 dropped_tombstones_end: Offset::ZERO,
@@ -500,6 +502,7 @@ fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
         high_watermark: Offset::new(13),
         epoch_start_offset: Offset::ZERO,
         is_sync: false,
+        is_gapless: false,
         settled_start_offset: Offset::ZERO,
         log_start_offset: Offset::ZERO,
         dropped_tombstones_end: Offset::ZERO,
@@ -588,5 +591,166 @@ fn a_leader_at_sync_offers_the_lead_only_to_a_successor_that_has_flushed() {
         assert_eq!(hold.offer(FIRST), None);
         led.has(FIRST, led.log_end());
         assert!(hold.offer(FIRST).is_some());
+    });
+}
+
+#[test]
+fn the_end_is_told_only_by_a_leader_that_is_confirmed_after_the_request() {
+    lead(Beginning::Undisputed, |led| async move {
+        let list = |query, asked| {
+            let command = ListOffsetsCommand {
+                topic_partition: ID,
+                leader_epoch: None,
+                isolation: IsolationLevel::ReadUncommitted,
+                query: OffsetQuestion::Listed(query),
+            };
+            Box::pin(led.partition().list_confirmed_offsets(command, asked))
+        };
+        for confirm in [Led::followers_confirm, Led::voters_vouch] {
+            led.voters_vouch();
+            sleep(MOMENT).await;
+            let asked = now();
+            list(OffsetQuery::Earliest, asked).await.result.unwrap();
+            let mut latest = list(OffsetQuery::Latest, asked);
+            assert!(timeout(MOMENT, &mut latest).await.is_err());
+            confirm(&led);
+            latest.await.result.unwrap();
+            // The request's next partition does not wait again.
+            sleep(MOMENT).await;
+            list(OffsetQuery::Latest, asked).await.result.unwrap();
+        }
+        let unconfirmed = list(OffsetQuery::Latest, now()).await;
+        assert_eq!(unconfirmed.error_code(), NOT_LEADER);
+    });
+}
+
+/// It follows, holds offsets 0 to 6 of [`EPOCH`], and is told by the next leader to keep the first three.
+async fn cut_for_the_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch>) -> ErrorCode {
+    follow_at(rig, "sync").await;
+    for from in [0, 3] {
+        let share = Share {
+            high_watermark: Offset::ZERO,
+            ..share_of_three(from, from)
+        };
+        rig.partition.follow(Step::Take(share)).await.unwrap();
+    }
+    rig.partition.set_unproven_before(unproven_before);
+    let verdict = Step::Obey(Verdict {
+        leader_epoch: EPOCH,
+        asked_end_offset: Offset::new(6),
+        log_start_offset: Offset::ZERO,
+        finding: Finding::Diverged {
+            epoch: Some(EPOCH),
+            end: Offset::new(3),
+        },
+    });
+    let obeyed = rig.partition.follow(verdict).await;
+    obeyed.map_or_else(|refusal| refusal.code, |_| ErrorCode::None)
+}
+
+const NEXT_EPOCH: Option<LeaderEpoch> = Some(LeaderEpoch::new(5));
+
+/// All brokers have crashed, and the elected leader's disk has lost records that this follower has.
+#[test]
+fn records_that_are_cut_without_proof_are_kept_in_the_quarantine() {
+    simulate("sync", |rig| async move {
+        assert_eq!(
+            cut_for_the_next_leader(&rig, NEXT_EPOCH).await,
+            ErrorCode::None
+        );
+        assert_eq!(rig.partition.log_end_offset().get(), 3);
+        let [folder] = &rig.log.quarantined().await.unwrap()[..] else {
+            panic!("not one folder");
+        };
+        assert!(folder.starts_with("topic-0.") && folder.ends_with(".cut"));
+        let segment = format!("quarantine/{folder}/00000000000000000003.log");
+        let storage = Storage::simulated(rig.disk.clone());
+        let kept = storage.read_file(segment.as_ref(), 1 << 20).await.unwrap();
+        let (batch, rest) = corelog_protocol::record::BatchView::parse(&kept).unwrap();
+        batch.verify_crc().unwrap();
+        assert_eq!(
+            (batch.base_offset().get(), batch.next_offset().get()),
+            (3, 6)
+        );
+        assert!(rest.is_empty());
+    });
+}
+
+#[test]
+fn a_cut_with_proof_leaves_nothing_in_the_quarantine() {
+    for unproven_before in [None, Some(EPOCH)] {
+        simulate("sync", |rig| async move {
+            cut_for_the_next_leader(&rig, unproven_before).await;
+            assert_eq!(rig.partition.log_end_offset().get(), 3);
+            assert!(rig.log.quarantined().await.unwrap().is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_log_whose_end_cannot_be_copied_stays_whole() {
+    simulate("sync", |rig| async move {
+        // A file is where the folder belongs.
+        let storage = Storage::simulated(rig.disk.clone());
+        storage
+            .replace_file("quarantine".as_ref(), b"")
+            .await
+            .unwrap();
+        let refused = cut_for_the_next_leader(&rig, NEXT_EPOCH).await;
+        assert_eq!(refused, ErrorCode::KafkaStorageError);
+        assert!(rig.partition.has_refused_to_cut());
+        assert_eq!(rig.partition.log_end_offset().get(), 6);
+    });
+}
+
+#[test]
+fn a_long_end_is_copied_in_several_segments_up_to_the_limit() {
+    simulate("sync", |rig| async move {
+        for _ in 0..5 {
+            let produced = rig.partition.produce(produce_bytes(batch(1, 400_000)));
+            produced.await.result.unwrap();
+        }
+        let (log, from) = (&rig.partition.shared.log, Offset::new(1));
+        assert!(log.copy_to_quarantine(from, 1 << 20).await.is_err());
+        assert!(rig.log.quarantined().await.unwrap().is_empty());
+        let path = log.copy_to_quarantine(from, 2 << 20).await.unwrap();
+        let files = Storage::simulated(rig.disk.clone())
+            .list(&path)
+            .await
+            .unwrap();
+        assert!(files.len() > 1);
+        let bytes: u64 = files.iter().map(|it| it.len).sum();
+        assert_eq!(bytes, log.size_bytes() / 5 * 4);
+    });
+}
+
+#[test]
+fn a_leader_at_written_has_a_follower_at_memory_flush_and_counts_only_that() {
+    lead(Beginning::Earlier, |led| async move {
+        let assignment = Assignment {
+            partition_epoch: 1,
+            replicas: &ALL,
+            in_sync_replicas: &ALL,
+            min_in_sync: 2,
+            ..Assignment::alone(EPOCH)
+        };
+        led.partition().assign(&assignment, &config("written"));
+        let sent = led.send(Acks::All);
+        sleep(MOMENT).await;
+        let report = |follower, is_at_memory, flushed| {
+            let report = Reached {
+                flushed_end_offset: Offset::new(flushed),
+                is_at_memory,
+                ..reached(1)
+            };
+            led.partition().follower_reached(follower, report).unwrap();
+            let marks = led.partition().share_marks(follower, EPOCH, Offset::new(1));
+            marks.unwrap().is_sync
+        };
+        assert!(!report(FIRST, false, 0));
+        assert!(report(SECOND, true, 0));
+        assert_eq!(led.rig.high_watermark(), 0);
+        report(SECOND, true, 1);
+        sent.await.result.unwrap();
     });
 }

@@ -1,13 +1,15 @@
 //! A follower that is in sync, and what it costs.
 
+use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{Acks, Durability};
+use corelog_protocol::{Acks, Durability, IsolationLevel, OffsetQuery};
 use futures_util::future::join_all;
 
-use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, start, until};
+use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
+use crate::partition::{Beginning, ListOffsetsCommand, OffsetQuestion, Terms};
 use crate::runtime::sim::{World, seeds};
-use crate::runtime::sleep;
+use crate::runtime::{now, sleep};
 
 async fn in_sync(world: &World, partitions: usize) -> (Node, Node) {
     let (leader, follower) = start(world, partitions, &[]).await;
@@ -117,6 +119,41 @@ fn a_follower_confirms_the_epoch_until_it_goes_on_to_the_next() {
         follower.assign(Roles::SECOND_LEADS).await;
         sleep(Duration::from_millis(20)).await;
         assert_eq!(leader.run(age).await, None);
+    });
+}
+
+#[test]
+fn all_who_ask_for_the_end_share_one_round_trip() {
+    World::run(1, async |world| {
+        let (leader, follower) = in_sync(&world, 16).await;
+        sleep(SECOND + Duration::from_millis(30)).await;
+        let frames = || follower.shard.metrics.replication_frames.get();
+        let before = frames();
+        let list = async |it: &Shard| {
+            let (freshness, asked) = (Rc::default(), now());
+            let ends = it.partitions.iter().enumerate().map(|(index, partition)| {
+                partition.take_terms(Some(Terms {
+                    freshness: &freshness,
+                    partition_epoch: 0,
+                    rivals: vec![TWO],
+                    beginning: Beginning::Undisputed,
+                }));
+                let command = ListOffsetsCommand {
+                    topic_partition: id(index),
+                    leader_epoch: None,
+                    isolation: IsolationLevel::ReadUncommitted,
+                    query: OffsetQuestion::Listed(OffsetQuery::Latest),
+                };
+                partition.list_confirmed_offsets(command, asked)
+            });
+            assert!(join_all(ends).await.iter().all(|it| it.result.is_ok()));
+            asked.elapsed()
+        };
+        for round in 1..=3 {
+            let took = leader.run(list).await;
+            assert!(took < Duration::from_millis(15), "{took:?}");
+            assert!(frames() <= before + round + 1);
+        }
     });
 }
 

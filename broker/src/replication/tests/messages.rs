@@ -24,6 +24,7 @@ fn reports() -> Vec<(u64, Report)> {
         log_end_offset: Offset::new(40),
         durable_end_offset: Offset::new(30),
         flushed_end_offset: Offset::new(20),
+        is_at_memory: false,
     };
     let position = Position {
         reached,
@@ -65,6 +66,7 @@ fn pushes() -> Vec<(u64, Push)> {
             high_watermark: Offset::new(30),
             epoch_start_offset: Offset::new(25),
             is_sync: false,
+            is_gapless: false,
             log_start_offset: Offset::new(10),
             settled_start_offset: Offset::new(5),
             dropped_tombstones_end: Offset::new(15),
@@ -120,19 +122,38 @@ fn pushes_are_their_fixture() {
 }
 
 #[test]
-fn a_share_at_sync_differs_in_its_kind_alone() {
+fn a_share_at_sync_or_without_gaps_differs_in_its_kind_alone() {
     let (attempt, Push::Share(share)) = pushes().remove(4) else {
         unreachable!()
     };
-    let at_sync = Push::Share(Share {
-        is_sync: true,
-        ..share
-    });
-    let (mut weak, mut bytes) = (Vec::new(), Vec::new());
-    Push::Share(share).put(attempt, &mut weak);
-    at_sync.put(attempt, &mut bytes);
-    assert_eq!(bytes, [&[5], &weak[1..]].concat());
-    assert_eq!(items(&bytes, Push::read), Some(vec![(attempt, at_sync)]));
+    for (is_sync, is_gapless, kind) in [(true, false, 5), (false, true, 6), (true, true, 7)] {
+        let marked = Push::Share(Share {
+            is_sync,
+            is_gapless,
+            ..share
+        });
+        let (mut plain, mut bytes) = (Vec::new(), Vec::new());
+        Push::Share(share).put(attempt, &mut plain);
+        marked.put(attempt, &mut bytes);
+        assert_eq!(bytes, [&[kind], &plain[1..]].concat());
+        assert_eq!(items(&bytes, Push::read), Some(vec![(attempt, marked)]));
+    }
+}
+
+#[test]
+fn a_report_at_memory_differs_in_its_kind_alone() {
+    for ((attempt, mut report), kind) in reports().into_iter().zip([6, 7]) {
+        let (mut durable, mut bytes) = (Vec::new(), Vec::new());
+        report.put(attempt, &mut durable);
+        let (Report::Follow(_, Position { reached, .. }) | Report::Reached(reached)) = &mut report
+        else {
+            unreachable!()
+        };
+        reached.is_at_memory = true;
+        report.put(attempt, &mut bytes);
+        assert_eq!(bytes, [&[kind], &durable[1..]].concat());
+        assert_eq!(items(&bytes, Report::read), Some(vec![(attempt, report)]));
+    }
 }
 
 #[test]

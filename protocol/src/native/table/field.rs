@@ -276,6 +276,26 @@ impl<T: Element> Field for Vec<T> {
     }
 }
 
+/// A vector that is left out when it is empty, so that it can be added to a table that was released without it.
+pub(crate) struct ListIfAny;
+
+impl ListIfAny {
+    pub(crate) fn write<'a, T: Element>(
+        elements: &[T],
+        builder: &mut FlatBufferBuilder<'a>,
+    ) -> Option<WIPOffset<Vector<'a, T::Stored<'a>>>> {
+        (!elements.is_empty()).then(|| T::write_all(elements, builder))
+    }
+
+    pub(crate) fn read<'a, T: Element>(
+        found: Option<Vector<'a, T::Stored<'a>>>,
+        place: &'static Place,
+    ) -> Result<Vec<T>, DecodeError> {
+        let found = found.into_iter().flatten();
+        found.map(|found| T::read(found, place)).collect()
+    }
+}
+
 /// Writes elements that stand outside of their vector, and then the vector.
 #[inline]
 fn write_offsets<'a, T, S: 'a>(

@@ -12,7 +12,7 @@ mod field;
 
 use flatbuffers::{FlatBufferBuilder, Follow, Verifiable, WIPOffset};
 
-pub(super) use field::{Argument, Element, Field, NotIfEmpty, Place};
+pub(super) use field::{Argument, Element, Field, ListIfAny, NotIfEmpty, Place};
 
 use super::message::{DecodeError, root};
 

@@ -81,13 +81,13 @@ fn describe<'a>(
     );
     let here = partitions.filter(|index| nodes.of_replica(topic.id, *index, broker) == node);
     let partitions = here.filter_map(|partition| {
-        let log = logs.get(&TopicPartition {
+        let replica = logs.get(&TopicPartition {
             topic_id: topic.id,
             partition,
         })?;
         Some(DescribeLogDirsPartition {
             partition_index: partition.get(),
-            partition_size: i64::try_from(log.size_bytes).unwrap_or(i64::MAX),
+            partition_size: i64::try_from(replica.log?.size_bytes).unwrap_or(i64::MAX),
             ..Default::default()
         })
     });

@@ -43,6 +43,7 @@ impl Bench {
                 log_end_offset: end,
                 durable_end_offset: end,
                 flushed_end_offset: end,
+                is_at_memory: false,
             },
             dropped_tombstones_end: Offset::ZERO,
         };
