@@ -260,7 +260,7 @@ impl Controller {
         let (broker, image) = (beat.broker, self.image());
         let is_member = self.is_member(beat.node, broker);
         let address = beat.address.clone();
-        let replaced_in = (!is_member && self.has_later_node(beat.node, broker)).then(|| {
+        let replaced_in = self.has_successor(beat.node, broker).then(|| {
             let registered = image.brokers.get(&broker);
             registered.map_or(DirectoryId::UNKNOWN, |it| it.directory)
         });
@@ -277,12 +277,15 @@ impl Controller {
         })
     }
 
-    /// Whether the broker has joined again since it was that node. What a recovery of the cluster has left out is for
-    /// the operator to bring back.
-    fn has_later_node(&self, node: NodeNumber, broker: BrokerId) -> bool {
-        let mut members = self.quorum.members().nodes.into_iter();
-        members.any(|(later, it)| {
-            it.broker == broker && later > node && later.recoveries() == node.recoveries()
+    /// Whether the broker has joined again since it was that node, and the later node has its place or is taking its
+    /// vote. What a recovery of the cluster has left out is for the operator to bring back.
+    fn has_successor(&self, node: NodeNumber, broker: BrokerId) -> bool {
+        let members = self.quorum.members();
+        let is_gone = !members.nodes.contains_key(&node);
+        members.nodes.iter().any(|(later, it)| {
+            let votes = members.voters.iter().any(|voters| voters.contains(later));
+            let is_later = *later > node && later.recoveries() == node.recoveries();
+            it.broker == broker && is_later && (is_gone || votes)
         })
     }
 

@@ -65,6 +65,8 @@ pub(crate) struct Node {
     /// What the folder held at the start, for as long as this node goes on from that and has not caught up.
     opened: RefCell<Option<State>>,
     controller: RefCell<Option<Controller>>,
+    /// It has no log, and waits to found or join a cluster.
+    is_forming: Cell<bool>,
     has_entered: Event,
 }
 
@@ -76,6 +78,7 @@ impl Node {
             cluster_id: RefCell::default(),
             opened: RefCell::default(),
             controller: RefCell::default(),
+            is_forming: Cell::new(false),
             has_entered: Event::new(),
         })
     }
@@ -160,6 +163,7 @@ impl Node {
             controller.keep(Rc::clone(self).watch_neighbours(asking, controller.clone()));
         }
         self.controller.replace(Some(controller.clone()));
+        self.is_forming.set(false);
         self.has_entered.set();
         Ok(controller)
     }
@@ -205,6 +209,7 @@ impl Node {
         mut empty: EmptyStore,
         cluster_id: Option<String>,
     ) -> Result<MetadataStore, EnterError> {
+        self.is_forming.set(true);
         let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
         let (mut waiting, first_id) = (Waiting::new(&self.own), empty.directory());
         loop {
@@ -370,6 +375,9 @@ impl Node {
     async fn answer(self: Rc<Self>, request: Request) -> Reply {
         if request.kind == Identify::KIND {
             return request.answer::<Identify>(async |_| self.identity()).await;
+        }
+        if self.is_forming.get() && Quorum::is_election(request.kind) {
+            return Quorum::answer_without_log(request).await;
         }
         // The controller calls a node that it has admitted before that has written its number down.
         if !self.has_entered.is_set() {

@@ -110,3 +110,26 @@ async fn a_restored_broker_serves_again_and_names_the_partitions_that_only_it_ha
     operator.sees(&ALL, &ALL).await;
     says(&cluster, 1, &format!("no other replica (orders-{index})")).await;
 }
+
+/// The others start with it, and must not wait for a voter that has nothing to tell them.
+#[tokio::test(flavor = "multi_thread")]
+async fn all_die_and_one_comes_back_with_damaged_metadata_and_no_properties() {
+    let mut cluster = Cluster::start(3, "");
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&ALL, &ALL).await;
+    let mut traffic = Traffic::begin(&cluster, "orders", 6).await;
+    ALL.into_iter().for_each(|id| cluster.kill(id));
+
+    let own = cluster.data_dir(1);
+    fs::remove_file(own.join("meta.properties")).unwrap();
+    let files = fs::read_dir(own.join("metadata")).unwrap();
+    let mut files = files.map(|it| it.unwrap().path());
+    fs::remove_file(files.find(|it| !it.ends_with("snapshot")).unwrap()).unwrap();
+    let patient = ["--set", "controller.quorum.restart.timeout.ms=3600000"];
+    ALL.into_iter().for_each(|id| cluster.spawn(id, &patient));
+    cluster.wait_for(&ALL);
+    says(&cluster, 1, "the old metadata is in quarantine").await;
+    operator.sees(&ALL, &ALL).await;
+    traffic.flows_without(&[]).await;
+    traffic.is_whole_without(&cluster, &[]).await;
+}

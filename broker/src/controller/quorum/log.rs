@@ -20,9 +20,7 @@ use openraft::{LogState, RaftLogReader};
 use super::calls::PIECE_BYTES;
 use super::disk::Disk;
 use super::types::{RaftEntry, RaftId, RaftVote, Types};
-use crate::controller::store::{
-    Entry, EntryId, EntryKind, Members, MetadataStore, NodeNumber, Vote,
-};
+use crate::controller::store::{Entry, EntryId, EntryKind, Members, MetadataStore, Vote};
 use crate::runtime::BLOCK;
 
 /// A clone is the same log.
@@ -64,11 +62,7 @@ impl Log {
 
     /// The vote that is flushed; one for nobody in term 0 if there is none.
     pub(super) fn vote(&self) -> Vote {
-        self.tail.vote.get().unwrap_or(Vote {
-            term: 0,
-            node: NodeNumber::NONE,
-            is_committed: false,
-        })
+        self.tail.vote.get().unwrap_or(Vote::for_nobody(0))
     }
 
     /// The newest members that an entry behind `id` names.

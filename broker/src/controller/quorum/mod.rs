@@ -33,12 +33,13 @@ use std::time::Duration;
 
 use corelog_protocol::BrokerId;
 
+use self::calls::{AskVote, Refusal};
 use self::node::{LEASE, Node};
 pub(crate) use self::terms::{Description, MemberState, MembersError, ProposeError, Role};
 use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber};
 use crate::config::ByteSize;
 use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::peer::{Peers, Reply, Request};
+use crate::peer::{Call, Peers, Reply, Request};
 use crate::runtime::{self, Task};
 
 #[derive(Clone, Debug)]
@@ -214,6 +215,17 @@ impl Quorum {
     /// Whether calls of this kind are for [`Quorum::answer`].
     pub(crate) fn answers(kind: u16) -> bool {
         (1..20).contains(&kind)
+    }
+
+    /// Whether a call of this kind is for [`Quorum::answer_without_log`].
+    pub(crate) fn is_election(kind: u16) -> bool {
+        kind == AskVote::KIND
+    }
+
+    /// For a node that waits to join: voters that have started need not wait for what it cannot tell them.
+    pub(crate) async fn answer_without_log(request: Request) -> Reply {
+        let refuse = async |_| Err(Refusal::OtherNode(NodeNumber::NONE));
+        request.answer::<AskVote>(refuse).await
     }
 
     /// Must run to its end.

@@ -145,7 +145,7 @@ impl Node {
         }
     }
 
-    /// If the broker has another copy of the metadata by now, that one answers.
+    /// If the broker has another copy of the metadata by now, or none, that is the answer.
     async fn ask_voter(&self, peers: &Peers, broker: BrokerId, voter: NodeNumber) -> Option<Voted> {
         let ask = async |to| {
             let call = AskVote {
@@ -166,6 +166,11 @@ impl Node {
             peers.call(broker, Seat::Metadata, &call, LEASE).await.ok()
         };
         match ask(voter).await? {
+            Err(Refusal::OtherNode(NodeNumber::NONE)) => Some(Voted {
+                vote: Vote::for_nobody(0),
+                is_granted: false,
+                last: None,
+            }),
             Err(Refusal::OtherNode(other)) => ask(other).await?.ok(),
             answer => answer.ok(),
         }
@@ -176,13 +181,8 @@ impl Node {
         if self.log.vote().term >= term {
             return true;
         }
-        let nobody = Vote {
-            term,
-            node: NodeNumber::NONE,
-            is_committed: false,
-        };
         let request = VoteRequest {
-            vote: nobody.into(),
+            vote: Vote::for_nobody(term).into(),
             last_log_id: self.last().max(furthest).map(Into::into),
             leadership_transfer: true,
         };

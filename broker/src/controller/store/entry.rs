@@ -56,6 +56,17 @@ pub(crate) enum EntryKind {
     Members(Members),
 }
 
+impl Vote {
+    /// Who has cast it votes for no candidate of that term, and follows its leader.
+    pub(crate) const fn for_nobody(term: u64) -> Self {
+        Self {
+            term,
+            node: NodeNumber::NONE,
+            is_committed: false,
+        }
+    }
+}
+
 impl EntryKind {
     pub(crate) fn members(&self) -> Option<&Members> {
         match self {
