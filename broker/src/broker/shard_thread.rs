@@ -20,7 +20,7 @@ use crate::listener::native::NativeListener;
 use crate::listener::{Entrance, ListenerOptions, ReceiveBudget};
 use crate::log::{
     Absence, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
-    Recovered, RecoveryError, ShardLog, TopicPartition, recover_with_absences,
+    Recovered, RecoveryError, RecoveryRules, ShardLog, TopicPartition, recover_with_rules,
     remove_deleted_topics,
 };
 use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
@@ -269,7 +269,8 @@ async fn begin_broker(
     let topics = known_topics(&image, config.broker_id);
     let began = now();
     let absence = |id| absence_in(&known, config.broker_id, id);
-    let recovered = recover_with_absences(storage, &topics, &absence, progress).await?;
+    let rules = recovery_rules(&image, config.broker_id);
+    let recovered = recover_with_rules(storage, &topics, &absence, progress, rules).await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
     if took > config.journal_recovery.unwrap_or(LONG_RECOVERY) {
@@ -379,6 +380,14 @@ fn absence_in(known: &Known, broker: BrokerId, id: TopicPartition) -> Option<Abs
         None if !known.is_confirmed => Absence::NotInTopic { folder },
         Some(_) | None => Absence::Elsewhere { folder },
     })
+}
+
+fn recovery_rules(image: &MetadataImage, broker: BrokerId) -> RecoveryRules {
+    let mut partitions = image.topics().flat_map(|it| it.partitions.iter());
+    RecoveryRules {
+        keeps_manifests: image.compares_logs(),
+        has_replicas: partitions.any(|it| it.replicas.len() > 1 && it.replicas.contains(&broker)),
+    }
 }
 
 /// Compaction's memory and its bytes a second are the broker's, and its shards share them evenly.

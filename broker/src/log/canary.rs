@@ -73,4 +73,8 @@ canaries! {
     CopiedProducersNotNoted,
     /// Batches are copied from a leader whatever their checksums say.
     ChecksumNotChecked,
+    /// Batches from the disk leave the broker whatever their CRC and their epoch say.
+    ReadsNotChecked,
+    /// Neither a start nor a read minds closed segments that are missing or too short.
+    ManifestNotChecked,
 }

@@ -3,6 +3,8 @@
 //! Bytes in, what they say out; nothing here touches a disk. `broker/docs/on_disk_format.md` shows
 //! the formats.
 
+mod manifests;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -25,6 +27,7 @@ pub use super::transactions::{
 };
 /// Journal groups start at multiples of this many bytes.
 pub use crate::runtime::BLOCK;
+pub use manifests::SegmentManifest;
 
 /// The folder of journals and checkpoints, inside the data directory.
 pub const JOURNAL_FOLDER: &str = paths::JOURNAL_FOLDER;
@@ -245,6 +248,7 @@ impl Checkpoint {
             epochs: place.epochs.clone(),
             producers: place.producers.0.clone(),
             transactions: place.transactions().clone(),
+            manifest: None,
         };
         checkpoint.partitions.insert(id, start);
         Ok(checkpoint.encode())

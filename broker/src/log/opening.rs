@@ -2,6 +2,7 @@
 //! would wait for alone.
 
 mod lists;
+mod manifest;
 mod unknown_transactions;
 
 use std::collections::BTreeMap;
@@ -9,11 +10,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use corelog_protocol::Offset;
+use corelog_protocol::{Offset, TopicId};
 
 use super::canary::{Canary, is_planted};
 use super::compaction::finish_interrupted;
-use super::partition::folder::{self, LARGEST_SMALL_FILE, PARTITION_METADATA, partition_metadata};
+use super::partition::folder::{
+    self, EPOCH_CHECKPOINT, LARGEST_SMALL_FILE, PARTITION_METADATA, partition_metadata,
+};
 use super::partition::{
     Chunk, Opened, PartitionLog, PartitionStart, Tail, active_since, first_dirty,
 };
@@ -41,6 +44,8 @@ pub struct View {
     entries: io::Result<Vec<DirEntry>>,
     /// The bytes of the block that the log ends in, unless it ends with one.
     begun: Option<PartRead>,
+    /// Its `leader-epoch-checkpoint`, if a checkpoint or a journal knows the partition.
+    epochs: Option<PartRead>,
 }
 
 /// A partition that nothing is known of.
@@ -85,17 +90,25 @@ impl ShardLog {
             .map(|(folder, start)| begun_block(folder, (*start)?))
             .collect();
         parts.extend(begun.iter().flatten().cloned());
+        let known = folders.iter().filter(|(_, start)| start.is_some());
+        let epochs = known.map(|(it, _)| (it.join(EPOCH_CHECKPOINT), 0, LARGEST_SMALL_FILE));
+        let mut epochs = storage.read_parts(epochs.collect()).await.into_iter();
+        let epochs: Vec<_> = folders
+            .iter()
+            .map(|(_, start)| start.and_then(|_| epochs.next()))
+            .collect();
         let mut read = storage.read_parts(parts).await.into_iter();
         let mut owners: Vec<PartRead> = read.by_ref().take(folders.len()).collect();
         sync_new_claims(storage, &folders, &mut owners).await;
         let paths = folders.into_iter().map(|(folder, _)| folder).collect();
         let listed = storage.list_folders(paths).await;
-        let views = owners.into_iter().zip(listed).zip(begun);
+        let views = owners.into_iter().zip(listed).zip(begun).zip(epochs);
         views
-            .map(|((owner, entries), begun)| View {
+            .map(|(((owner, entries), begun), epochs)| View {
                 owner,
                 entries,
                 begun: begun.and_then(|_| read.next()),
+                epochs,
             })
             .collect()
     }
@@ -107,7 +120,7 @@ impl ShardLog {
         folder: &str,
         config: LogConfig,
         start: Option<PartitionStart>,
-        view: View,
+        mut view: View,
     ) -> Result<Rc<PartitionLog>, LogError> {
         let resources = self.resources();
         resources.check()?;
@@ -118,7 +131,15 @@ impl ShardLog {
             folder: Path::new(DATA_FOLDER).join(folder),
             config,
         };
+        let lacks_manifest = start.as_ref().is_some_and(|it| it.manifest.is_none());
+        let epochs = view.epochs.take();
         let (log, lists) = opening.open(start, view).await?;
+        // It is written without a sync, so a power cut may have left it empty or torn.
+        if let Some(Ok((found, _))) = epochs
+            && found != log.epochs_file().1
+        {
+            log.rewrite_epochs_file().await;
+        }
         let learning = match lists {
             Lists::Known(doubtful) => {
                 log.mend_lists(doubtful).await;
@@ -127,6 +148,9 @@ impl ShardLog {
             Lists::Unknown(files) => Some(Learning::read(self, &log, files).await?),
         };
         self.logs().insert(&log);
+        if lacks_manifest && resources.checkpoints.keep_manifests.get() {
+            resources.checkpoints.ask();
+        }
         resources.disk_room.provide_for_logs(self.logs().len());
         resources
             .producers
@@ -321,6 +345,9 @@ impl Opening<'_> {
     ) -> Result<(Rc<PartitionLog>, Lists), LogError> {
         let storage = self.storage();
         let owner = folder::owner_in(&self.folder, view.owner)?;
+        if let Some(owner) = &owner {
+            self.check_owner_is_intact(owner, start.as_ref())?;
+        }
         let is_ours = folder::is_owned_by(self.id, &self.folder, owner)?;
         if !is_ours {
             folder::create(storage, &self.folder).await?;
@@ -364,7 +391,7 @@ impl Opening<'_> {
             start.transactions = Checkpointed::default();
         }
         let lengths = lists::lengths(&entries);
-        let segments = self.segments(entries, &start).await?;
+        let segments = self.segments(entries, &mut start).await?;
         let (transactions, lists) = if start.transactions.is_unknown() {
             let files = lengths.iter().filter(|(_, length)| **length > 0);
             let unknown = Transactions::new(start.transactions.end, BTreeMap::new());
@@ -401,6 +428,28 @@ impl Opening<'_> {
         Ok((Rc::new(log), lists))
     }
 
+    /// `partition.metadata` has no checksum. Of a partition with records, it is damaged, and names no other
+    /// topic, where it has no id or one that differs in one character.
+    fn check_owner_is_intact(
+        &self,
+        owner: &str,
+        start: Option<&PartitionStart>,
+    ) -> Result<(), LogError> {
+        let expected = self.id.topic_id.to_string();
+        let pairs = owner.chars().zip(expected.chars());
+        let is_one_off =
+            owner.chars().count() == expected.len() && pairs.filter(|(a, b)| a != b).count() == 1;
+        let is_known = start.is_some_and(|it| it.next_offset > Offset::ZERO);
+        if is_known && (is_one_off || owner.parse::<TopicId>().is_err()) {
+            let path = self.folder.join(PARTITION_METADATA);
+            return Err(self.suspect(format!(
+                "{} is damaged; if the folder is this partition's, remove that file and restart the broker",
+                path.display()
+            )));
+        }
+        Ok(())
+    }
+
     /// Takes over what the folder holds, of which no checkpoint and no journal speak.
     async fn adopt(&self, is_ours: bool) -> Result<PartitionStart, LogError> {
         let origin = match is_ours {
@@ -413,16 +462,16 @@ impl Opening<'_> {
     }
 
     /// The segments that the log consists of. Other files of this broker's go: they could pass for a
-    /// part of the log one day.
+    /// part of the log one day, and none goes of a log that is suspect. Gives `start` their manifest.
     async fn segments(
         &self,
         entries: Vec<DirEntry>,
-        start: &PartitionStart,
+        start: &mut PartitionStart,
     ) -> Result<BTreeMap<Offset, Rc<Segment>>, LogError> {
         let mut segments = BTreeMap::new();
-        let mut removed = false;
+        let mut needless = Vec::new();
         let mut companions = Vec::new();
-        for entry in entries {
+        for entry in &entries {
             let path = self.folder.join(&entry.name);
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
                 self.shard.segments().removal.take_over(path);
@@ -430,16 +479,13 @@ impl Opening<'_> {
                 companions.push((base, path, entry.len));
             } else if let Some(base) = base_offset_of(&entry.name) {
                 match self
-                    .segment(&path, base, &entry, start, segments.is_empty())
+                    .segment(&path, base, entry, start, segments.is_empty())
                     .await?
                 {
                     Some(segment) => {
                         segments.insert(base, Rc::new(segment));
                     }
-                    None => {
-                        self.remove(&path).await?;
-                        removed = true;
-                    }
+                    None => needless.push(path),
                 }
             }
         }
@@ -454,14 +500,8 @@ impl Opening<'_> {
                 || (of_active && (start.position == 0 || of_closed_only));
             if is_orphan {
                 // It would pass for that of a segment that begins, or is closed, there one day.
-                self.remove(&path).await?;
-                removed = true;
+                needless.push(path);
             }
-        }
-        if removed {
-            // A name that came back after a power cut would pass for a closed segment one day.
-            let synced = self.storage().sync_dir(&self.folder).await;
-            synced.map_err(LogError::io("sync", &self.folder))?;
         }
         let active = segments.entry(start.segment_base).or_insert_with(|| {
             let interval = self.config.index_interval_bytes;
@@ -472,6 +512,15 @@ impl Opening<'_> {
         if active.size() != start.position {
             let reason = format!("{} is missing", active.path().display());
             return Err(self.suspect(reason));
+        }
+        start.manifest = Some(self.check_segments(&segments, &entries, start).await?);
+        for path in &needless {
+            self.remove(path).await?;
+        }
+        if !needless.is_empty() {
+            // A name that came back after a power cut would pass for a closed segment one day.
+            let synced = self.storage().sync_dir(&self.folder).await;
+            synced.map_err(LogError::io("sync", &self.folder))?;
         }
         Ok(segments)
     }

@@ -241,6 +241,15 @@ impl ShardLog {
         self.resources().memory.charge_read(bytes).await
     }
 
+    /// Has checkpoints list the closed segments from now on, in a format that brokers below
+    /// feature level 3 do not read.
+    pub(crate) fn keep_manifests(&self) {
+        let checkpoints = &self.resources().checkpoints;
+        if !checkpoints.keep_manifests.replace(true) && self.logs().len() > 0 {
+            checkpoints.ask();
+        }
+    }
+
     /// Waits for a checkpoint that begins now: from then on nothing written before is replayed.
     pub async fn checkpoint_now(&self) -> Result<(), LogError> {
         Ok(self.resources().checkpoints.anew().await?)

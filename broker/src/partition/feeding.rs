@@ -8,7 +8,6 @@ use std::time::Duration;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
-use super::batch_end::each_batch_end;
 use super::canary::{Canary, is_planted};
 use super::follower::compare;
 use super::in_sync::{Agreed, Echo, InSync, LeaderMarks};
@@ -72,7 +71,6 @@ impl Partition {
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let marks = self.share_marks(follower, leader_epoch, from)?;
         let read = read.map_err(|error| refuse_read(&error));
-        let read = read.and_then(|read| shared.check_epochs(&read).map(|()| read));
         let read = read.inspect_err(|refusal| shared.note_if_damaged(refusal))?;
         Ok(marks.map(|()| read))
     }
@@ -107,7 +105,7 @@ impl Partition {
                 high_watermark,
                 epoch_start_offset: epoch_start.expect("who takes followers has begun"),
                 is_sync: in_sync.needs_flush_of(agreed),
-                is_gapless: false,
+                is_gapless: log.is_gapless_from(from),
                 log_start_offset: in_sync.log_start_for_followers(log.log_start_offset()),
                 settled_start_offset,
                 dropped_tombstones_end,
@@ -127,24 +125,20 @@ impl Partition {
         let tenure = shared.replica.borrow().tenure();
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let read = read.map_err(|error| refuse_read(&error));
-        let checked = read.and_then(|read| {
-            shared.check_epochs(&read)?;
-            check_stored(&read.to_bytes())
-        });
+        // The log has checked what came from the disk, and not what came from the tail.
+        let checked = read.and_then(|read| check_stored(&read.to_bytes()));
         let still_leads = shared.replica.borrow().check_tenure(tenure);
         if let Err(refusal) = still_leads.and(checked) {
             shared.note_if_damaged(&refusal);
         }
     }
 
-    /// What a read has found wrong with a leader's log since the last call. It comes with [news](Partition::news).
+    /// What a read or a compaction has found wrong with the log since the last call. It comes with
+    /// [news](Partition::news).
     pub(crate) fn take_damage(&self) -> Option<String> {
-        self.shared
-            .replica
-            .borrow_mut()
-            .in_sync_mut()?
-            .damage
-            .take()
+        let mut replica = self.shared.replica.borrow_mut();
+        let of_leader = replica.in_sync_mut().and_then(|it| it.damage.take());
+        of_leader.or(self.shared.log.take_damage())
     }
 
     pub(crate) fn log_end_offset(&self) -> Offset {
@@ -281,35 +275,18 @@ impl Partition {
 }
 
 impl Shared {
-    /// A read was refused. If the log is damaged, a leader that has followers makes way for one of them.
+    /// A read was refused. If the log is damaged, a leader that has followers makes way for one of them, and a
+    /// follower is copied anew.
     pub(super) fn note_if_damaged(&self, refusal: &Refusal) {
-        if refusal.code == ErrorCode::CorruptMessage
-            && let Some(in_sync) = self.replica.borrow_mut().in_sync_mut()
-        {
-            in_sync.damage = Some(refusal.message.to_string());
-            self.news.notify_waiters();
+        if refusal.code != ErrorCode::CorruptMessage {
+            return;
         }
-    }
-
-    /// No checksum covers a batch's epoch, but the log's list of epochs has one.
-    fn check_epochs(&self, read: &ReadBatches) -> Result<(), Refusal> {
-        let mut wrong = None;
-        let pieces = read.slices.iter().map(|slice| &**slice);
-        let walked = self.log.with_epochs(|epochs| {
-            each_batch_end(pieces, |end| {
-                let begun = epochs.partition_point(|(_, first)| *first < end.next_offset);
-                if end.leader_epoch != epochs[..begun].last().map(|(epoch, _)| *epoch) {
-                    wrong = wrong.or(Some(end.next_offset));
-                }
-            })
-        });
-        match (walked, wrong) {
-            (Some(()), None) => Ok(()),
-            (None, _) => Err(damaged("the log holds bytes that are no batch".to_owned())),
-            (_, Some(end)) => Err(damaged(format!(
-                "the batch before offset {end} has another leader epoch than was written"
-            ))),
+        let reason = refusal.message.to_string();
+        match self.replica.borrow_mut().in_sync_mut() {
+            Some(in_sync) => in_sync.damage = Some(reason),
+            None => self.log.note_damage(reason),
         }
+        self.news.notify_waiters();
     }
 
     /// For a replica that has begun to lead others in that epoch.

@@ -179,7 +179,8 @@ impl Shared {
         &self,
         searched: Result<Option<(Timestamp, Offset)>, ReadError>,
     ) -> Result<ListedOffset, Refusal> {
-        let found = searched.map_err(|error| refuse_read(&error))?;
+        let found = searched.map_err(|error| refuse_read(&error));
+        let found = found.inspect_err(|refusal| self.note_if_damaged(refusal))?;
         let Some((timestamp, offset)) = found else {
             return Ok(ListedOffset::default());
         };

@@ -218,6 +218,9 @@ impl ShardState {
         let _turn = self.changing.acquire(1).await;
         #[cfg(test)]
         crate::witness::show(crate::witness::Sight::Applied(Arc::clone(&new)));
+        if new.compares_logs() {
+            self.log.keep_manifests();
+        }
         let changes = self.owner().changes(&self.image(), &new);
         self.tell_replication(&new, &changes.deleted);
         self.leadership.go_by(&new);

@@ -12,19 +12,21 @@ use corelog_protocol::{LeaderEpoch, Offset};
 use crc32c::crc32c;
 
 use crate::field_reader::FieldReader;
-use crate::log::partition::PartitionStart;
+use crate::log::partition::{Manifest, PartitionStart};
 use crate::log::paths::JOURNAL_FOLDER;
 use crate::log::producers::is_coherent;
 use crate::log::transactions::Checkpointed;
 use crate::log::{Generation, TopicPartition};
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
-pub(crate) const FORMAT_VERSION: u16 = 5;
+pub(crate) const FORMAT_VERSION: u16 = 6;
 /// The oldest that is read.
 const OLDEST_FORMAT: u16 = 3;
 /// The first that speaks of transactions, and the first with high watermarks and dropped tombstones.
 const WITH_TRANSACTIONS: u16 = 4;
 const WITH_HIGH_WATERMARKS: u16 = 5;
+/// The first that lists closed segments. The one before is written until the cluster's feature level allows it.
+const WITH_MANIFESTS: u16 = 6;
 /// magic, version, reserved, CRC of what follows, generation, salt, covered sequence, flushed
 /// sequence, count of partitions, count of suspects
 pub(crate) const HEADER_BYTES: usize = 52;
@@ -42,9 +44,14 @@ pub(crate) fn start_checkpoint_path() -> PathBuf {
 /// The format and generation of a checkpoint that another version of the broker wrote: in every format they
 /// stand in the same place.
 pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
+    header(bytes).filter(|(format, _)| !is_read(*format))
+}
+
+/// The format and generation that a checkpoint names, whether or not its CRC is right.
+pub(crate) fn header(bytes: &[u8]) -> Option<(u16, Generation)> {
     let mut fields = FieldReader::new(bytes);
     let is_checkpoint = fields.array() == Some(MAGIC);
-    let format = fields.u16().filter(|format| !is_read(*format))?;
+    let format = fields.u16()?;
     let _reserved = fields.u16()?;
     let _crc = fields.u32()?;
     let generation = Generation {
@@ -52,6 +59,15 @@ pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
         salt: fields.u64()?,
     };
     is_checkpoint.then_some((format, generation))
+}
+
+/// The bytes are a whole checkpoint of a format that is written, but for the number of the format, which the CRC
+/// leaves out.
+pub(crate) fn has_wrong_format_number(bytes: &[u8]) -> bool {
+    [WITH_HIGH_WATERMARKS, WITH_MANIFESTS].iter().any(|format| {
+        let rest = bytes.get(6..).unwrap_or_default();
+        Checkpoint::decode(&[&MAGIC[..], &format.to_le_bytes(), rest].concat()).is_ok()
+    })
 }
 
 fn is_read(format: u16) -> bool {
@@ -76,6 +92,8 @@ pub(crate) struct Checkpoint {
     pub(crate) partitions: BTreeMap<TopicPartition, PartitionStart>,
     /// Partitions that no start may open any more, with the reason; in `start.checkpoint` only.
     pub(crate) suspects: BTreeMap<TopicPartition, String>,
+    /// Its format has manifests.
+    pub(crate) has_manifests: bool,
 }
 
 impl Checkpoint {
@@ -101,6 +119,9 @@ impl Checkpoint {
             start.transactions.put(&mut bytes);
             bytes.extend_from_slice(&start.high_watermark.get().to_le_bytes());
             bytes.extend_from_slice(&start.dropped_tombstones_end.get().to_le_bytes());
+            if self.has_manifests {
+                Manifest::put(start.manifest.as_ref(), &mut bytes);
+            }
         }
         for (id, reason) in &self.suspects {
             id.put(&mut bytes);
@@ -115,7 +136,11 @@ impl Checkpoint {
         }
         let count = |entries: usize| u32::try_from(entries).expect("partitions are bounded");
         bytes[..4].copy_from_slice(&MAGIC);
-        bytes[4..6].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        let format = match self.has_manifests {
+            true => WITH_MANIFESTS,
+            false => WITH_HIGH_WATERMARKS,
+        };
+        bytes[4..6].copy_from_slice(&format.to_le_bytes());
         bytes[12..20].copy_from_slice(&self.generation.number.to_le_bytes());
         bytes[20..28].copy_from_slice(&self.generation.salt.to_le_bytes());
         bytes[28..36].copy_from_slice(&self.covered_sequence.to_le_bytes());
@@ -173,6 +198,7 @@ impl Checkpoint {
             flushed_sequence,
             partitions,
             suspects,
+            has_manifests: format >= WITH_MANIFESTS,
         })
     }
 }
@@ -199,6 +225,10 @@ fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionSt
         ..WITH_HIGH_WATERMARKS => (next_offset, Offset::ZERO),
         _ => (fields.offset()?, fields.offset()?),
     };
+    let manifest = match format {
+        ..WITH_MANIFESTS => None,
+        _ => Manifest::take(fields)?,
+    };
     Some(PartitionStart {
         applied_sequence,
         segment_base,
@@ -211,6 +241,7 @@ fn decode_start(fields: &mut FieldReader<'_>, format: u16) -> Option<PartitionSt
         epochs,
         producers: Bytes::copy_from_slice(producers),
         transactions,
+        manifest,
     })
 }
 
@@ -244,6 +275,7 @@ mod tests {
             ],
             producers: example_producers(),
             transactions: example_transactions(),
+            manifest: Some(Manifest::default()),
         };
         Checkpoint {
             generation: Generation {
@@ -254,6 +286,7 @@ mod tests {
             flushed_sequence: 12,
             partitions: [(id(0), start.clone()), (id(1), start)].into(),
             suspects: [(id(2), "group 9 is damaged".to_owned())].into(),
+            has_manifests: true,
         }
     }
 

@@ -217,6 +217,7 @@ impl Checkpointer {
             flushed_sequence: commits.flushed().min(commits.placed()),
             partitions,
             suspects: BTreeMap::new(),
+            has_manifests: self.resources.checkpoints.keep_manifests.get(),
         }
     }
 

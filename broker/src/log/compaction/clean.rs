@@ -154,14 +154,14 @@ impl Job<'_> {
                 continue;
             }
             self.find_aborted(round, closed).await?;
-            self.compaction.shard_segments.indexes.load(segment).await;
-            let from = segment.index.borrow().position_before(self.first_dirty);
-            let mut source = Source::open(self.compaction, segment, from).await?;
+            // From its start: a damaged index could hide keys, whose tombstones would go before them.
+            let mut source = Source::open(self.compaction, segment).await?;
+            let mut follows = closed.base;
             while let Some(run) = source.next().await? {
                 let mut rest = &run.bytes[..];
                 while !rest.is_empty() {
                     let position = run.position + (run.bytes.len() - rest.len()) as u64;
-                    let (batch, after) = read_batch(segment, position, rest)?;
+                    let (batch, after) = self.read_batch(segment, position, rest, &mut follows)?;
                     let noted = scratch
                         .with(round, &batch, |round, limit| round.note(&batch, limit))
                         .await?
@@ -175,6 +175,7 @@ impl Job<'_> {
                 scratch.settle(round);
                 self.step(run.bytes.len()).await?;
             }
+            self.check_end(segment, follows, closed.end)?;
         }
         round.noted_all(end);
         Ok(())
@@ -230,12 +231,13 @@ impl Job<'_> {
         let mut out = Vec::new();
         for (n, segment) in sources.iter().enumerate() {
             self.find_aborted(round, &closed[n]).await?;
-            let mut source = Source::open(self.compaction, segment, 0).await?;
+            let mut source = Source::open(self.compaction, segment).await?;
+            let mut follows = closed[n].base;
             while let Some(run) = source.next().await? {
                 let mut rest = &run.bytes[..];
                 while !rest.is_empty() {
                     let position = run.position + (run.bytes.len() - rest.len()) as u64;
-                    let (batch, after) = read_batch(segment, position, rest)?;
+                    let (batch, after) = self.read_batch(segment, position, rest, &mut follows)?;
                     self.check_clean_part(round, &batch).await?;
                     let ends = position + batch.size_in_bytes() as u64 == segment.size();
                     let is_boundary = (ends && Some(n) == last)
@@ -265,8 +267,36 @@ impl Job<'_> {
                 }
                 self.step(run.bytes.len()).await?;
             }
+            self.check_end(segment, follows, closed[n].end)?;
         }
         Ok(())
+    }
+
+    /// The first batch of `bytes`, checked, and the rest. `follows` is where the batch before it ends, and moves on.
+    fn read_batch<'b>(
+        &self,
+        segment: &Segment,
+        position: u64,
+        bytes: &'b [u8],
+        follows: &mut Offset,
+    ) -> Result<(BatchView<'b>, &'b [u8]), Stop> {
+        let damaged = |reason: String| Stop::damaged(segment.path(), position, reason);
+        let read = BatchView::parse(bytes).and_then(|read| read.0.verify_crc().map(|()| read));
+        let (batch, rest) = read.map_err(|error| damaged(error.to_string()))?;
+        let checked = self.log.state().check_header(batch.header(), *follows);
+        checked.map_err(damaged)?;
+        *follows = batch.next_offset();
+        Ok((batch, rest))
+    }
+
+    /// Checks that a segment whose batches end at `end` is followed by the one at `next`: what replaces it
+    /// would hide a gap.
+    fn check_end(&self, segment: &Segment, end: Offset, next: Offset) -> Result<(), Stop> {
+        let checked = match end > next {
+            true => Err(format!("it ends at offset {end}, within the next segment")),
+            false => self.log.state().check_gap_before_segment(end, next),
+        };
+        checked.map_err(|reason| Stop::damaged(segment.path(), segment.size(), reason))
     }
 
     fn not_a_batch(&self, segment: &Segment, position: u64, error: &dyn std::error::Error) -> Stop {
@@ -315,16 +345,4 @@ impl Turn {
             yield_now().await;
         }
     }
-}
-
-fn read_batch<'a>(
-    segment: &Segment,
-    position: u64,
-    bytes: &'a [u8],
-) -> Result<(BatchView<'a>, &'a [u8]), Stop> {
-    let read = BatchView::parse(bytes).and_then(|(batch, rest)| {
-        batch.verify_crc()?;
-        Ok((batch, rest))
-    });
-    read.map_err(|error| Stop::uncleanable(segment.path(), position, error))
 }

@@ -79,7 +79,7 @@ impl<'a> Output<'a> {
     }
 
     async fn copy_prefix(&self, writer: &mut Writer<'a>) -> Result<(), Stop> {
-        let mut source = Source::open(self.compaction, self.first, 0).await?;
+        let mut source = Source::open(self.compaction, self.first).await?;
         let mut left = self.position;
         while left > 0 {
             let Some(run) = source.next().await? else {

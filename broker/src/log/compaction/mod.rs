@@ -183,7 +183,11 @@ impl Compaction {
             first_dirty: candidate.first_dirty,
             cuts: candidate.cuts,
         };
-        let ended = job.run().await;
+        let ended = match job.run().await {
+            // What was read across a cut may be anything.
+            Err(Stop::Damaged(_)) if log.state().cuts() != candidate.cuts => Err(Stop::Ended),
+            ended => ended,
+        };
         let micros = u64::try_from((now() - started).as_micros()).unwrap_or(u64::MAX);
         self.resources.count(|stats| {
             stats.compaction_micros += micros;
@@ -218,6 +222,15 @@ impl Compaction {
                      {reason}"
                 );
                 log.compaction.uncleanable.set(true);
+                Ok(true)
+            }
+            Stop::Damaged(error) => {
+                tracing::error!(
+                    partition = %log.folder().display(),
+                    "a partition cannot be compacted, and is not until the broker is restarted: {error}"
+                );
+                log.compaction.uncleanable.set(true);
+                log.note_damage(error.to_string());
                 Ok(true)
             }
             Stop::DiskFull(path) => {

@@ -29,11 +29,9 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// From the batch at `position` on.
     pub(super) async fn open(
         compaction: &'a Compaction,
         segment: &'a Segment,
-        position: u64,
     ) -> Result<Source<'a>, Stop> {
         let resources = &compaction.resources;
         let charge = resources
@@ -47,7 +45,7 @@ impl<'a> Source<'a> {
             compaction,
             segment,
             file,
-            position,
+            position: 0,
             ahead: None,
             _charge: charge,
             large: None,
@@ -94,16 +92,16 @@ impl<'a> Source<'a> {
     ) -> Result<ReadBuffer, Stop> {
         let buffer = read.map_err(|error| self.uncleanable(error))?;
         if buffer.len() < expected {
-            return Err(self.uncleanable(format!("the file ends {} bytes behind", buffer.len())));
+            return Err(self.damaged(format!("the file ends {} bytes behind", buffer.len())));
         }
         Ok(buffer)
     }
 
     /// The size of a batch that does not fit a step.
     fn first_size(&self, buffer: &[u8], left: u64) -> Result<usize, Stop> {
-        let size = batch_size(buffer).ok_or_else(|| self.uncleanable("not a record batch"))?;
+        let size = batch_size(buffer).ok_or_else(|| self.damaged("not a record batch"))?;
         if size as u64 > left {
-            return Err(self.uncleanable("a batch runs beyond the end of the segment"));
+            return Err(self.damaged("a batch runs beyond the end of the segment"));
         }
         let limit = self.compaction.resources.memory.compaction.budget() / 4;
         if size > limit {
@@ -129,6 +127,10 @@ impl<'a> Source<'a> {
         self.compaction
             .step_bytes()
             .min(usize::try_from(left).unwrap_or(usize::MAX))
+    }
+
+    fn damaged(&self, reason: impl ToString) -> Stop {
+        Stop::damaged(self.segment.path(), self.position, reason)
     }
 
     fn uncleanable(&self, reason: impl ToString) -> Stop {

@@ -16,6 +16,8 @@ pub(super) enum Stop {
         position: u64,
         reason: String,
     },
+    /// The same, because the bytes are not what was written. The replica is told.
+    Damaged(ReadError),
     /// There is no room for the new segment. It is tried again later.
     DiskFull(PathBuf),
     /// A write, sync or rename failed.
@@ -29,6 +31,14 @@ impl Stop {
             position,
             reason: reason.to_string(),
         }
+    }
+
+    pub(super) fn damaged(path: &Path, position: u64, reason: impl ToString) -> Stop {
+        Stop::Damaged(ReadError::Corrupt {
+            path: path.to_owned(),
+            position,
+            reason: reason.to_string(),
+        })
     }
 
     /// A segment's file does not open. One that left the log meanwhile is no longer to be compacted.
@@ -50,7 +60,7 @@ impl Stop {
                 path,
                 position,
                 reason,
-            } => Stop::uncleanable(&path, position, format!("{needed}: {reason}")),
+            } => Stop::damaged(&path, position, format!("{needed}: {reason}")),
             ReadError::Io { path, source } => {
                 Stop::uncleanable(&path, 0, format!("{needed}: {source}"))
             }

@@ -17,7 +17,7 @@ use corelog_protocol::Offset;
 
 use crate::runtime::Storage;
 
-const FILE_NAME: &str = "cleaner-offset-checkpoint";
+pub(crate) const FILE_NAME: &str = "cleaner-offset-checkpoint";
 const LARGEST_FILE: u64 = 4096;
 
 fn path(folder: &Path) -> PathBuf {

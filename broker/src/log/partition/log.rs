@@ -39,6 +39,8 @@ pub struct PartitionLog {
     /// See [`PartitionLog::hold_lists`].
     pub(super) list_files: Semaphore,
     pub(crate) compaction: CompactionState,
+    /// See [`PartitionLog::note_damage`].
+    pub(crate) damage: Cell<Option<String>>,
 }
 
 impl PartitionLog {
@@ -68,6 +70,7 @@ impl PartitionLog {
             rearranging: Semaphore::new(1),
             list_files: Semaphore::new(1),
             compaction: CompactionState::new(first_dirty),
+            damage: Cell::new(None),
         }
     }
 

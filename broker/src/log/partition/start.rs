@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use corelog_protocol::{LeaderEpoch, Offset};
 
+use super::Manifest;
 use crate::log::transactions::Checkpointed;
 
 /// Where a partition's log stands, as its segments hold it.
@@ -27,6 +28,8 @@ pub struct PartitionStart {
     /// What the log holds of idempotent producers, as a checkpoint says it.
     pub(crate) producers: Bytes,
     pub(crate) transactions: Checkpointed,
+    /// `None` in checkpoints before format 6, and after a repair.
+    pub(crate) manifest: Option<Manifest>,
 }
 
 impl PartitionStart {
@@ -43,6 +46,7 @@ impl PartitionStart {
             epochs: Vec::new(),
             producers: Bytes::new(),
             transactions: Checkpointed::default(),
+            manifest: Some(Manifest::default()),
         }
     }
 

@@ -36,11 +36,6 @@ impl PartitionLog {
                 return Ok(()); // compaction left a gap up to the end
             }
             for batch in split_batches(&bytes) {
-                // A damaged marker may tell the other outcome.
-                let batch = batch.and_then(|batch| match batch.is_control() {
-                    true => batch.verify_crc().map(|()| batch),
-                    false => Ok(batch),
-                });
                 let batch = batch.map_err(|error| ReadError::Corrupt {
                     path: self.folder().to_owned(),
                     position: 0,

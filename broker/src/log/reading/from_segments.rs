@@ -3,12 +3,14 @@
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
-use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
+use corelog_protocol::record::BATCH_HEADER_BYTES;
 
+use super::checks::{HOP_BYTES, Hop};
+use super::search::{Place, SEARCH_BYTES};
+use super::span::Span;
 use super::{Bounds, tail_position};
 use crate::log::ReadError;
-use crate::log::partition::PartitionLog;
-use crate::log::resources::Resources;
+use crate::log::partition::{LogState, PartitionLog};
 use crate::log::segments::{Pieces, ReadAhead, Segment};
 use crate::runtime::ReadBuffer;
 
@@ -20,17 +22,6 @@ pub(super) enum Found {
     Gap(Offset),
     /// Nothing that the reader may have.
     Nothing,
-}
-
-/// Where a read of a segment begins and how far it may go.
-struct Span {
-    segment: Rc<Segment>,
-    /// Bytes of the segment that are in its file.
-    end: u64,
-    /// The offsets that belong into the segment end here.
-    next_segment: Offset,
-    /// How often the log had been cut back.
-    cuts: u64,
 }
 
 impl PartitionLog {
@@ -54,6 +45,10 @@ impl PartitionLog {
                         return Err(error);
                     }
                 }
+                // The log was cut back under the read, so the file may hold anything.
+                Err(ReadError::Corrupt { .. }) if self.state().cuts() != at.cuts => {
+                    span = self.span_of(bounds.from);
+                }
                 found => return found,
             }
         }
@@ -69,16 +64,21 @@ impl PartitionLog {
         // Who holds something already does not wait for more memory: all could wait for each other.
         let has_room =
             |length: usize| bounds.is_first || self.resources.memory.reads.charge(length).is_ok();
+        let base = span.segment.base_offset();
+        let checked = self.state().check_gap_before_segment(bounds.from, base);
+        checked.map_err(|reason| span.corrupt(0, &reason))?;
         let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {
             Some(ahead) => ahead,
             None if !has_room(SEARCH_BYTES) => return Ok(Found::Nothing),
             None => match self.find_batch(span, bounds.from).await? {
-                Some(position) => ReadAhead::begin(bounds.from, &span.segment, position),
-                None => return Ok(self.behind(span, bounds.from)),
+                Some(at) => ReadAhead::begin(bounds.from, &span.segment, at.position, at.follows),
+                None => return self.behind(span, bounds.from),
             },
         };
         let position = ahead.position;
         if let Some(offset) = self.in_tail_at(span, position, bounds.from) {
+            let checked = self.state().check_gap(bounds.from, offset);
+            checked.map_err(|reason| span.corrupt(position, &reason))?;
             return Ok(Found::Gap(offset));
         }
         ahead.gather(window).await;
@@ -94,7 +94,7 @@ impl PartitionLog {
             if !has_room(length) {
                 return Ok(Found::Nothing);
             }
-            let read = read_exactly(&self.resources, span, position, length).await?;
+            let read = span.read(&self.resources, position, length).await?;
             ahead.here.push(read);
         }
         let first = first_batch(&ahead.here, span, position, bounds.from)?;
@@ -108,15 +108,15 @@ impl PartitionLog {
                 if !has_room(size) {
                     return Ok(Found::Nothing);
                 }
-                let read = read_exactly(&self.resources, span, position, size).await?;
+                let read = span.read(&self.resources, position, size).await?;
                 ahead.here.push(read);
             }
-            if first.base_offset > bounds.from.get() {
+            if first.base_offset != ahead.follows.get() {
                 // Only compacted logs come here, and every read would carry its size around.
-                Box::pin(self.check_behind_gap(span, &ahead.here, position, &first)).await?;
+                Box::pin(self.check_behind_gap(span, &ahead, &first, bounds.from)).await?;
             }
         }
-        let (bytes, next_offset) = whole_batches(&ahead.here, span, position, bounds);
+        let (bytes, next_offset) = sound_batches(&self.state(), span, &ahead, bounds)?;
         if bytes == 0 {
             // The next read begins here.
             self.read_ahead(span, ahead, (bounds.from, 0), window);
@@ -128,35 +128,41 @@ impl PartitionLog {
         Ok(Found::Batches(pieces, next_offset))
     }
 
-    /// A base offset that was damaged upwards looks like a gap. Only the batch behind it tells. `found` begins with
-    /// the batch at `position`.
+    /// Checks a batch that does not begin where the one before it ends. Either of them may be damaged, or offsets
+    /// were left out; a base offset that was damaged upwards looks the same. Only the batch behind it tells.
     async fn check_behind_gap(
         &self,
         span: &Span,
-        found: &Pieces,
-        position: u64,
+        ahead: &ReadAhead,
         hop: &Hop,
+        from: Offset,
     ) -> Result<(), ReadError> {
+        let (position, base_offset) = (ahead.position, Offset::new(hop.base_offset));
         let end = position + hop.size as u64;
-        let next = match hop_at(found, hop.size) {
+        let next = match Hop::at(&ahead.here, hop.size) {
             Some(next) => Some(next.base_offset),
             None if end + HOP_BYTES as u64 <= span.end => {
-                let failed = |source| ReadError::Io {
-                    path: span.segment.path().to_owned(),
-                    source,
-                };
                 // Without a charge: nobody waits for memory while holding much.
-                let file = span.segment.file(&self.resources.storage).await;
-                let file = file.map_err(failed)?;
-                let header = file.read_at(end, HOP_BYTES).await.map_err(failed)?;
+                let file = span.file(&self.resources).await?;
+                let header = file.read_at(end, HOP_BYTES).await;
+                let header = header.map_err(|error| span.failed(error))?;
                 Hop::read(&header).map(|next| next.base_offset)
             }
-            None => self.later_in_tail(span, end, Offset::new(hop.base_offset)),
+            None if span.is_whole && end == span.end => Some(span.next_segment.get()),
+            None => self.later_in_tail(span, end, base_offset),
         };
-        match next.is_some_and(|next| next <= hop.last_offset) {
-            true => Err(out_of_order(span, position)),
-            false => Ok(()),
+        if next.is_some_and(|next| next <= hop.last_offset) {
+            return Err(span.out_of_order(position));
         }
+        // A reader that has stepped over a damaged batch goes on.
+        if base_offset <= from && next == Some(hop.last_offset + 1) {
+            return Ok(());
+        }
+        if base_offset < ahead.follows {
+            return Err(span.out_of_order(position));
+        }
+        let checked = self.state().check_gap(ahead.follows, base_offset);
+        checked.map_err(|reason| span.corrupt(position, &reason))
     }
 
     /// The base offset of the tail's first batch from `from` on, if that lies at `position` or behind it.
@@ -169,23 +175,33 @@ impl PartitionLog {
     }
 
     /// Where a reader goes on that found nothing from `from` up to the end of a segment's file.
-    fn behind(&self, span: &Span, from: Offset) -> Found {
-        let state = self.state();
-        let next_segment = state.segment_behind(span.segment.base_offset());
-        if span.end == span.segment.size() {
-            return next_segment.map_or(Found::Nothing, Found::Gap);
-        }
-        // The log once ended in a gap, and what came then is in the tail, unless it was written meanwhile.
+    fn behind(&self, span: &Span, from: Offset) -> Result<Found, ReadError> {
         let is_as_it_was = self.span_of(from).is_some_and(|now| {
             Rc::ptr_eq(&now.segment, &span.segment) && (now.end, now.cuts) == (span.end, span.cuts)
         });
         if !is_as_it_was {
-            return Found::Gap(from);
+            return Ok(Found::Gap(from));
         }
-        let next = state.tail().batch_from(from);
-        next.map_or(Found::Nothing, |batch| {
-            Found::Gap(batch.follows().max(from))
-        })
+        let state = self.state();
+        let corrupt = |reason: String| span.corrupt(span.end, &reason);
+        if span.end < span.segment.size() {
+            // The log once ended in a gap, and what came then is in the tail.
+            let Some(batch) = state.tail().batch_from(from) else {
+                return Ok(Found::Nothing);
+            };
+            state.check_gap(from, batch.follows()).map_err(corrupt)?;
+            return Ok(Found::Gap(batch.follows().max(from)));
+        }
+        match state.segment_behind(span.segment.base_offset()) {
+            Some(next) => {
+                let checked = state.check_gap_before_segment(from, next);
+                checked.map(|()| Found::Gap(next)).map_err(corrupt)
+            }
+            None => {
+                let checked = state.check_gap(from, span.next_segment);
+                checked.map(|()| Found::Nothing).map_err(corrupt)
+            }
+        }
     }
 
     /// Where the tail gives the batch at `position`, which is the first behind `from`, if it has that: the log
@@ -216,66 +232,12 @@ impl PartitionLog {
         });
         let next_segment = state.segment_behind(segment.base_offset());
         Some(Span {
+            is_whole: end == segment.size(),
             segment,
             end,
             next_segment: next_segment.unwrap_or(state.log_end()),
             cuts: state.cuts(),
         })
-    }
-
-    /// The position of the batch that holds `offset`: the index names one at or before it, and
-    /// from there it is a hop from header to header.
-    async fn find_batch(&self, span: &Span, offset: Offset) -> Result<Option<u64>, ReadError> {
-        if offset == span.segment.base_offset() {
-            return Ok((span.end > 0).then_some(0));
-        }
-        self.shard_segments.indexes.load(&span.segment).await;
-        let before = Offset::new((offset.get() - 1).max(0));
-        let [earlier, named] =
-            [before, offset].map(|it| span.segment.index.borrow().position_before(it));
-        let found = self.hop_to(span, named, offset).await?;
-        // The index says that the batch there ends with the offset. The one before it shows who is right.
-        match earlier < named && found != Some(named) {
-            true => self.hop_to(span, earlier, offset).await,
-            false => Ok(found),
-        }
-    }
-
-    /// A batch whose base offset was damaged downwards is hopped over, and its offsets look like a gap. So where
-    /// batches on the way overlap, there is no gap.
-    async fn hop_to(
-        &self,
-        span: &Span,
-        mut position: u64,
-        offset: Offset,
-    ) -> Result<Option<u64>, ReadError> {
-        let (mut end, mut misplaced) = (span.segment.base_offset().get(), None);
-        while position + BATCH_HEADER_BYTES as u64 <= span.end {
-            let buffer = read_exactly(&self.resources, span, position, SEARCH_BYTES).await?;
-            let mut at = 0;
-            while let Some(header) = buffer.get(at..at + BATCH_HEADER_BYTES) {
-                let here = position + at as u64;
-                let hop =
-                    Hop::read(header).ok_or_else(|| corrupt(span, here, "not a record batch"))?;
-                if hop.base_offset < end {
-                    misplaced = Some(here);
-                }
-                if hop.last_offset >= offset.get() {
-                    let is_in_place = (end..=offset.get()).contains(&hop.base_offset);
-                    return match misplaced {
-                        Some(at) if !is_in_place => Err(out_of_order(span, at)),
-                        _ => Ok(Some(here)),
-                    };
-                }
-                end = hop.last_offset + 1;
-                at += hop.size;
-            }
-            if at == 0 {
-                break;
-            }
-            position += at as u64;
-        }
-        misplaced.map_or(Ok(None), |at| Err(out_of_order(span, at)))
     }
 
     /// The segment, position and base offset of the batch on disk that holds `offset`, or of the first
@@ -285,13 +247,15 @@ impl PartitionLog {
         offset: Offset,
     ) -> Result<(Rc<Segment>, u64, Offset), ReadError> {
         let span = self.span_of(offset).expect("the offset is in the log");
-        let Some(position) = self.find_batch(&span, offset).await? else {
+        let Some(Place { position, .. }) = self.find_batch(&span, offset).await? else {
             return Ok((span.segment.clone(), span.end, offset));
         };
-        let header = read_exactly(&self.resources, &span, position, BATCH_HEADER_BYTES).await?;
+        let header = span
+            .read(&self.resources, position, BATCH_HEADER_BYTES)
+            .await?;
         let base = header.first_chunk().map(|base| i64::from_be_bytes(*base));
         let base = base.and_then(Offset::from_sentinel);
-        let base = base.ok_or_else(|| corrupt(&span, position, "not a record batch"))?;
+        let base = base.ok_or_else(|| span.corrupt(position, "not a record batch"))?;
         Ok((span.segment, position, base))
     }
 
@@ -325,103 +289,16 @@ impl PartitionLog {
     }
 }
 
-/// Reads `length` bytes, fewer at the end of what the segment's file holds.
-async fn read_exactly(
-    resources: &Resources,
-    span: &Span,
-    position: u64,
-    length: usize,
-) -> Result<ReadBuffer, ReadError> {
-    let left = usize::try_from(span.end.saturating_sub(position)).unwrap_or(usize::MAX);
-    let failed = |source| ReadError::Io {
-        path: span.segment.path().to_owned(),
-        source,
-    };
-    let length = length.min(left);
-    let budget = resources.memory.reads.budget();
-    if length > budget {
-        // A batch's length is outside its checksum: it may be damaged.
-        let reason = format!(
-            "a batch of {length} bytes does not fit the shard's memory of {budget} bytes \
-             (shard.memory.bytes)"
-        );
-        return Err(corrupt(span, position, &reason));
-    }
-    let charge = resources.memory.charge_read(length).await;
-    let file = span
-        .segment
-        .file(&resources.storage)
-        .await
-        .map_err(failed)?;
-    let buffer = file.read_at(position, length).await.map_err(failed)?;
-    Ok(buffer.with_charge(charge))
-}
-
-/// Bytes read at a time while a batch is looked for.
-const SEARCH_BYTES: usize = 16 << 10;
-
-/// Bytes of a batch header up to and with the last offset delta.
-const HOP_BYTES: usize = 27;
-
-/// The part of a batch header that hopping needs.
-struct Hop {
-    size: usize,
-    base_offset: i64,
-    last_offset: i64,
-}
-
-impl Hop {
-    /// `None` when these are not the first bytes of a batch.
-    fn read(header: &[u8]) -> Option<Hop> {
-        let i32_at = |at: usize| Some(i32::from_be_bytes(header.get(at..at + 4)?.try_into().ok()?));
-        let base_offset = i64::from_be_bytes(header.get(..8)?.try_into().ok()?);
-        let length = usize::try_from(i32_at(8)?).ok()?;
-        let delta = i32_at(23)?;
-        // The offset behind the batch must exist.
-        let next_offset = base_offset.checked_add(i64::from(delta) + 1)?;
-        let sane = header.get(16) == Some(&2)
-            && base_offset >= 0
-            && delta >= 0
-            && length + BATCH_PREFIX_BYTES >= BATCH_HEADER_BYTES;
-        sane.then(|| Hop {
-            size: BATCH_PREFIX_BYTES + length,
-            base_offset,
-            last_offset: next_offset - 1,
-        })
-    }
-}
-
-fn corrupt(span: &Span, position: u64, reason: &str) -> ReadError {
-    ReadError::Corrupt {
-        path: span.segment.path().to_owned(),
-        position,
-        reason: reason.to_owned(),
-    }
-}
-
-fn out_of_order(span: &Span, position: u64) -> ReadError {
-    corrupt(
-        span,
-        position,
-        "the offsets of a batch overlap those of its neighbour",
-    )
-}
-
 /// The batch at `position`, which holds `from` or is the first behind it.
 fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Result<Hop, ReadError> {
-    let hop = hop_at(found, 0).ok_or_else(|| corrupt(span, position, "not a record batch"))?;
+    let hop = Hop::at(found, 0).ok_or_else(|| span.corrupt(position, "not a record batch"))?;
     if position + hop.size as u64 > span.end {
-        return Err(corrupt(
-            span,
-            position,
-            "a batch runs beyond the end of the segment",
-        ));
+        return Err(span.corrupt(position, "a batch runs beyond the end of the segment"));
     }
     // The batch's checksum does not cover its offset.
     let belongs = span.segment.base_offset().get()..span.next_segment.get();
     if !belongs.contains(&hop.base_offset) {
-        return Err(corrupt(
-            span,
+        return Err(span.corrupt(
             position,
             &format!(
                 "a batch of offset {} in the segment of {} up to, but not including, {}",
@@ -434,39 +311,54 @@ fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Resu
             "a batch that ends at offset {} where {from} was to come",
             hop.last_offset
         );
-        return Err(corrupt(span, position, &reason));
+        return Err(span.corrupt(position, &reason));
     }
     if hop.last_offset >= belongs.end {
-        return Err(out_of_order(span, position));
+        return Err(span.out_of_order(position));
     }
     Ok(hop)
 }
 
-fn hop_at(found: &Pieces, at: usize) -> Option<Hop> {
-    Hop::read(&found.array_at::<HOP_BYTES>(at)?)
-}
-
-/// How many of the bytes found are whole batches within the bounds, and the offset behind them. It
-/// ends before a batch whose offset may be wrong: who goes on finds out. They begin at `position`.
-fn whole_batches(found: &Pieces, span: &Span, position: u64, bounds: &Bounds) -> (usize, Offset) {
+/// How many of the bytes found are whole and sound batches within the bounds, and the offset behind them. It
+/// ends before a batch that is damaged, or whose offset may be wrong: who goes on finds out.
+///
+/// # Errors
+/// The first batch is damaged.
+fn sound_batches(
+    log: &LogState,
+    span: &Span,
+    ahead: &ReadAhead,
+    bounds: &Bounds,
+) -> Result<(usize, Offset), ReadError> {
+    let (found, position) = (&ahead.here, ahead.position);
     let (mut taken, mut next_offset) = (0, Offset::ZERO);
-    while let Some(hop) = hop_at(found, taken)
+    while let Some(hop) = Hop::at(found, taken)
         && (next_offset.get()..span.next_segment.get()).contains(&hop.base_offset)
     {
         let end = taken + hop.size;
         let fits =
             end <= found.len() && (end <= bounds.max_bytes || (taken == 0 && bounds.is_first));
         let follows_a_gap = taken > 0 && hop.base_offset > next_offset.get();
-        let ends_before_the_next = || match hop_at(found, end) {
+        let ends_before_the_next = || match Hop::at(found, end) {
             Some(next) => hop.last_offset < next.base_offset,
             None => position + end as u64 == span.segment.size(),
         };
-        let is_in_doubt = follows_a_gap && !ends_before_the_next();
-        if !fits || is_in_doubt || hop.last_offset >= bounds.until.min(span.next_segment).get() {
+        let is_in_doubt =
+            follows_a_gap && (hop.base_offset > log.gaps().end.get() || !ends_before_the_next());
+        if !fits || is_in_doubt {
+            break;
+        }
+        // Also of a first batch that seems to end too late: its reader would wait for ever.
+        match hop.verify(found, taken, log) {
+            Ok(()) => {}
+            Err(reason) if taken == 0 => return Err(span.corrupt(position, &reason)),
+            Err(_) => break,
+        }
+        if hop.last_offset >= bounds.until.min(span.next_segment).get() {
             break;
         }
         taken = end;
         next_offset = Offset::new(hop.last_offset + 1);
     }
-    (taken, next_offset)
+    Ok((taken, next_offset))
 }

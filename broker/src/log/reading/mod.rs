@@ -5,13 +5,17 @@
 //! segments, chunks and earlier reads happen to end: it goes on across all of them.
 //!
 //! Offsets have gaps where compaction removed records, here or in the log that this one copies: a read
-//! begins with the first batch at or behind the offset asked for, in a later segment if need be.
+//! begins with the first batch at or behind the offset asked for, in a later segment if need be. Any other gap is
+//! damage, as is whatever else `checks` finds.
 
 mod at_hand;
+mod checks;
 mod committed;
 mod each_batch;
 mod from_segments;
 mod lists;
+mod search;
+mod span;
 mod timestamps;
 
 use std::ops::Deref;

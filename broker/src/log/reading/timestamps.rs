@@ -1,7 +1,8 @@
 //! Looking for a record by its timestamp.
 
-use corelog_protocol::record::BatchView;
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
 use corelog_protocol::{Offset, Timestamp, TimestampType};
+use zerocopy::FromBytes;
 
 use crate::log::ReadError;
 use crate::log::partition::PartitionLog;
@@ -32,12 +33,34 @@ impl PartitionLog {
             let all_older = largest.is_some_and(|it| it < timestamp.get());
             if !(segment.is_sealed() && all_older) {
                 self.shard_segments.indexes.load(&segment).await;
-                let index = segment.index.borrow();
-                from = from.max(index.offset_before_timestamp(timestamp.get()));
+                let (named, its_timestamp) = {
+                    let index = segment.index.borrow();
+                    let named = index.offset_before_timestamp(timestamp.get());
+                    (named, index.timestamp_at(named))
+                };
+                from = from.max(segment.base_offset());
+                if named > from && self.is_older_at(named, its_timestamp, timestamp).await {
+                    from = named;
+                }
                 break;
             }
         }
         self.find_timestamp_from(timestamp, from, until).await
+    }
+
+    /// The time index has no checksum. Its entry for `offset` is believed if the batch there has the timestamp
+    /// that it `names`, which is older than the one `sought`.
+    async fn is_older_at(&self, offset: Offset, names: Option<i64>, sought: Timestamp) -> bool {
+        let _only_one = self.resources.searching.acquire(1).await;
+        let Ok(read) = self.read(offset, self.log_end_offset(), 1).await else {
+            return false;
+        };
+        let bytes = read.slices.iter().flat_map(|slice| slice.iter().copied());
+        let header: Vec<u8> = bytes.take(BATCH_HEADER_BYTES).collect();
+        BatchHeader::ref_from_bytes(&header).is_ok_and(|header| {
+            let found = header.max_timestamp.get();
+            Some(found) == names && found < sought.get()
+        })
     }
 
     /// The first record with the largest timestamp, if it is below `until`.

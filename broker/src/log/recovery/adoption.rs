@@ -20,6 +20,7 @@ use crc32c::crc32c;
 
 use super::log_start_checkpoint::{LOG_START_CHECKPOINT, read_log_starts};
 use crate::log::partition::folder::{EPOCH_CHECKPOINT, last_epoch_in};
+use crate::log::partition::{Gaps, ListedSegment, Manifest};
 use crate::log::producers::Producers;
 use crate::log::resources::Resources;
 use crate::log::segments::{
@@ -357,6 +358,16 @@ impl Adoption<'_> {
         }
         let synced = self.storage.sync_dir(self.folder).await;
         synced.map_err(LogError::io("sync", self.folder))?;
+        let mut gaps = Gaps::default();
+        if self.origin == Origin::Foreign {
+            gaps.allow_anywhere(found.next_offset);
+        }
+        let closed = found.segments.range(..active);
+        let closed = closed.map(|(&base, whole)| ListedSegment {
+            base,
+            bytes: whole.bytes,
+        });
+        let segments = closed.collect();
         Ok(PartitionStart {
             applied_sequence: 0,
             segment_base: active,
@@ -375,6 +386,7 @@ impl Adoption<'_> {
                 end: found.transactions.end(),
                 lists: found.lists,
             },
+            manifest: Some(Manifest { segments, gaps }),
         })
     }
 

@@ -9,9 +9,12 @@ use std::path::{Path, PathBuf};
 
 use corelog_protocol::ShardId;
 
+use super::RecoveryRules;
+use super::lost_checkpoints::{is_outdated, later_generation, unused_generation};
 use crate::log::canary::{Canary, is_planted};
 use crate::log::checkpoint::format::{
-    Checkpoint, LARGEST_CHECKPOINT, has_high_watermarks, other_format, start_checkpoint_path,
+    Checkpoint, LARGEST_CHECKPOINT, has_high_watermarks, has_wrong_format_number, other_format,
+    start_checkpoint_path,
 };
 use crate::log::journal::begun_blocks;
 use crate::log::paths::{DATA_FOLDER, JOURNAL_FOLDER};
@@ -20,6 +23,8 @@ use crate::runtime::Storage;
 
 /// A file of saved blocks, or a checkpoint, is copied up to this size.
 const LARGEST_COPY: u64 = LARGEST_CHECKPOINT;
+/// Before the generation, in the name of a folder of journals that were set aside.
+pub(super) const SET_ASIDE_PREFIX: &str = "set-aside-";
 
 #[derive(Debug)]
 pub(super) struct LastRun {
@@ -29,6 +34,8 @@ pub(super) struct LastRun {
     pub(super) shards: Vec<LastShard>,
     /// It kept no high watermarks, for it had no replicas: all that it left is committed.
     pub(super) is_all_committed: bool,
+    /// What is wrong with `start.checkpoint`, if the start goes on without it.
+    pub(super) lost_start: Option<String>,
 }
 
 /// The files of one shard.
@@ -38,6 +45,8 @@ pub(super) struct LastShard {
     pub(super) journals: Vec<PathBuf>,
     pub(super) saved_blocks: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
+    /// What is wrong with that, if the start goes on without it.
+    pub(super) lost_checkpoint: Option<String>,
     /// The partitions that its checkpoint speaks of.
     pub(super) overlay: BTreeSet<TopicPartition>,
     /// Every group up to this one is in the segments.
@@ -55,45 +64,29 @@ impl LastShard {
 
 /// Where the journals of a run are kept from being used again.
 pub(super) fn set_aside_folder(generation: Generation) -> PathBuf {
-    Path::new(JOURNAL_FOLDER).join(format!("set-aside-{}", generation.number))
+    Path::new(JOURNAL_FOLDER).join(format!("{SET_ASIDE_PREFIX}{}", generation.number))
 }
 
 impl LastRun {
-    pub(super) async fn load(storage: &Storage) -> Result<LastRun, RecoveryError> {
-        let journal_folder = Path::new(JOURNAL_FOLDER);
-        let mut files = list_files(storage, journal_folder).await?;
-        let path = start_checkpoint_path();
-        let Some((start, has_high_watermarks)) = load_checkpoint(storage, &path, None).await?
-        else {
-            // No checkpoint is right once only: before the first start has written it, and then
-            // there is no data either.
-            let data = Path::new(DATA_FOLDER);
-            let listed = storage.list(data).await;
-            let folders = listed.map_err(RecoveryError::io("list", data))?;
-            if !folders.is_empty() || files.iter().any(|path| is_journal(path)) {
-                let problem = "missing".to_owned();
-                return Err(RecoveryError::Checkpoint { path, problem });
-            }
-            return Ok(LastRun {
-                generation: Generation { number: 0, salt: 0 },
-                partitions: BTreeMap::new(),
-                suspects: BTreeMap::new(),
-                shards: Vec::new(),
-                is_all_committed: false,
-            });
+    pub(super) async fn load(
+        storage: &Storage,
+        rules: RecoveryRules,
+    ) -> Result<LastRun, RecoveryError> {
+        let mut files = list_files(storage, Path::new(JOURNAL_FOLDER)).await?;
+        let mut run = match LastRun::load_start(storage, &files, rules).await {
+            Ok(Some(run)) => run,
+            Ok(None) => return Ok(LastRun::empty(Generation { number: 0, salt: 0 })),
+            Err(RecoveryError::Checkpoint { path, problem }) if rules.has_replicas => LastRun {
+                lost_start: Some(format!("{} is {problem}", path.display())),
+                ..LastRun::empty(unused_generation(storage, &files).await?)
+            },
+            Err(error) => return Err(error),
         };
-        let aside = set_aside_folder(start.generation);
+        let aside = set_aside_folder(run.generation);
         let exists = storage.exists(&aside).await;
         if exists.map_err(RecoveryError::io("stat", &aside))? {
             files.extend(list_files(storage, &aside).await?);
         }
-        let mut run = LastRun {
-            generation: start.generation,
-            partitions: start.partitions,
-            suspects: start.suspects,
-            shards: Vec::new(),
-            is_all_committed: !has_high_watermarks,
-        };
         let mut shards: BTreeMap<ShardId, Vec<(ShardFile, PathBuf)>> = BTreeMap::new();
         for path in files {
             if let Some((shard, file)) = ShardFile::of(&path) {
@@ -104,9 +97,56 @@ impl LastRun {
         let speaks = |(file, _): &(ShardFile, PathBuf)| *file != ShardFile::SavedBlocks;
         shards.retain(|_, files| files.iter().any(speaks));
         for (shard, files) in shards {
-            run.load_shard(storage, shard, files).await?;
+            run.load_shard(storage, shard, files, rules).await?;
         }
         Ok(run)
+    }
+
+    fn empty(generation: Generation) -> LastRun {
+        LastRun {
+            generation,
+            partitions: BTreeMap::new(),
+            suspects: BTreeMap::new(),
+            shards: Vec::new(),
+            is_all_committed: false,
+            lost_start: None,
+        }
+    }
+
+    /// What `start.checkpoint` says; nothing before the first start. `files` are those beside it.
+    async fn load_start(
+        storage: &Storage,
+        files: &[PathBuf],
+        rules: RecoveryRules,
+    ) -> Result<Option<LastRun>, RecoveryError> {
+        let path = start_checkpoint_path();
+        let Some((start, has_high_watermarks)) =
+            load_checkpoint(storage, &path, None, rules).await?
+        else {
+            // No checkpoint is right once only: before the first start has written it, and then
+            // there is no data either.
+            let data = Path::new(DATA_FOLDER);
+            let listed = storage.list(data).await;
+            let folders = listed.map_err(RecoveryError::io("list", data))?;
+            if !folders.is_empty() || files.iter().any(|path| is_journal(path)) {
+                let problem = "missing".to_owned();
+                return Err(RecoveryError::Checkpoint { path, problem });
+            }
+            return Ok(None);
+        };
+        // The operator of a single broker may bring back the files that an earlier start set aside.
+        if rules.has_replicas
+            && let Some(later) = later_generation(storage, files, start.generation.number).await
+        {
+            let problem = format!("older than generation {later}, which has run since");
+            return Err(RecoveryError::Checkpoint { path, problem });
+        }
+        Ok(Some(LastRun {
+            partitions: start.partitions,
+            suspects: start.suspects,
+            is_all_committed: !has_high_watermarks,
+            ..LastRun::empty(start.generation)
+        }))
     }
 
     async fn load_shard(
@@ -114,12 +154,14 @@ impl LastRun {
         storage: &Storage,
         id: ShardId,
         files: Vec<(ShardFile, PathBuf)>,
+        rules: RecoveryRules,
     ) -> Result<(), RecoveryError> {
         let mut shard = LastShard {
             id,
             journals: Vec::new(),
             saved_blocks: None,
             checkpoint: None,
+            lost_checkpoint: None,
             overlay: BTreeSet::new(),
             covered_sequence: 0,
             flushed_sequence: 0,
@@ -134,9 +176,22 @@ impl LastRun {
             }
         }
         for path in checkpoints {
-            let Some((overlay, _)) = load_checkpoint(storage, &path, Some(self.generation)).await?
-            else {
+            if self.lost_start.is_some() {
+                shard.checkpoint = Some(path); // to be set aside
                 continue;
+            }
+            let overlay = match load_checkpoint(storage, &path, Some(self.generation), rules).await
+            {
+                Ok(Some((overlay, _))) => overlay,
+                Ok(None) => continue,
+                Err(RecoveryError::Checkpoint { problem, .. }) if rules.has_replicas => {
+                    if !is_outdated(storage, &path, self.generation).await {
+                        shard.lost_checkpoint = Some(format!("{} is {problem}", path.display()));
+                        shard.checkpoint = Some(path);
+                    }
+                    continue;
+                }
+                Err(error) => return Err(error),
             };
             if overlay.generation == self.generation {
                 shard.checkpoint = Some(path);
@@ -225,6 +280,7 @@ async fn load_checkpoint(
     storage: &Storage,
     path: &Path,
     of: Option<Generation>,
+    rules: RecoveryRules,
 ) -> Result<Option<(Checkpoint, bool)>, RecoveryError> {
     let exists = storage.exists(path).await;
     if !exists.map_err(RecoveryError::io("stat", path))? {
@@ -237,6 +293,11 @@ async fn load_checkpoint(
             return Ok(None);
         }
         let path = path.to_owned();
+        // In a cluster, the feature level keeps a broker from a folder of a later format.
+        if rules.has_replicas && has_wrong_format_number(&bytes) {
+            let problem = format!("damaged (it names format {found})");
+            return Err(RecoveryError::Checkpoint { path, problem });
+        }
         return Err(RecoveryError::OtherFormat { path, found });
     }
     Checkpoint::decode(&bytes)

@@ -16,8 +16,10 @@ mod doubt;
 mod last_run;
 mod left_out;
 mod log_start_checkpoint;
+mod lost_checkpoints;
 mod partition_replay;
 mod replay;
+mod rules;
 mod segment_rewrite;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +43,9 @@ use left_out::find_left_out;
 pub(crate) use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
+use lost_checkpoints::{note_generation, without_checkpoint};
 use replay::{Replay, ShardJournal};
+pub(crate) use rules::RecoveryRules;
 use segment_rewrite::Disk;
 
 /// Shards whose journals are read at the same time.
@@ -98,18 +102,19 @@ pub async fn recover_telling(
     topics: &KnownTopics,
     progress: &Progress,
 ) -> Result<Recovered, RecoveryError> {
-    recover_with_absences(storage, topics, &|_| None, progress).await
+    recover_with_rules(storage, topics, &|_| None, progress, RecoveryRules::ALONE).await
 }
 
 /// As [`recover_telling`], and forgets the partitions that have left this broker. `absence` is asked about those
 /// that the last run speaks of and `topics` does not; it has no answer where their topic is unknown.
-pub(crate) async fn recover_with_absences(
+pub(crate) async fn recover_with_rules(
     storage: &Storage,
     topics: &KnownTopics,
     absence: &dyn Fn(TopicPartition) -> Option<Absence>,
     progress: &Progress,
+    rules: RecoveryRules,
 ) -> Result<Recovered, RecoveryError> {
-    let recovered = replay_journals(storage, topics, absence, progress).await;
+    let recovered = replay_journals(storage, topics, absence, progress, rules).await;
     if let Err(RecoveryError::Io { .. }) = &recovered {
         failure_mark::leave(storage).await;
     }
@@ -121,6 +126,7 @@ async fn replay_journals(
     topics: &KnownTopics,
     absence: &dyn Fn(TopicPartition) -> Option<Absence>,
     progress: &Progress,
+    rules: RecoveryRules,
 ) -> Result<Recovered, RecoveryError> {
     progress.begin("reading the journals", 0);
     for folder in [Path::new(JOURNAL_FOLDER), Path::new(DATA_FOLDER)] {
@@ -130,7 +136,7 @@ async fn replay_journals(
     let root = Path::new("");
     let synced = storage.sync_dir(root).await;
     synced.map_err(RecoveryError::io("sync", Path::new(".")))?;
-    let mut last_run = LastRun::load(storage).await?;
+    let mut last_run = LastRun::load(storage, rules).await?;
     last_run
         .suspects
         .retain(|id, _| !topics.deleted.contains(&id.topic_id));
@@ -138,7 +144,8 @@ async fn replay_journals(
     let disk_failed = failure_mark::exists(storage).await;
     let disk_failed = disk_failed.map_err(RecoveryError::io("stat", mark))?;
     let journals = scan(storage, topics, &last_run, disk_failed).await?;
-    let left_out = find_left_out(storage, topics, &last_run, &journals).await?;
+    let mut left_out = find_left_out(storage, topics, &last_run, &journals).await?;
+    left_out.extend(without_checkpoint(topics, &last_run, &journals));
     let mut unknown = strangers(topics, &last_run, &journals);
     let departed = finish_departures(storage, unknown.clone(), absence).await?;
     unknown.retain(|id| !departed.contains(id) && !last_run.suspects.contains_key(id));
@@ -179,7 +186,7 @@ async fn replay_journals(
             .filter(|evidence| {
                 // Who is left out by a checkpoint has no trace in it.
                 let may_leave_out = !left_out.is_empty() && evidence.shard.has_checkpoint();
-                may_leave_out || evidence.is_about(&about)
+                may_leave_out || last_run.lost_start.is_some() || evidence.is_about(&about)
             })
             .map(|evidence| evidence.shard)
             .collect();
@@ -196,7 +203,8 @@ async fn replay_journals(
         }
     }
     let generation = last_run.generation.next(storage.boot());
-    begin_generation(storage, generation, &outcome).await?;
+    begin_generation(storage, generation, &outcome, rules).await?;
+    note_generation(storage, generation.number, rules).await;
     if disk_failed {
         let removed = failure_mark::remove(storage).await;
         removed.map_err(RecoveryError::io("remove a mark in", mark))?;
@@ -334,6 +342,7 @@ async fn begin_generation(
     storage: &Storage,
     generation: Generation,
     outcome: &replay::Outcome,
+    rules: RecoveryRules,
 ) -> Result<(), RecoveryError> {
     let mut suspects = outcome.suspects.clone();
     if is_planted(Canary::SuspectsForgotten) {
@@ -345,6 +354,7 @@ async fn begin_generation(
         flushed_sequence: 0,
         partitions: outcome.partitions.clone(),
         suspects,
+        has_manifests: rules.keeps_manifests,
     };
     let path = start_checkpoint_path();
     let written = storage.replace_file(&path, &checkpoint.encode()).await;

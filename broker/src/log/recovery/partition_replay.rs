@@ -18,6 +18,7 @@ use super::segment_rewrite::{
 };
 use crate::log::canary::{Canary, is_planted};
 use crate::log::journal::format::{EntryHeader, EntryKind};
+use crate::log::partition::ListedSegment;
 use crate::log::producers::Producers;
 use crate::log::segments::WalkFrom;
 use crate::log::segments::log_file_name;
@@ -259,6 +260,17 @@ impl PartitionReplay {
         let begun = usize::try_from(position % BLOCK as u64).expect("less than a block");
         let block_crc = crc32c(&self.rest.bytes[self.rest.bytes.len() - begun..]);
         let mut segments = std::mem::take(&mut self.closed);
+        let mut manifest = self.start.manifest;
+        if let Some(manifest) = &mut manifest {
+            let closed = segments.iter().map(|(&base, rest)| ListedSegment {
+                base,
+                bytes: rest.end(),
+            });
+            manifest.segments.extend(closed);
+            if !self.with_gaps.is_empty() {
+                manifest.gaps.allow_within_segments(self.next_offset);
+            }
+        }
         segments.insert(active, self.rest);
         let folder = self.folder;
         let (first, mut walked_to, mut next_offset) = self.trusted;
@@ -333,6 +345,7 @@ impl PartitionReplay {
             epochs,
             producers: told.producers.encode_at(next_offset),
             transactions: told.transactions,
+            manifest,
         };
         Ok((start, unsynced))
     }

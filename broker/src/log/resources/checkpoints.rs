@@ -23,6 +23,8 @@ pub(crate) struct Checkpoints {
     durable: WaitFor<u64>,
     /// Bytes that only an extent entry speaks of, since the last one was asked for because of them.
     bypassed: Cell<u64>,
+    /// They are written in the format that has manifests.
+    pub(crate) keep_manifests: Cell<bool>,
 }
 
 impl Checkpoints {
@@ -36,6 +38,7 @@ impl Checkpoints {
             begun: Cell::new(0),
             durable: WaitFor::new(0),
             bypassed: Cell::new(0),
+            keep_manifests: Cell::new(false),
         }
     }
 

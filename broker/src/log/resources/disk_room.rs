@@ -28,7 +28,7 @@ const LEAST_RESERVE: u64 = 64 << 10;
 /// What a shard holds back at least: as much for each of the four files that it keeps for a full disk.
 pub(crate) const LEAST_HELD_BACK: u64 = 4 * LEAST_RESERVE;
 /// What a partition may take of the two: a begun block and what names it, and its place.
-const RESERVE_PER_PARTITION: [u64; 2] = [BLOCK as u64 + 64, 128];
+const RESERVE_PER_PARTITION: [u64; 2] = [BLOCK as u64 + 64, 160];
 /// The reserve grows in steps of so much.
 const RESERVE_STEP: u64 = 256 << 10;
 /// How often a full disk is looked at.

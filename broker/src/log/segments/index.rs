@@ -122,16 +122,32 @@ impl SegmentIndex {
         Some((self.absolute(*relative), u64::from(*position)))
     }
 
-    /// Where to start looking for `offset`: the position of a batch at or before it.
+    /// The position of a batch at or before `offset`.
     pub(crate) fn position_before(&self, offset: Offset) -> u64 {
-        if offset < self.base_offset {
-            return 0;
-        }
-        let relative = self.relative(offset);
-        let entries = self.offsets.partition_point(|entry| entry.0 <= relative);
-        entries
-            .checked_sub(1)
-            .map_or(0, |last| u64::from(self.offsets[last].1))
+        let entry = self.entry_below(Offset::new(offset.get().saturating_add(1)));
+        entry.map_or(0, |(_, position)| position)
+    }
+
+    /// Where to start looking for `offset`: the last offset and the position of a batch that ends before it.
+    pub(crate) fn entry_below(&self, offset: Offset) -> Option<(Offset, u64)> {
+        let below = |entry: &(u32, u32)| self.absolute(entry.0) < offset;
+        let (relative, position) = self.offsets[..self.offsets.partition_point(below)].last()?;
+        Some((self.absolute(*relative), u64::from(*position)))
+    }
+
+    /// The positions between which the batch with the largest timestamp lies, in a segment of `end` bytes.
+    pub(crate) fn around_largest_timestamp(&self, end: u64) -> Option<(u64, u64)> {
+        let (_, relative) = self.largest_timestamp?;
+        let before = self.offsets.partition_point(|entry| entry.0 <= relative);
+        let position = |index| self.offsets.get(index).map(|it: &(u32, u32)| it.1.into());
+        let from = before.checked_sub(1).and_then(position);
+        Some((from.unwrap_or(0), position(before + 1).unwrap_or(end)))
+    }
+
+    /// The largest timestamp that the index gives the batch which holds `offset`, if an entry names that offset.
+    pub(crate) fn timestamp_at(&self, offset: Offset) -> Option<i64> {
+        let named = |entry: &&(i64, u32)| self.absolute(entry.1) == offset;
+        self.times.iter().find(named).map(|entry| entry.0)
     }
 
     /// Where to start looking for the first record at or after `timestamp`: an offset all of whose

@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::Offset;
@@ -60,6 +61,21 @@ impl Pieces {
         None
     }
 
+    /// The CRC-32C of these bytes, which are all there.
+    pub(crate) fn crc32c(&self, Range { mut start, mut end }: Range<usize>) -> u32 {
+        let mut crc = 0;
+        for buffer in &self.buffers {
+            if let Some(bytes) = buffer.get(start..end.min(buffer.len())) {
+                crc = crc32c::crc32c_append(crc, bytes);
+            }
+            if end <= buffer.len() {
+                break;
+            }
+            (start, end) = (start.saturating_sub(buffer.len()), end - buffer.len());
+        }
+        crc
+    }
+
     /// Takes the first `bytes` out, uncopied.
     pub(crate) fn split_to(&mut self, mut bytes: usize) -> Vec<ReadBuffer> {
         assert!(bytes <= self.length, "no more than there is");
@@ -92,6 +108,8 @@ pub(crate) struct ReadAhead {
     /// The position is one in this segment's file; the segment may have been replaced since.
     segment: Weak<Segment>,
     pub(crate) position: u64,
+    /// The offset behind the batch that ends there.
+    pub(crate) follows: Offset,
     /// The bytes from there on.
     pub(crate) here: Pieces,
     coming: VecDeque<Coming>,
@@ -101,11 +119,17 @@ pub(crate) struct ReadAhead {
 
 impl ReadAhead {
     /// A reader that begins at `position`.
-    pub(crate) fn begin(offset: Offset, segment: &Rc<Segment>, position: u64) -> ReadAhead {
+    pub(crate) fn begin(
+        offset: Offset,
+        segment: &Rc<Segment>,
+        position: u64,
+        follows: Offset,
+    ) -> ReadAhead {
         ReadAhead {
             offset,
             segment: Rc::downgrade(segment),
             position,
+            follows,
             here: Pieces::default(),
             coming: VecDeque::new(),
             wanted: 0,
@@ -143,7 +167,10 @@ impl ReadAhead {
         window: usize,
     ) {
         self.offset = offset;
-        self.position += taken as u64;
+        if taken > 0 {
+            self.position += taken as u64;
+            self.follows = offset;
+        }
         let step = step(window);
         self.wanted = (2 * self.wanted).clamp(window, window + STEPS * step);
         let reads = &resources.memory.reads;
@@ -259,6 +286,7 @@ mod tests {
                 assert_eq!(pieces.array_at::<9>(7), whole[7..16].try_into().ok());
                 assert_eq!(pieces.array_at::<9>(31), whole[31..].try_into().ok());
                 assert_eq!(pieces.array_at::<9>(32), None);
+                assert_eq!(pieces.crc32c(7..33), crc32c::crc32c(&whole[7..33]));
                 let first: Vec<u8> = pieces
                     .split_to(13)
                     .iter()

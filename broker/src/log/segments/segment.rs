@@ -11,10 +11,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::Offset;
-use corelog_protocol::record::BatchHeader;
+use corelog_protocol::record::{BatchHeader, EndMarker};
 use zerocopy::FromBytes;
 
-use super::batch_scan::{Source, WalkFrom, walk};
+use super::batch_scan::{Source, WalkFrom, walk, walk_with};
 use super::checksums::{self, Checksums};
 use super::index::SegmentIndex;
 use super::open_files::{FileInUse, OpenFiles, SegmentFile};
@@ -307,7 +307,11 @@ impl Segment {
             return Ok(());
         }
         let allocated = self.allocated.get();
-        let step = allocated.clamp(SMALLEST_STEP, LARGEST_STEP);
+        // A file that was found with enough room only has its holes filled: else each crash would add a step.
+        let step = match end > allocated {
+            true => allocated.clamp(SMALLEST_STEP, LARGEST_STEP),
+            false => 0,
+        };
         let exact = end.max(allocated).next_multiple_of(BLOCK as u64);
         let target = (allocated + step)
             .min(limit)
@@ -592,9 +596,21 @@ impl Segment {
         if let Some(mut known) = known {
             let (entry, position) = known.last_entry().unzip();
             let from = self.walk_from(position.unwrap_or(0));
-            let behind = walk(&source, self.base_offset, interval, from, end).await?;
+            let largest = known.largest_timestamp();
+            let mut has_largest = largest.is_none();
+            let mut look = |header: &BatchHeader, _: Option<&EndMarker>| {
+                has_largest |= largest == Some(header.max_timestamp.get());
+            };
+            let base = self.base_offset;
+            let behind = walk_with(&source, base, interval, from, end, &mut look).await?;
+            // Retention goes by the last entry of the time index, so a batch must bear it out.
+            if let Some((from, to)) = known.around_largest_timestamp(end)
+                && Some(from) < position
+            {
+                walk_with(&source, base, interval, self.walk_from(from), to, look).await?;
+            }
             // The entry is right when a batch of that last offset begins there.
-            if entry.is_none() || behind.first_last_offset == entry {
+            if has_largest && (entry.is_none() || behind.first_last_offset == entry) {
                 known.append(&behind.index);
                 if self.is_sealed() {
                     known.close();

@@ -12,7 +12,7 @@ use corelog_protocol::record::split_batches;
 use super::model::Model;
 use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start, storage, synced};
 use crate::log::{
-    Absence, Aside, LogConfig, PartitionLog, Recovered, recover, recover_with_absences,
+    Absence, Aside, LogConfig, PartitionLog, Recovered, RecoveryRules, recover, recover_with_rules,
 };
 use crate::runtime::{Progress, Simulator, Storage};
 
@@ -38,7 +38,8 @@ async fn start_both(disk: &Storage) -> Rig {
 async fn recover_without_it(disk: &Storage, absence: fn() -> Absence) -> Recovered {
     let (topics, progress) = (known(1), Progress::default());
     let absence = |_| Some(absence());
-    let recovered = recover_with_absences(disk, &topics, &absence, &progress).await;
+    let recovered =
+        recover_with_rules(disk, &topics, &absence, &progress, RecoveryRules::ALONE).await;
     recovered.unwrap()
 }
 

@@ -14,7 +14,7 @@ use crate::data_dir;
 use crate::log::checkpoint::format::{self as checkpoint, Checkpoint};
 use crate::log::journal::begun_blocks;
 use crate::log::journal::format::{self, Entries, EntryHeader, EntryKind, GroupHeader};
-use crate::log::partition::folder;
+use crate::log::partition::{Gaps, ListedSegment, Manifest, folder};
 use crate::log::producers::{
     PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
     example_producers_in_transactions,
@@ -214,6 +214,7 @@ fn checkpoint_with(producers: Bytes, transactions: Checkpointed) -> Checkpoint {
         ],
         producers,
         transactions,
+        manifest: None,
     };
     Checkpoint {
         generation: GENERATION,
@@ -221,6 +222,7 @@ fn checkpoint_with(producers: Bytes, transactions: Checkpointed) -> Checkpoint {
         flushed_sequence: 12,
         partitions: [(id(0), start)].into(),
         suspects: [(id(2), "group 9 is damaged".to_owned())].into(),
+        has_manifests: false,
     }
 }
 
@@ -249,6 +251,27 @@ fn a_checkpoint_is_what_it_was() {
     start.high_watermark = Offset::new(170);
     start.dropped_tombstones_end = Offset::new(80);
     let committed = assert_fixture("start.checkpoint", &checkpoint.encode());
+    assert_eq!(Checkpoint::decode(&committed), Ok(checkpoint));
+}
+
+#[test]
+fn a_checkpoint_with_manifests_is_what_it_was() {
+    let mut checkpoint = checkpoint_with(example_producers(), example_transactions());
+    checkpoint.has_manifests = true;
+    let mut listed = checkpoint.partitions[&id(0)].clone();
+    let segments = [(40, 5000), (70, 123)].map(|(base, bytes)| ListedSegment {
+        base: Offset::new(base),
+        bytes,
+    });
+    listed.manifest = Some(Manifest {
+        segments: segments.into(),
+        gaps: Gaps {
+            end: Offset::new(100),
+            between_segments_end: Offset::new(70),
+        },
+    });
+    checkpoint.partitions.insert(id(1), listed);
+    let committed = assert_fixture("format-6.checkpoint", &checkpoint.encode());
     assert_eq!(Checkpoint::decode(&committed), Ok(checkpoint));
 }
 

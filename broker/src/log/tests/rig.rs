@@ -131,6 +131,7 @@ pub(super) async fn start_if_recovered(
     )
     .await
     .unwrap();
+    shard.keep_manifests();
     let mut logs = BTreeMap::new();
     let mut suspects = BTreeMap::new();
     for (index, config) in configs.iter().enumerate() {

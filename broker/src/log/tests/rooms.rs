@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// From the highest to the lowest, as `log/mod.rs` shows them. What is not named here is below all.
-const ROOMS: [&str; 14] = [
+const ROOMS: [&str; 15] = [
     "parts",
     "inspect",
     "aside",
+    "quarantine",
     "shard_log",
     "opening",
     "recovery",

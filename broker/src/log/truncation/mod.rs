@@ -35,8 +35,8 @@ impl PartitionLog {
         cut
     }
 
-    /// Kafka's file of epochs names some that are gone. It is a cache, so nothing depends on this.
-    async fn rewrite_epochs_file(&self) {
+    /// Writes Kafka's file of epochs anew. It is a cache, so nothing depends on this.
+    pub(crate) async fn rewrite_epochs_file(&self) {
         let file = vec![self.epochs_file()];
         if let Err(error) = self.resources.storage.write_caches(file).await {
             tracing::warn!(partition = %self.id(), "its leader epochs are not written: {error}");

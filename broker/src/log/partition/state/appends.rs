@@ -208,6 +208,9 @@ impl LogState {
         let records = i64::from(batch.last_offset_delta()) + 1;
         let next_offset = Offset::new(base_offset.get() + records);
         let gap = base_offset.distance_from(log_end);
+        if gap > 0 {
+            self.gaps.allow_within_segments(base_offset);
+        }
         let size = batch.size_in_bytes();
         self.tail.begin_batch(BatchPlace {
             base_offset,

@@ -6,6 +6,7 @@ use corelog_protocol::Offset;
 
 use super::LogState;
 use crate::log::canary::{Canary, is_planted};
+use crate::log::partition::Gaps;
 use crate::log::partition::tail::Chunk;
 use crate::log::producers::{BeforeCut, Producers};
 use crate::log::segments::Segment;
@@ -80,6 +81,10 @@ impl LogState {
                 self.covered_from = self.tail.end();
             }
         }
+        if cut.next_offset <= self.gaps.end {
+            // The log may end in a gap now, and its next segment begin behind that.
+            self.gaps.allow_anywhere(cut.next_offset);
+        }
         self.cuts += 1;
         self.covering = None;
         self.revision += 1;
@@ -117,6 +122,7 @@ impl LogState {
         self.forget_behind_end();
         self.marks.start_anew(self.log_end());
         self.dropped_tombstones_end = Offset::ZERO;
+        self.gaps = Gaps::default();
         self.epochs.clear();
         self.producers = Producers::default();
     }

@@ -21,6 +21,7 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, LeaderEpoch, Offset};
 
+use super::manifest::Gaps;
 use super::start::PartitionStart;
 use super::tail::Tail;
 use crate::log::producers::Producers;
@@ -45,6 +46,7 @@ pub(crate) struct LogState {
     /// The next segment, which the disk had no room for. Its file may be there: once the log has grown
     /// past its name, a start would take it for a segment of the log.
     unbegun: Option<Rc<Segment>>,
+    gaps: Gaps,
     tail: Tail,
     epochs: Vec<(LeaderEpoch, Offset)>,
     high_watermark: Offset,
@@ -104,6 +106,11 @@ impl LogState {
             segments: opened.segments,
             unfinished: Vec::new(),
             unbegun: None,
+            gaps: start
+                .manifest
+                .as_ref()
+                .map(|it| it.gaps)
+                .unwrap_or_default(),
             tail: opened.tail,
             epochs: start.epochs.clone(),
             high_watermark: start.high_watermark.min(start.next_offset),

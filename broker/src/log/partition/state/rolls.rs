@@ -51,6 +51,7 @@ impl LogState {
         // One without a batch would pass for that of the last batch.
         self.forget_epochs_from(self.log_end());
         self.segments.pop_last();
+        self.gaps.allow_anywhere(base);
         self.segments.insert(base, Rc::clone(next));
         self.marks.end_anew(self.tail.end(), base, next);
         self.include_in_checkpoint();

@@ -8,12 +8,18 @@ use corelog_protocol::Offset;
 
 use super::LogState;
 use crate::log::canary::{Canary, is_planted};
+use crate::log::partition::Gaps;
 use crate::log::segments::Segment;
 
 impl LogState {
     /// By base offset; the last one is active.
     pub(crate) fn segments(&self) -> &BTreeMap<Offset, Rc<Segment>> {
         &self.segments
+    }
+
+    /// How far offsets may be left out.
+    pub(crate) fn gaps(&self) -> Gaps {
+        self.gaps
     }
 
     /// The segment that takes appends.
@@ -62,16 +68,16 @@ impl LogState {
         for segment in these {
             segment.retire();
             self.segments.remove(&segment.base_offset());
-            if !is_planted(Canary::OldListWithNewSegment)
-                && self.transactions.drop_list(segment.base_offset())
-            {
-                self.revision += 1;
+            if !is_planted(Canary::OldListWithNewSegment) {
+                self.transactions.drop_list(segment.base_offset());
             }
         }
         self.segments.insert(by.base_offset(), Rc::clone(by));
         // The tail may still cache their aborted records, which no list hides any more.
         let end = self.segment_behind(by.base_offset());
         let end = end.expect("the active segment follows a closed one");
+        self.gaps.allow_within_segments(end);
+        self.include_in_checkpoint();
         let cached = &mut self.tail.batches;
         cached.drain(..cached.partition_point(|batch| batch.base_offset < end));
     }

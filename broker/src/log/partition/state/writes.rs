@@ -14,6 +14,7 @@ use bytes::Bytes;
 use crc32c::crc32c;
 
 use super::LogState;
+use crate::log::partition::Manifest;
 use crate::log::partition::start::PartitionStart;
 use crate::log::segments::Segment;
 use crate::log::transactions::Checkpointed;
@@ -216,6 +217,8 @@ impl LogState {
                 Reach::Everything => self.transactions.checkpointed_at(written.end_offset),
                 Reach::WholeBlocks => Checkpointed::default(),
             },
+            manifest: (reach == Reach::Everything)
+                .then(|| Manifest::of(&self.segments, segment.base_offset(), self.gaps)),
         }
     }
 

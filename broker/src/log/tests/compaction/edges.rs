@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::*;
+use crate::log::inspect::SegmentManifest;
 use crate::log::tests::rig::{start, start_with_pool, synced};
 use crate::runtime::sim::{self, Operation};
 use crate::runtime::{BufferPool, now};
@@ -387,6 +388,9 @@ fn a_closed_segment_without_records_stops_no_compaction_whenever_it_is_killed() 
             rig.shard.close().await.unwrap();
             // What it held has newer records in those behind.
             files.put(&second, b"").unwrap();
+            let path = std::path::Path::new("journal/shard-0.checkpoint");
+            let reset = SegmentManifest::reset(&files.contents(path).unwrap(), rig.logs[&0].id());
+            files.put(path, &reset.unwrap()).unwrap();
             models
         });
         let compacting = async {

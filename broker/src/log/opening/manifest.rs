@@ -1,0 +1,229 @@
+//! Comparing a partition's folder with the manifest of its checkpoint.
+//!
+//! Two things change closed segments between checkpoints. Retention removes those below the log start, which is
+//! durable before. Compaction replaces neighbours by one segment that has the name of the first and ends at the
+//! same offset as the last. So a segment that is not as listed proves itself by its last batch, and a
+//! compaction need not write anything ahead.
+//!
+//! Without a manifest (a checkpoint of an older format, or a repair) the end of every closed segment is read.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use corelog_protocol::Offset;
+
+use super::Opening;
+use crate::log::LogError;
+use crate::log::canary::{Canary, is_planted};
+use crate::log::partition::{Gaps, ListedSegment, Manifest, PartitionStart, first_dirty};
+use crate::log::paths::ASIDE_FOLDER;
+use crate::log::segments::{
+    OFFSET_ENTRY_BYTES, Segment, Source, WalkFrom, Walked, checksums, log_file_name, walk,
+};
+use crate::runtime::{DirEntry, File, OpenMode};
+
+/// A shorter segment is read from its start, whatever its index says.
+const SHORT_SEGMENT: u64 = 64 << 10;
+
+type Segments = BTreeMap<Offset, Rc<Segment>>;
+
+/// The closed segments that hold something of the log, each with the base offset of the next one.
+fn closed(segments: &Segments, log_start: Offset) -> impl Iterator<Item = (&Segment, Offset)> {
+    let pairs = segments.values().zip(segments.keys().skip(1));
+    let pairs = pairs.map(|(segment, next)| (&**segment, *next));
+    pairs.filter(move |(_, next)| *next > log_start)
+}
+
+impl Opening<'_> {
+    /// Checks that `segments` are all that the log must have, and returns their manifest. Changes nothing.
+    pub(super) async fn check_segments(
+        &self,
+        segments: &Segments,
+        entries: &[DirEntry],
+        start: &PartitionStart,
+    ) -> Result<Manifest, LogError> {
+        let mut gaps = match &start.manifest {
+            _ if is_planted(Canary::ManifestNotChecked) => {
+                let mut gaps = Gaps::default();
+                gaps.allow_anywhere(start.next_offset);
+                gaps
+            }
+            Some(manifest) => self.compare(segments, manifest, start).await?,
+            None => self.find_gaps(segments, entries, start).await?,
+        };
+        if self.is_compacted(entries) {
+            // A compaction since the checkpoint may have left a segment as long as it was.
+            gaps.allow_within_segments(start.segment_base);
+        }
+        Ok(Manifest::of(segments, start.segment_base, gaps))
+    }
+
+    fn is_compacted(&self, entries: &[DirEntry]) -> bool {
+        self.config.compaction.is_some()
+            || entries.iter().any(|it| it.name == first_dirty::FILE_NAME)
+    }
+
+    async fn compare(
+        &self,
+        segments: &Segments,
+        manifest: &Manifest,
+        start: &PartitionStart,
+    ) -> Result<Gaps, LogError> {
+        let mut gaps = manifest.gaps;
+        let ends = manifest.segments.iter().skip(1).map(|it| it.base);
+        let listed = manifest
+            .segments
+            .iter()
+            .zip(ends.chain([start.segment_base]));
+        let listed = listed.filter(|(it, end)| it.bytes > 0 && *end > start.log_start);
+        let listed: Vec<ListedSegment> = listed.map(|(it, _)| *it).collect();
+        let first = segments.keys().next().expect("a log has a segment");
+        if let Some(lost) = listed.first().filter(|it| it.base < *first) {
+            return Err(self.missing_segment(lost.base));
+        }
+        for (segment, next) in closed(segments, start.log_start) {
+            let (base, bytes) = (segment.base_offset(), segment.size());
+            let [from, to] = [base, next].map(|at| listed.partition_point(|it| it.base < at));
+            let listed = &listed[from..to];
+            if listed == [ListedSegment { base, bytes }] || (listed.is_empty() && bytes == 0) {
+                continue;
+            }
+            let walked = self.walk_to_end(segment).await?;
+            let end = walked.next_offset;
+            let may_end_early = next <= gaps.between_segments_end
+                && end < next
+                && listed.last().is_none_or(|last| end > last.base);
+            if walked.stopped.is_none() && (end == next || may_end_early) {
+                gaps.allow_within_segments(next);
+                continue;
+            }
+            let path = segment.path().display();
+            return Err(match listed {
+                [own, ..] if own.base == base && own.bytes != bytes => self.suspect(format!(
+                    "{path} holds {bytes} bytes and the checkpoint says {}",
+                    own.bytes
+                )),
+                _ => match listed.iter().find(|it| it.base != base) {
+                    Some(lost) => self.missing_segment(lost.base),
+                    None => self.suspect(format!("{path} is not a segment of this log")),
+                },
+            });
+        }
+        Ok(gaps)
+    }
+
+    fn missing_segment(&self, base: Offset) -> LogError {
+        let path = self.folder.join(log_file_name(base));
+        self.suspect(format!("{} is missing", path.display()))
+    }
+
+    /// Without a manifest, nothing tells which gaps a segment has within. One before a segment is damage unless
+    /// something explains it. Damage within a segment is left to the reads.
+    async fn find_gaps(
+        &self,
+        segments: &Segments,
+        entries: &[DirEntry],
+        start: &PartitionStart,
+    ) -> Result<Gaps, LogError> {
+        let mut gaps = Gaps::default();
+        gaps.allow_within_segments(start.next_offset);
+        let first = *segments.keys().next().expect("a log has a segment");
+        if start.log_start < first {
+            self.explain_gap(entries, start, (start.log_start, first))
+                .await?;
+            gaps.allow_anywhere(first);
+        }
+        for (segment, next) in closed(segments, start.log_start) {
+            let walked = self.walk_to_end(segment).await?;
+            if walked.stopped.is_some() || walked.next_offset >= next {
+                continue;
+            }
+            // Kafka's segments have no checksums, nor have those that a repair has mended.
+            let checksums = segment.path().with_extension(checksums::EXTENSION);
+            if entries.iter().any(|it| checksums.ends_with(&it.name)) {
+                self.explain_gap(entries, start, (walked.next_offset, next))
+                    .await?;
+            }
+            gaps.allow_anywhere(next);
+        }
+        Ok(gaps)
+    }
+
+    /// Fails unless compaction or a repair, here or at a leader, may have left these offsets out.
+    async fn explain_gap(
+        &self,
+        entries: &[DirEntry],
+        start: &PartitionStart,
+        (from, until): (Offset, Offset),
+    ) -> Result<(), LogError> {
+        if self.is_compacted(entries)
+            || start.dropped_tombstones_end > Offset::ZERO
+            || self.was_repaired().await
+        {
+            return Ok(());
+        }
+        Err(self.suspect(format!(
+            "no segment of {} holds offsets {from} up to, but not including, {until}",
+            self.folder.display()
+        )))
+    }
+
+    /// A repair keeps what it takes out in `quarantine/<partition>-<time>`.
+    async fn was_repaired(&self) -> bool {
+        let name = self.folder.file_name().unwrap_or_default();
+        let prefix = format!("{}-", name.display());
+        let kept = self.storage().list(Path::new(ASIDE_FOLDER)).await;
+        kept.is_ok_and(|kept| kept.iter().any(|it| it.name.starts_with(&prefix)))
+    }
+
+    /// Walks a closed segment from the last entry of its index, or from its start where that does not lead to
+    /// its end.
+    async fn walk_to_end(&self, segment: &Segment) -> Result<Walked, LogError> {
+        let walked = async {
+            let position = self.last_indexed(segment).await.unwrap_or(0);
+            let file = self.storage().open(segment.path(), OpenMode::Read).await?;
+            let mut walked = walk_from(&file, segment, position).await?;
+            if position > 0 && walked.first_last_offset.is_none() {
+                walked = walk_from(&file, segment, 0).await?;
+            }
+            file.close().await?;
+            Ok(walked)
+        };
+        walked.await.map_err(LogError::io("read", segment.path()))
+    }
+
+    /// The position that the last entry of a segment's index names.
+    async fn last_indexed(&self, segment: &Segment) -> Option<u64> {
+        if segment.size() <= SHORT_SEGMENT {
+            return None;
+        }
+        let path = segment.path().with_extension("index");
+        let read = async |at, length| {
+            let part = vec![(path.clone(), at, length)];
+            self.storage().read_parts(part).await.pop()?.ok()
+        };
+        let (_, length) = read(0, 0).await?;
+        let last = length.checked_sub(OFFSET_ENTRY_BYTES as u64)?;
+        let (entry, _) = read(last, OFFSET_ENTRY_BYTES).await?;
+        Some(u32::from_be_bytes(*entry.last_chunk()?).into())
+    }
+}
+
+async fn walk_from(file: &File, segment: &Segment, position: u64) -> io::Result<Walked> {
+    let (base, end) = (segment.base_offset(), segment.size());
+    let source = Source {
+        file: Some(file),
+        rest: &[],
+        rest_at: end,
+        known: &[],
+    };
+    let from = WalkFrom {
+        position,
+        next_offset: base,
+        epoch: None,
+        dense: false,
+    };
+    walk(&source, base, u64::MAX, from, end).await
+}

@@ -1,0 +1,117 @@
+//! The part of a segment that is in its file when a read begins.
+
+use std::io;
+use std::rc::Rc;
+
+use corelog_protocol::Offset;
+
+use crate::log::ReadError;
+use crate::log::resources::Resources;
+use crate::log::segments::{FileInUse, Segment, Source, WalkFrom, walk};
+use crate::runtime::ReadBuffer;
+
+/// Where a read of a segment begins and how far it may go.
+pub(super) struct Span {
+    pub(super) segment: Rc<Segment>,
+    /// Bytes of the segment that are in its file.
+    pub(super) end: u64,
+    /// None of its bytes is in memory only.
+    pub(super) is_whole: bool,
+    /// The offsets that belong into the segment end here.
+    pub(super) next_segment: Offset,
+    /// How often the log had been cut back.
+    pub(super) cuts: u64,
+}
+
+impl Span {
+    /// Reads `length` bytes, fewer at the end of the span. More than the shard's memory are those of one batch.
+    pub(super) async fn read(
+        &self,
+        resources: &Resources,
+        position: u64,
+        length: usize,
+    ) -> Result<ReadBuffer, ReadError> {
+        let left = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
+        let length = length.min(left);
+        let budget = resources.memory.reads.budget();
+        if length > budget {
+            // The length is outside the batch's CRC, so only the CRC tells whether it is true.
+            Box::pin(self.verify_batch(resources, position, length)).await?;
+            let reason = format!(
+                "the batch at byte {position} has {length} bytes and the shard's memory for logs {budget}: \
+                 raise shard.memory.bytes and restart the broker"
+            );
+            return Err(self.failed(io::Error::new(io::ErrorKind::OutOfMemory, reason)));
+        }
+        let charge = resources.memory.charge_read(length).await;
+        let file = self.file(resources).await?;
+        let buffer = file.read_at(position, length).await;
+        let buffer = buffer.map_err(|error| self.failed(error))?;
+        if buffer.len() < length {
+            let reason = format!("the file ends here, and {} bytes were written", self.end);
+            return Err(self.corrupt(position + buffer.len() as u64, &reason));
+        }
+        Ok(buffer.with_charge(charge))
+    }
+
+    pub(super) async fn file(&self, resources: &Resources) -> Result<FileInUse, ReadError> {
+        let file = self.segment.file(&resources.storage).await;
+        file.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound if !self.segment.is_retired() => {
+                self.corrupt(0, "the file is missing")
+            }
+            _ => self.failed(error),
+        })
+    }
+
+    /// Checks the CRC of the batch of `size` bytes at `position`, in bounded memory.
+    pub(super) async fn verify_batch(
+        &self,
+        resources: &Resources,
+        position: u64,
+        size: usize,
+    ) -> Result<(), ReadError> {
+        let file = self.file(resources).await?;
+        let source = Source {
+            file: Some(&file),
+            rest: &[],
+            rest_at: self.end,
+            known: &[],
+        };
+        let base = self.segment.base_offset();
+        let from = WalkFrom {
+            position,
+            next_offset: base,
+            epoch: None,
+            dense: false,
+        };
+        let end = self.end.min(position + size as u64);
+        let walked = walk(&source, base, u64::MAX, from, end).await;
+        match walked.map_err(|error| self.failed(error))?.stopped {
+            Some(reason) => Err(self.corrupt(position, &reason)),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn failed(&self, source: io::Error) -> ReadError {
+        ReadError::Io {
+            path: self.segment.path().to_owned(),
+            source,
+        }
+    }
+
+    pub(super) fn corrupt(&self, position: u64, reason: &str) -> ReadError {
+        ReadError::Corrupt {
+            path: self.segment.path().to_owned(),
+            position,
+            reason: reason.to_owned(),
+        }
+    }
+
+    pub(super) fn out_of_order(&self, position: u64) -> ReadError {
+        self.corrupt(
+            position,
+            "the offsets of a batch overlap those of its neighbour",
+        )
+    }
+}

@@ -1,0 +1,126 @@
+//! Checkpoints that are missing, damaged, or older than the files beside them.
+//!
+//! Without its checkpoint nothing says what a partition must hold. A broker whose partitions have other replicas
+//! starts all the same: the partitions are suspect, and are copied anew.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::last_run::{LastRun, SET_ASIDE_PREFIX};
+use super::replay::ShardJournal;
+use super::{KnownTopics, RecoveryRules};
+use crate::log::checkpoint::format::{Checkpoint, HEADER_BYTES, LARGEST_CHECKPOINT, header};
+use crate::log::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::log::paths::JOURNAL_FOLDER;
+use crate::log::{Generation, RecoveryError, ShardFile, TopicPartition};
+use crate::runtime::Storage;
+
+/// Names the newest generation, outside the journal's folder: all of that may go back to an older copy.
+const NEWEST_GENERATION: &str = "generation";
+
+fn describe(number: u64) -> String {
+    format!("{number} {:08x}\n", crc32c::crc32c(&number.to_le_bytes()))
+}
+
+/// Notes a generation whose `start.checkpoint` is durable. A start does without the note.
+pub(super) async fn note_generation(storage: &Storage, number: u64, rules: RecoveryRules) {
+    let path = Path::new(NEWEST_GENERATION);
+    let noted = match rules.has_replicas {
+        true => {
+            storage
+                .replace_if_room(path, describe(number).as_bytes())
+                .await
+        }
+        // That of journals which were moved away would pass for a later one.
+        false if number == 1 => storage.remove_if_there(path).await,
+        false => Ok(()),
+    };
+    if let Err(error) = noted {
+        tracing::warn!(%error, "the number of this start is not noted");
+    }
+}
+
+/// `None` if the note is missing or damaged.
+async fn noted_generation(storage: &Storage) -> Option<u64> {
+    let bytes = storage.read_file(Path::new(NEWEST_GENERATION), 64).await;
+    let text = String::from_utf8(bytes.ok()?).ok()?;
+    let number = text.split_once(' ')?.0.parse().ok()?;
+    (text == describe(number)).then_some(number)
+}
+
+/// The number of the newest generation after `known` that was noted, or that one of these checkpoints or journals
+/// belongs to.
+pub(super) async fn later_generation(
+    storage: &Storage,
+    files: &[PathBuf],
+    known: u64,
+) -> Option<u64> {
+    let length = HEADER_BYTES.max(GROUP_HEADER_BYTES);
+    let parts = files.iter().map(|path| (path.clone(), 0, length));
+    let heads = storage.read_parts(parts.collect()).await;
+    let mut newest = known.max(noted_generation(storage).await.unwrap_or(0));
+    for (path, head) in files.iter().zip(heads) {
+        let Ok((head, _)) = head else { continue };
+        let number = match ShardFile::of(path) {
+            Some((_, ShardFile::Journal(_))) => GroupHeader::decode(&head).map(|it| it.generation),
+            // Only the CRC of the whole file vouches for its header.
+            Some((_, ShardFile::Checkpoint))
+                if header(&head).is_some_and(|(_, it)| it.number > newest) =>
+            {
+                let bytes = storage.read_file(path, LARGEST_CHECKPOINT).await;
+                let whole = bytes.ok().and_then(|it| Checkpoint::decode(&it).ok());
+                whole.map(|it| it.generation.number)
+            }
+            _ => None,
+        };
+        newest = newest.max(number.unwrap_or(0));
+    }
+    (newest > known).then_some(newest)
+}
+
+/// Stands in for the generation of a lost `start.checkpoint`. No file belongs to it, and it has no folder of
+/// journals that were set aside.
+pub(super) async fn unused_generation(
+    storage: &Storage,
+    files: &[PathBuf],
+) -> Result<Generation, RecoveryError> {
+    let folder = Path::new(JOURNAL_FOLDER);
+    let entries = storage.list(folder).await;
+    let entries = entries.map_err(RecoveryError::io("list", folder))?;
+    let set_aside = entries.iter().filter_map(|entry| {
+        let number = entry.name.strip_prefix(SET_ASIDE_PREFIX)?;
+        number.parse::<u64>().ok()
+    });
+    let used = set_aside.chain(later_generation(storage, files, 0).await);
+    Ok(Generation {
+        number: used.max().unwrap_or(0) + 1,
+        salt: 0,
+    })
+}
+
+/// The damaged checkpoint at `path` is of a run before `current`, so that nothing is lost with it. One flipped
+/// bit does not change both the number and the salt.
+pub(super) async fn is_outdated(storage: &Storage, path: &Path, current: Generation) -> bool {
+    let part = (path.to_owned(), 0, HEADER_BYTES);
+    let head = storage.read_parts(vec![part]).await.pop();
+    let named = head.and_then(|head| header(&head.ok()?.0));
+    named.is_some_and(|(_, it)| it.number < current.number && it.salt != current.salt)
+}
+
+/// The partitions that a lost checkpoint may have named, each with the reason why it is suspect.
+pub(super) fn without_checkpoint(
+    topics: &KnownTopics,
+    last_run: &LastRun,
+    journals: &[ShardJournal],
+) -> BTreeMap<TopicPartition, String> {
+    let mut suspects = BTreeMap::new();
+    for journal in journals {
+        if let Some(reason) = &journal.shard.lost_checkpoint {
+            suspects.extend(journal.may_name.keys().map(|id| (*id, reason.clone())));
+        }
+    }
+    if let Some(reason) = &last_run.lost_start {
+        suspects.extend(topics.partitions.keys().map(|id| (*id, reason.clone())));
+    }
+    suspects
+}
