@@ -166,6 +166,7 @@ async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
         cluster.ask_to_stop(node);
         let stopping = async {
             while cluster.is_running(node) {
+                cluster.hang_up(node);
                 pause(1..5).await;
             }
         };

@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use super::chance::{once_in, pause, pick};
+use super::clients::client::Wires;
 use super::diary::Diary;
 use super::model::{Ending, Model, Place};
 use super::plan::{Node, PORT, Plan, id_of};
@@ -23,6 +24,8 @@ pub(super) struct Cluster {
     pub(super) servers: Vec<Server>,
     model: RefCell<Model>,
     pub(super) diary: Diary,
+    /// Those of all clients.
+    pub(super) wires: RefCell<Vec<Weak<Wires>>>,
     fault: RefCell<Option<String>>,
     has_failed: Event,
     /// The node of which something was seen last, and who waits for the next.
@@ -67,6 +70,7 @@ impl Cluster {
             world,
             plan,
             diary,
+            wires: RefCell::default(),
             fault: RefCell::default(),
             has_failed: Event::new(),
             last_seen: Cell::new(0),
@@ -200,6 +204,13 @@ impl Cluster {
         if let Some(stop) = &*self.servers[node].stop.borrow() {
             self.tell(node, "is asked to stop");
             stop.set();
+        }
+    }
+
+    /// Clients close their idle connections to it. A broker that stops waits two seconds for that.
+    pub(super) fn hang_up(&self, node: Node) {
+        for wires in self.wires.borrow().iter().filter_map(Weak::upgrade) {
+            wires.borrow_mut().remove(&node);
         }
     }
 

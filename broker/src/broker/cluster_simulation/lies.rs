@@ -17,7 +17,8 @@
 //!
 //! Some lies leave no trace: a folder that went back, or a lost last write, looks like one that never got further. If
 //! all copies of a record go that way, no broker can know. So one disk of a story has the whole [`Reach`]. Further bad
-//! disks damage only what another of their files vouches for, or what has a checksum and is replaced atomically.
+//! disks damage only what another of their files vouches for, and leave the metadata alone: if two of three voters
+//! forget an entry, the cluster has no single history left to be judged by.
 //!
 //! Not in the model: `meta.properties`, which is read before the simulated part of a start; reads that return other
 //! bytes each time; and a process whose memory goes back together with its disk.
@@ -47,7 +48,7 @@ const UNCHECKED_BYTES: u64 = 17;
 #[derive(Clone)]
 pub(super) enum Reach {
     Everything,
-    /// This partition's folder, and now and then a checkpoint or the metadata's snapshot.
+    /// This partition's folder, and now and then `start.checkpoint`.
     Partition(PathBuf),
 }
 
@@ -154,9 +155,7 @@ impl BadDisk {
         for (path, len) in self.disk().files() {
             let is_in_reach = match &self.reach {
                 Reach::Everything => !path.starts_with("quarantine"),
-                Reach::Partition(_) if leaves_partition => {
-                    path.ends_with("start.checkpoint") || path.ends_with("metadata/snapshot")
-                }
+                Reach::Partition(_) if leaves_partition => path.ends_with("start.checkpoint"),
                 Reach::Partition(folder) => path.starts_with(folder),
             };
             if is_in_reach && len > 0 {

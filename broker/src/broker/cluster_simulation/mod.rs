@@ -73,6 +73,7 @@ const OF_MOVES: &[&str] = &[
 ];
 const OF_BAD_DISKS: &[&str] = &[
     "batches sent ahead",
+    "clean stops",
     "deaths of all brokers",
     "emptied disks",
     "flipped bits",

@@ -1,5 +1,6 @@
 //! What every client does: find the broker, ask it, and try again.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,13 +44,16 @@ pub(super) struct Answer<A> {
     pub(super) by: Life,
 }
 
+/// The connections of one client that wait for its next request.
+pub(crate) type Wires = RefCell<BTreeMap<Node, (Wire, Life)>>;
+
 pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
     /// What its produces name as their time-out.
     pub(crate) timeout_ms: u32,
     /// It names the rack of each broker that it dials, so that followers serve its reads.
     is_in_every_rack: bool,
-    wires: BTreeMap<Node, (Wire, Life)>,
+    wires: Rc<Wires>,
     /// As some broker told them, which may be behind.
     topics: Option<Vec<TopicMetadata>>,
     coordinators: BTreeMap<Target, Node>,
@@ -57,11 +61,13 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(cluster: &Rc<Cluster>) -> Self {
+        let wires = Rc::default();
+        cluster.wires.borrow_mut().push(Rc::downgrade(&wires));
         Self {
             cluster: Rc::clone(cluster),
             timeout_ms: TIMEOUT_MS,
             is_in_every_rack: false,
-            wires: BTreeMap::new(),
+            wires,
             topics: None,
             coordinators: BTreeMap::new(),
         }
@@ -105,7 +111,7 @@ impl Client {
         let asked = timeout(self.patience(), async {
             let (mut wire, by) = self.take_wire(node).await?;
             let (message, payload) = wire.ask(request, payload).await?;
-            self.wires.insert(node, (wire, by));
+            self.wires.borrow_mut().insert(node, (wire, by));
             Some(Answer {
                 message,
                 payload,
@@ -140,7 +146,7 @@ impl Client {
                     by,
                 });
             }
-            self.wires.insert(node, (wire, by));
+            self.wires.borrow_mut().insert(node, (wire, by));
             Some(())
         });
         let _ = asked.await;
@@ -153,7 +159,7 @@ impl Client {
 
     /// The connection that it has, or a new one.
     async fn take_wire(&mut self, node: Node) -> Option<(Wire, Life)> {
-        if let Some(connected) = self.wires.remove(&node) {
+        if let Some(connected) = self.wires.borrow_mut().remove(&node) {
             return Some(connected);
         }
         let mut wire = Wire::dial(self.cluster.address(node)).await?;

@@ -10,7 +10,7 @@ use corelog_protocol::native::{
 
 use crate::runtime::Connection;
 
-pub(super) struct Wire {
+pub(crate) struct Wire {
     socket: Connection,
     received: BytesMut,
     last_id: u32,

@@ -31,15 +31,18 @@ pub(super) async fn three_leaders_in_three_epochs(cluster: &Rc<Cluster>) {
     let [first, second, third] = stage.cast();
     stage.kill(third);
     stage.until_in_sync(&[first, second]).await;
-    stage.kill(second);
+    // Nobody crashes: else the logs would be compared, and the second would never lead.
+    stage.isolate(second);
     stage.write_alone(first, 4).await;
-    stage.kill(first);
-    stage.start(second).await;
+    stage.until_in_sync(&[first]).await;
+    stage.isolate(first);
+    stage.reconnect_to_quorum(second);
+    stage.until_deposed(first).await;
     stage.write_alone(second, 1).await;
-    stage.kill(second);
-    stage.start(first).await;
+    stage.isolate(second);
+    stage.reconnect_to_quorum(first);
     stage.until_deposed(second).await;
-    stage.start(second).await;
+    stage.heal();
     stage.write(1).await;
 }
 

@@ -130,6 +130,23 @@ pub(super) async fn a_leader_hears_late_of_the_next(cluster: &Rc<Cluster>) {
     stage.try_list_end(leader).await;
 }
 
+/// The same for a coordinator, which answers on its lease alone: the next one may take no commit until that has ended.
+pub(super) async fn a_coordinator_hears_late_of_the_next(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let topic = stage.place;
+    commit_all(&mut stage, topic, 0..1).await;
+    let [coordinator, second, third] = stage.cast();
+    stage.cut(coordinator, cluster.plan.dedicated.clone());
+    stage.delay(second, coordinator, 500);
+    stage.delay(third, coordinator, 500);
+    let next = Target::Node(stage.until_deposed(coordinator).await);
+    within(cluster, "a commit", async {
+        while !commit(&mut stage.client, next, GROUP, topic.0, 1).await {}
+    })
+    .await;
+    check(&mut stage.client, 1, Target::Node(coordinator), GROUP).await;
+}
+
 /// KIP-207, redpanda#10921. A new leader's high watermark is lower than the last one's, and cannot rise yet.
 pub(super) async fn a_new_leader_lists_no_old_end(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;

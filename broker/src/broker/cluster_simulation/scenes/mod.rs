@@ -73,6 +73,8 @@ scenes! {
         partition::LeaderNeverDoubts => "a deposed leader answers";
     leaders::a_leader_hears_late_of_the_next, apart:
         partition::NewLeaderNotQuiet => "an old end is listed";
+    leaders::a_coordinator_hears_late_of_the_next, apart:
+        partition::NewLeaderNotQuiet => "a commit is lost";
     leaders::a_new_leader_lists_no_old_end, apart:
         partition::EndListedEarly => "an old end is listed";
     leaders::a_slow_start_leads_nothing, apart:
@@ -95,7 +97,8 @@ scenes! {
         log::ChecksumNotChecked => "damaged";
     disks::a_disk_that_never_answers, apart:
         controller::ShardsNotVouchedFor => "the next leader";
-    lying_disks::a_bit_flips_in_the_last_write, apart: ;
+    lying_disks::a_bit_flips_in_the_last_write, apart:
+        controller::LogsNotCompared => "lacks committed records";
     lying_disks::all_die_and_one_folder_goes_back, together: ;
     lying_disks::segments_are_lost, apart: ;
     lying_disks::a_bit_flips_on_the_leader, apart: ;

@@ -147,6 +147,7 @@ impl Stage {
     /// Stops it cleanly. Its service manager starts it again after a moment.
     pub(super) async fn stop(&self, node: Node) {
         self.cluster.ask_to_stop(node);
+        self.cluster.hang_up(node);
         self.until("a stop", |_| !self.cluster.is_running(node))
             .await;
     }
@@ -198,6 +199,15 @@ impl Stage {
         let (cluster, delay) = (&self.cluster, Duration::from_millis(millis));
         cluster.tell(from, format_args!("takes {delay:?} to {}", id_of(to)));
         (cluster.world).delay(cluster.machine(from), cluster.machine(to), delay);
+    }
+
+    /// Gives it its routes to the dedicated controllers back.
+    pub(super) fn reconnect_to_quorum(&self, node: Node) {
+        let cluster = &self.cluster;
+        cluster.tell(node, "reaches the controllers again");
+        for other in cluster.plan.dedicated.clone() {
+            (cluster.world).heal(cluster.machine(node), cluster.machine(other));
+        }
     }
 
     pub(super) fn heal(&self) {
