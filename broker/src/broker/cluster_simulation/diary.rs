@@ -48,6 +48,13 @@ impl Diary {
         errors.map(|(_, _, words)| words.clone()).collect()
     }
 
+    /// A warning or error of this machine that has these words.
+    pub(super) fn find(&self, machine: IpAddr, words: &str) -> Option<String> {
+        let entries = self.0.lock().unwrap();
+        let mut lines = entries.logged.keys().filter(|it| it.0 == machine);
+        lines.find(|it| it.2.contains(words)).map(|it| it.2.clone())
+    }
+
     /// Takes the warnings and errors of this thread until the result is dropped. What `RUST_LOG` asks for goes to the
     /// test's output, each line with the true time and the machine.
     pub(super) fn listen(&self) -> DefaultGuard {

@@ -20,7 +20,8 @@
 //! disks damage only what another of their files vouches for, and leave the metadata alone: if two of three voters
 //! forget an entry, the cluster has no single history left to be judged by.
 //!
-//! Not in the model: `meta.properties`, which is read before the simulated part of a start; reads that return other
+//! Not in the model: a voter that stays away for longer than `controller.quorum.restart.timeout.ms`;
+//! `meta.properties`, which is read before the simulated part of a start; reads that return other
 //! bytes each time; and a process whose memory goes back together with its disk.
 
 use std::cell::Cell;

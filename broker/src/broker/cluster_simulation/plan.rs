@@ -48,6 +48,8 @@ pub(super) struct Plan {
     has_secret: bool,
     session_ms: u64,
     lag_ms: u64,
+    /// How long a voter that starts waits for absent ones. With a bad disk it must outlast every absence.
+    restart_ms: u64,
     ledgers_of_groups: u32,
     has_racks: bool,
     returns_leaders: bool,
@@ -72,6 +74,7 @@ impl Plan {
             has_secret: grows || once_in(2),
             session_ms: pick(&[1_000, 1_000, 3_000]),
             lag_ms: pick(&[300, 300, 1_500]),
+            restart_ms: pick(&[0, 300, 300, 2_000]),
             ledgers_of_groups: pick(&[1, 3]),
             has_racks: once_in(3),
             returns_leaders: once_in(3),
@@ -111,6 +114,7 @@ impl Plan {
             has_moves: false,
             session_ms: 1_000,
             lag_ms: 300,
+            restart_ms: 300,
             ledgers_of_groups: 1,
             has_racks: false,
             returns_leaders: false,
@@ -122,6 +126,7 @@ impl Plan {
         Self {
             nodes: pick(&[3, 3, 3, 4]),
             bad_disks: 1,
+            restart_ms: 10_000,
             // For reads from followers.
             has_racks: true,
             returns_leaders: once_in(2),
@@ -158,6 +163,10 @@ impl Plan {
             ("listen", format!("{address}:{PORT}")),
             ("kafka.listen", String::new()),
             ("broker.session.timeout.ms", self.session_ms.to_string()),
+            (
+                "controller.quorum.restart.timeout.ms",
+                self.restart_ms.to_string(),
+            ),
             (
                 "auto.leader.rebalance.enable",
                 self.returns_leaders.to_string(),

@@ -13,7 +13,7 @@ use super::clients::{self, auditor, inspector, moves};
 use super::cluster::Cluster;
 use super::diary::Diary;
 use super::model::Counts;
-use super::plan::Plan;
+use super::plan::{Plan, id_of};
 use super::{bad_disks, faults};
 use crate::runtime::sim::World;
 use crate::runtime::timeout;
@@ -86,6 +86,7 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
         return cluster.fail("the cluster does not form".to_owned());
     }
     middle(cluster).await;
+    check_sound_disks(cluster);
     faults::heal(cluster);
 
     let waits_for = RefCell::default();
@@ -102,8 +103,30 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
             waits_for.take()
         ));
     }
+    check_sound_disks(cluster);
     let (steps, age) = (cluster.world.steps(), cluster.world.age());
     if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) {
         cluster.fail(format!("something spins: {steps} steps in {age:?}"));
+    }
+}
+
+/// A broker heals damage by itself, which would hide damage of its own making. So none may find any on a sound disk.
+fn check_sound_disks(cluster: &Cluster) {
+    let mut findings = vec!["the metadata of this node cannot be used"];
+    // Elsewhere a disk may fail, or a replica may have lost what its durability allows.
+    if cluster.plan.bad_disks > 0 {
+        findings.push(".damaged");
+    }
+    for node in 0..cluster.plan.nodes {
+        let machine = cluster.machine(node).address();
+        let found = findings
+            .iter()
+            .find_map(|it| cluster.diary.find(machine, it));
+        if let Some(found) = found.filter(|_| !cluster.model().bad_disks.has_lied(node)) {
+            cluster.fail(format!(
+                "node {} finds damage on a sound disk:{found}",
+                id_of(node)
+            ));
+        }
     }
 }

@@ -1,6 +1,5 @@
 //! What only a leader that is certain may answer: the end of the log, and produces at acks=1.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -15,20 +14,18 @@ pub(crate) struct Asked {
     place: Place,
     at: Duration,
     listed_end: Offset,
-    high_watermarks: BTreeMap<LeaderEpoch, Offset>,
+    /// The highest that any leader had shown.
+    high_watermark: Offset,
 }
 
 impl Model {
     pub(crate) fn asks(&self, place: Place) -> Asked {
         let partition = &self.partitions.0[&place];
-        let reigns = partition.history.reigns.iter();
         Asked {
             place,
             at: true_time(),
             listed_end: partition.listed_end,
-            high_watermarks: reigns
-                .map(|(epoch, it)| (*epoch, it.high_watermark))
-                .collect(),
+            high_watermark: partition.history.committed.end,
         }
     }
 
@@ -61,8 +58,7 @@ impl Model {
         self.answered_as_certain(asked, epoch)?;
         let partition = self.partitions.0.get_mut(&asked.place).unwrap();
         partition.listed_end = partition.listed_end.max(end);
-        let shown = asked.high_watermarks.range(..=epoch).map(|(_, it)| *it);
-        let known = shown.fold(asked.listed_end, Offset::max);
+        let known = asked.listed_end.max(asked.high_watermark);
         ensure!(
             end >= known || !partition.is_unbroken(),
             "an old end is listed: {end} for {} in epoch {epoch}, after {known} was shown",

@@ -13,6 +13,8 @@ use super::super::clients::producer::{Batch, send};
 use super::super::clients::reader::list_end;
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
+use super::super::lies::{BadDisk, Reach};
+use super::super::plan::id_of;
 use super::stage::{Stage, within};
 
 /// KIP-903. A replica that was eligible comes back with an empty disk, and nobody else is there to lead.
@@ -68,9 +70,14 @@ pub(super) async fn one_power_cut_and_two_pauses(cluster: &Rc<Cluster>) {
     stage.pause(leader);
     stage.resume(third);
     stage.start(second).await;
-    stage.until_deposed(leader).await;
-    stage.write(1).await;
+    // The comparison of logs may wait for the leader.
+    stage
+        .until("the leader to be fenced", |it| {
+            it.leader != Some(id_of(leader))
+        })
+        .await;
     stage.resume(leader);
+    stage.write(1).await;
 }
 
 /// nats-server#7549 and #7556. A bit flips in an old segment of the leader, from which a follower is to catch up.
@@ -97,8 +104,7 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
             break;
         }
     }
-    cluster.tell(leader, "has a bit flipped");
-    disk.flip_bit(&path, position as u64 - 2, 3).unwrap();
+    BadDisk::new(cluster, leader, Reach::Everything).flip(&path, position as u64 - 2);
 
     stage.start(leader).await;
     stage.until_in_sync(&[leader, second]).await;

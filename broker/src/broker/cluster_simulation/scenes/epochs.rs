@@ -20,7 +20,8 @@ pub(super) async fn two_restarts_in_a_row(cluster: &Rc<Cluster>) {
     stage.start(second).await;
     stage.try_write(leader, Acks::All).await;
     stage.kill(leader);
-    stage.until_deposed(leader).await;
+    stage.start(leader).await;
+    stage.write(1).await;
 }
 
 /// KAFKA-6361. Two leaders each write at the same offsets what nobody copies, and then the first leads again. It has

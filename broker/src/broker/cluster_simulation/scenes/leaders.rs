@@ -161,13 +161,21 @@ pub(super) async fn a_new_leader_lists_no_old_end(cluster: &Rc<Cluster>) {
     }
 }
 
-/// redpanda#13614. A broker starts where the controller cannot hear it, with an image in which it leads.
+/// redpanda#13614. A broker starts with an image in which it leads, and is cut from the controller before it has
+/// registered.
 pub(super) async fn a_slow_start_leads_nothing(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "written").await;
     let leader = stage.cast()[0];
-    stage.cut(leader, cluster.plan.dedicated.clone());
     stage.cut_power(leader);
+    for controller in cluster.plan.dedicated.clone() {
+        stage.delay(leader, controller, 20);
+    }
     cluster.start(leader);
+    let is_open = |_: &_| cluster.model().replicas.log(stage.place, leader).is_some();
+    stage
+        .until("the start to open the partition", is_open)
+        .await;
+    stage.cut(leader, cluster.plan.dedicated.clone());
     stage.until_deposed(leader).await;
     stage.write(1).await;
     stage.try_write(leader, Acks::Leader).await;

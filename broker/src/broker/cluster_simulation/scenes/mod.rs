@@ -72,7 +72,7 @@ scenes! {
     leaders::a_paused_leader_wakes_up, apart:
         partition::LeaderNeverDoubts => "a deposed leader answers";
     leaders::a_leader_hears_late_of_the_next, apart:
-        partition::NewLeaderNotQuiet => "an old end is listed";
+        partition::EndNotConfirmed => "an old end is listed";
     leaders::a_coordinator_hears_late_of_the_next, apart:
         partition::NewLeaderNotQuiet => "a commit is lost";
     leaders::a_new_leader_lists_no_old_end, apart:
@@ -87,8 +87,9 @@ scenes! {
         controller::EntryNotFlushed => "is damaged",
         controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, apart:
-        controller::VoterBeforeCatchUp => "the next leader",
-        controller::NumberUsedAgain => "panicked";
+        controller::VoterBeforeCatchUp => "the next leader";
+    quorum::an_empty_voter_elects_nobody, apart:
+        controller::NumberUsedAgain => "";
     disks::an_empty_disk_under_an_old_name, apart:
         controller::EmptyDiskStaysInSets => "lacks committed records";
     disks::one_power_cut_and_two_pauses, together:
@@ -99,10 +100,12 @@ scenes! {
         controller::ShardsNotVouchedFor => "the next leader";
     lying_disks::a_bit_flips_in_the_last_write, apart:
         controller::LogsNotCompared => "lacks committed records";
-    lying_disks::all_die_and_one_folder_goes_back, together: ;
+    lying_disks::all_die_and_one_folder_goes_back, together:
+        controller::LogsNotCompared => "lacks committed records";
     lying_disks::segments_are_lost, apart: ;
     lying_disks::a_bit_flips_on_the_leader, apart: ;
-    lying_disks::the_metadata_goes_back, apart: ;
+    lying_disks::the_metadata_goes_back, apart:
+        controller::OldMetadataTrusted => "";
 }
 
 #[test]

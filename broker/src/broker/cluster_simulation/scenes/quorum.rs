@@ -6,13 +6,13 @@ use std::time::Duration;
 use corelog_protocol::{Acks, PartitionIndex};
 
 use super::super::chance::pause;
-use super::super::clients::client::Client;
+use super::super::clients::client::{Client, FOR_EVER};
 use super::super::clients::{admin, operator};
 use super::super::cluster::Cluster;
 use super::super::faults::replace_the_disk;
 use super::super::plan::{Node, id_of};
 use super::stage::{Stage, within};
-use crate::runtime::{now, spawn};
+use crate::runtime::{now, spawn, timeout};
 
 async fn led_by_the_controller(cluster: &Rc<Cluster>) -> (Stage, Node) {
     let mut stage = Stage::set(cluster, "sync").await;
@@ -111,4 +111,38 @@ pub(super) async fn members_change_while_links_break(cluster: &Rc<Cluster>) {
     stage.heal();
     replace_the_disk(cluster, voter);
     stage.start(voter).await;
+}
+
+/// Two voters hold an entry. One comes back with an empty disk, and the other dies before it has sent it anything. Under
+/// its old number the empty one would elect the third voter, which lacks the entry.
+pub(super) async fn an_empty_voter_elects_nobody(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let controller = cluster.model().metadata.controller().unwrap();
+    let others = cluster
+        .plan
+        .dedicated
+        .clone()
+        .filter(|it| *it != controller);
+    let [absent, emptied] = others.collect::<Vec<_>>().try_into().unwrap();
+    while cluster.model().metadata.voters().len() < 3 {
+        pause(10..20).await;
+    }
+    stage.kill(absent);
+    let topic = admin::topic("meanwhile", 1, 3, &[]);
+    within(
+        cluster,
+        "a topic",
+        admin::create(&mut stage.client, FOR_EVER, vec![topic]),
+    )
+    .await;
+    replace_the_disk(cluster, emptied);
+    cluster.start(emptied);
+    let admission = async { while cluster.next_seen().await != emptied {} };
+    let _ = timeout(Duration::from_millis(500), admission).await;
+    stage.kill(controller);
+    cluster.start(absent);
+    pause(3_000..3_100).await;
+    if cluster.model().metadata.controller() == Some(absent) {
+        cluster.fail("a voter is elected that lacks a committed entry".to_owned());
+    }
 }
