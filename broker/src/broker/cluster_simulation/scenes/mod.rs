@@ -25,7 +25,7 @@ const SEEDS_OF_A_CANARY: u64 = 20;
 
 /// A test for each scene: the cluster that it needs, and each bug with words of the fault that it must lead to.
 macro_rules! scenes {
-    ($($file:ident::$scene:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),*;)+) => {$(
+    ($($file:ident::$scene:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),+;)+) => {$(
         #[test]
         fn $scene() {
             let scene = async |cluster: &Rc<Cluster>| $file::$scene(cluster).await;
@@ -38,7 +38,7 @@ macro_rules! scenes {
                 $words,
                 SEEDS_OF_A_CANARY,
                 play,
-            );)*
+            );)+
         }
     )+};
 }
@@ -102,8 +102,10 @@ scenes! {
         controller::LogsNotCompared => "lacks committed records";
     lying_disks::all_die_and_one_folder_goes_back, together:
         controller::LogsNotCompared => "lacks committed records";
-    lying_disks::segments_are_lost, apart: ;
-    lying_disks::a_bit_flips_on_the_leader, apart: ;
+    lying_disks::segments_are_lost, apart:
+        log::ManifestNotChecked => "an incomplete replica is in sync";
+    lying_disks::a_bit_flips_on_the_leader, apart:
+        log::ReadsNotChecked => "a damaged batch is served";
     lying_disks::the_metadata_goes_back, apart:
         controller::OldMetadataTrusted => "";
 }
