@@ -196,3 +196,33 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
         }
     }
 }
+
+/// Strict parsers refuse the whole page otherwise.
+#[test]
+fn no_metric_is_declared_twice() {
+    let folder = TempDir::new().unwrap();
+    let metrics = used_broker(&folder).metrics();
+    let mut names = BTreeSet::new();
+    for name in metrics.declared() {
+        assert!(names.insert(name), "{name} is declared twice");
+    }
+    assert!(names.contains("corelog_partitions") && names.contains("corelog_cluster_partitions"));
+}
+
+#[test]
+fn folders_in_the_quarantine_are_counted_for_as_long_as_they_lie_there() {
+    let folder = TempDir::new().unwrap();
+    let broker = used_broker(&folder);
+    let count = || broker.metrics().total("corelog_quarantined_folders");
+    let quarantine = folder.path().join("quarantine");
+    for name in [
+        "orders-0.1.cut",
+        "orders-1.1.diverged",
+        "orders-1.2.damaged",
+    ] {
+        std::fs::create_dir_all(quarantine.join(name)).unwrap();
+    }
+    until(|| count() == 2.0);
+    std::fs::remove_dir_all(&quarantine).unwrap();
+    until(|| count() == 0.0);
+}

@@ -457,6 +457,11 @@ fn messages_about_moves_and_upgrades_keep_their_bytes() {
         samples::describe_replicas_response(),
     );
     golden(
+        "describe_replicas_response_with_damage.bin",
+        Response,
+        samples::describe_replicas_response_with_damage(),
+    );
+    golden(
         "elect_leaders_request.bin",
         Request,
         samples::elect_leaders_request(),

@@ -87,7 +87,7 @@ impl PartitionLog {
 }
 
 impl ShardLog {
-    /// The names of the folders in `quarantine` that stay until an operator removes them, of all shards, in order.
+    /// The names of the folders in `quarantine` that may hold the last copy of records, of all shards, in order.
     pub(crate) async fn quarantined(&self) -> Result<Vec<String>, LogError> {
         let path = Path::new(ASIDE_FOLDER);
         let entries = match self.resources().storage.list(path).await {
@@ -104,16 +104,11 @@ pub(crate) fn quarantine_in(data_dir: &Path) -> PathBuf {
     data_dir.join(ASIDE_FOLDER)
 }
 
-/// False for what `corelog log repair` has put there: whoever ran it was told of that.
+/// It may hold the last copy of records. False for old metadata, and for what `corelog log repair` has put there:
+/// whoever ran that was told of it.
 fn waits_for_an_operator(name: &str) -> bool {
-    let mut parts = name.rsplitn(3, '.');
-    match (parts.next(), parts.next(), parts.next()) {
-        (Some(reason), Some(time), Some(_)) => {
-            let is_word = reason.bytes().all(|it| it.is_ascii_lowercase());
-            is_word && reason != "damaged" && time.parse::<u64>().is_ok()
-        }
-        _ => false,
-    }
+    let reason = name.rsplit_once('.').map(|(_, reason)| reason);
+    matches!(reason, Some("cut" | "diverged" | "elsewhere"))
 }
 
 #[cfg(test)]
@@ -121,14 +116,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_broker_never_removes_waits_for_an_operator() {
+    fn only_what_may_be_the_last_copy_of_records_waits_for_an_operator() {
         for (name, waits) in [
             ("orders-0.1700000000000.cut", true),
             ("eu.orders-0.1700000000000.diverged", true),
             ("orders-0.1700000000000.elsewhere", true),
             ("orders-0.1700000000000.damaged", false),
             ("eu.1.orders-0-1700000000000", false),
-            ("1700000000", false),
+            ("metadata.1700000000000.replaced", false),
         ] {
             assert_eq!(waits_for_an_operator(name), waits, "{name}");
         }

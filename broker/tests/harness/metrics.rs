@@ -72,6 +72,12 @@ impl Metrics {
         }
     }
 
+    /// The name in each `# TYPE` line.
+    pub(crate) fn declared(&self) -> Vec<&str> {
+        let types = self.0.lines().filter_map(|it| it.strip_prefix("# TYPE "));
+        types.filter_map(|it| it.split(' ').next()).collect()
+    }
+
     pub(crate) fn total(&self, name: &str) -> f64 {
         self.sum(name, "")
     }
