@@ -209,6 +209,13 @@ impl<'a> Partition<'a> {
         holders.all(|it| *it == broker)
     }
 
+    /// Its leader, if that one's replica is damaged or cannot be opened.
+    pub(crate) fn damaged_leader(self) -> Option<BrokerId> {
+        self.state
+            .leader
+            .filter(|it| self.state.damaged.contains(it))
+    }
+
     pub(crate) fn log_of(self, broker: BrokerId) -> Option<&'a ReplicaLog> {
         self.state.logs.iter().find(|log| log.broker == broker)
     }

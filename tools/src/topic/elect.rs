@@ -21,8 +21,9 @@ pub(crate) struct ElectArguments {
     /// Only this partition of each topic. May be repeated [default: all].
     #[arg(long, requires = "topics", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Give partitions without a leader the live replica that reaches furthest. What it lacks is lost for good, also if
-    /// it was acknowledged and the replica that has it comes back.
+    /// Give partitions without a leader the live, undamaged replica that reaches furthest, and wait for no other. What
+    /// it lacks is lost to the topic, also if it was acknowledged: a replica that comes back with it moves it to its
+    /// broker's folder `quarantine`.
     #[arg(long)]
     unclean: bool,
     /// Only show who would lead.
@@ -111,9 +112,19 @@ pub(super) async fn run(
 fn candidate(partition: Partition<'_>, unclean: bool) -> Result<Option<BrokerId>, String> {
     let state = partition.state;
     match (unclean, state.replicas.first().copied()) {
-        (true, _) if state.leader.is_some() => Ok(None),
-        (true, _) => match furthest(&state.logs) {
+        (true, _) if state.leader.is_some() => match partition.damaged_leader() {
+            Some(leader) => Err(format!(
+                "its leader, broker {leader}, is damaged and has not given up the lead: try again in a few seconds. If \
+                 that lasts, stop that broker; `corelog log repair` mends its files"
+            )),
+            None => Ok(None),
+        },
+        (true, _) => match furthest(&state.logs, &state.damaged) {
             Some(log) => Ok(Some(log.broker)),
+            None if !state.damaged.is_empty() => Err(
+                "those of its replicas that answer are damaged: start another one's broker, or see `corelog log repair --help`"
+                    .to_owned(),
+            ),
             None => Err("none of its replicas answers: start one of their brokers".to_owned()),
         },
         (false, preferred) if preferred == state.leader => Ok(None),
@@ -128,10 +139,11 @@ fn candidate(partition: Partition<'_>, unclean: bool) -> Result<Option<BrokerId>
     }
 }
 
-/// A longer log of an older epoch ends in records that a later leader did not have.
-fn furthest(logs: &[ReplicaLog]) -> Option<&ReplicaLog> {
+/// A longer log of an older epoch ends in records that a later leader did not have. A damaged one is the last resort.
+fn furthest<'a>(logs: &'a [ReplicaLog], damaged: &[BrokerId]) -> Option<&'a ReplicaLog> {
+    let is_sound = |log: &ReplicaLog| !damaged.contains(&log.broker);
     logs.iter()
-        .max_by_key(|log| (log.last_epoch, log.log_end_offset))
+        .max_by_key(|log| (is_sound(log), log.last_epoch, log.log_end_offset))
 }
 
 fn write_losses(candidates: &[Candidate<'_>], out: &mut dyn Write) -> io::Result<()> {
@@ -152,6 +164,9 @@ fn write_losses(candidates: &[Candidate<'_>], out: &mut dyn Write) -> io::Result
                 || partition.state.in_sync.contains(broker);
             let fate = match log.map(|log| log.log_end_offset.get() - end) {
                 _ if broker == leader => "leads".to_owned(),
+                _ if partition.state.damaged.contains(broker) => {
+                    format!("is damaged, and loses what it has from offset {end} on")
+                }
                 Some(..=0) => "follows".to_owned(),
                 Some(more) => format!("loses at least {more} records"),
                 None if holds_all => format!(
@@ -257,6 +272,7 @@ mod tests {
             log(3, Some(4), 60),
             log(4, None, 0),
         ];
-        assert_eq!(furthest(&logs), Some(&logs[1]));
+        assert_eq!(furthest(&logs, &[]), Some(&logs[1]));
+        assert_eq!(furthest(&logs, &[logs[1].broker]), Some(&logs[2]));
     }
 }

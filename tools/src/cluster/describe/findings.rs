@@ -120,7 +120,10 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     };
     Finding {
         what: format!("broker {id} at {address} is fenced; {partitions}"),
-        remedy: format!("start it again on its data folder; if that is lost, {remove}"),
+        remedy: format!(
+            "start it again on its data folder; if that is lost, {remove}. If it runs and stays fenced, it cannot rejoin: \
+             its log and its `/ready` say what helps"
+        ),
     }
 }
 
@@ -128,7 +131,7 @@ fn trouble(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
     Some(Finding {
         what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
-        remedy: "look at its log and its disk; it leads its partitions again when that is over"
+        remedy: "look at its log, its `/ready` and its disk; it leads its partitions again when that is over"
             .to_owned(),
     })
 }

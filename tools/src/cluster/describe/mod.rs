@@ -1,6 +1,7 @@
 //! `corelog cluster describe`: the brokers, their cores, what lies where, and the quorum.
 
 mod findings;
+mod quarantine;
 mod replication;
 mod text;
 
@@ -35,7 +36,7 @@ struct Overview {
     /// Absent where no broker is new enough to tell.
     feature_level: Option<u16>,
     quorum: Quorum,
-    /// The partitions that have no leader, or one that cannot be reached.
+    /// The partitions that have no leader, or one that cannot be reached or cannot open its log.
     offline: Vec<Offline>,
     findings: Vec<Finding>,
 }
@@ -66,6 +67,8 @@ struct Copies {
     lag_records: Option<u64>,
     disk_bytes: Option<u64>,
     disk_free_bytes: Option<u64>,
+    /// Folders in its `quarantine` that stay until an operator removes them.
+    quarantined_folders: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -180,7 +183,39 @@ impl Overview {
         for broker in &mut self.brokers {
             broker.copies = Copies::of(BrokerId::new(broker.id), broker.state, replicas);
         }
-        self.findings.extend(replication::findings(replicas));
+        self.count_unopened_leaders(replicas);
+        let absent = self.brokers_that_do_not_replicate();
+        self.findings
+            .extend(replication::findings(replicas, &absent));
+        self.findings.extend(quarantine::findings(replicas));
+    }
+
+    /// A leader that cannot open its log serves nothing, so its partition is offline.
+    fn count_unopened_leaders(&mut self, replicas: &Replicas) {
+        for it in replicas::partitions(replicas) {
+            let (topic, partition) = (it.topic, it.state.index.get());
+            let is_counted = |known: &Offline| known.topic == topic && known.partition == partition;
+            if it
+                .damaged_leader()
+                .is_some_and(|leader| it.log_of(leader).is_none())
+                && !self.offline.iter().any(is_counted)
+            {
+                self.partitions_without_leader += 1;
+                self.offline.push(Offline {
+                    topic: topic.to_owned(),
+                    partition,
+                    replicas: replicas::ids(&it.state.replicas),
+                });
+            }
+        }
+    }
+
+    /// Those that are away, or run and cannot rejoin.
+    fn brokers_that_do_not_replicate(&self) -> Vec<BrokerId> {
+        let away = self.brokers.iter().filter(|it| it.state != State::Live);
+        let troubled = self.quorum.members.iter().filter(|it| it.trouble.is_some());
+        let ids = away.map(|it| it.id).chain(troubled.map(|it| it.id));
+        ids.map(BrokerId::new).collect()
     }
 
     /// Counts the partitions, and returns what each core of each broker leads.
@@ -272,6 +307,7 @@ impl Copies {
             lag_records: (state == State::Live).then(|| lags.sum()),
             disk_bytes: disk.map(|it| it.bytes),
             disk_free_bytes: disk.map(|it| it.free_bytes),
+            quarantined_folders: replicas.quarantines.get(&id).map_or(0, |it| it.count),
         }
     }
 }

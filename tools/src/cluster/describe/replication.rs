@@ -1,6 +1,6 @@
 //! What is amiss with the replicas of partitions, and what to do about it.
 
-use corelog_client::Replicas;
+use corelog_client::{BrokerId, Replicas};
 
 use super::findings::Finding;
 use crate::cluster::listed;
@@ -16,13 +16,62 @@ fn needs_all_replicas(partition: Partition<'_>) -> bool {
     minimum > 1 && minimum >= partition.state.replicas.len()
 }
 
-/// The gravest first. A partition's only replica is told of with its broker.
-pub(super) fn findings(replicas: &Replicas) -> Vec<Finding> {
-    let offline = |it: Partition<'_>| it.state.leader.is_none() && it.state.replicas.len() > 1;
+/// It has no leader until replicas that are not damaged have told how far their logs reach.
+fn awaits_logs(partition: Partition<'_>) -> bool {
+    partition.state.leader.is_none() && awaited(partition).next().is_some()
+}
+
+fn awaited(partition: Partition<'_>) -> impl Iterator<Item = BrokerId> {
+    let state = partition.state;
+    state
+        .awaited
+        .iter()
+        .copied()
+        .filter(|it| !state.damaged.contains(it))
+}
+
+/// Some replica is damaged, and no other is known to hold all that was acknowledged: nothing heals by itself.
+fn has_no_sound_copy(partition: Partition<'_>) -> bool {
+    let state = partition.state;
+    let mut holders = state.in_sync.iter().chain(&state.eligible);
+    !state.damaged.is_empty()
+        && !awaits_logs(partition)
+        && holders.all(|it| state.damaged.contains(it))
+}
+
+/// The gravest first. A partition's only replica is told of with its broker, unless it is damaged. The brokers that
+/// are `absent` copy nothing.
+pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding> {
+    let offline = |it: Partition<'_>| {
+        it.state.leader.is_none()
+            && it.state.replicas.len() > 1
+            && !awaits_logs(it)
+            && !has_no_sound_copy(it)
+    };
+    let lacks_minimum = |it: Partition<'_>| is_below_minimum(it) && !has_no_sound_copy(it);
     let is_behind = |it: Partition<'_>| {
-        it.state.leader.is_some() && !is_below_minimum(it) && it.behind().next().is_some()
+        it.state.leader.is_some()
+            && !is_below_minimum(it)
+            && !has_no_sound_copy(it)
+            && it.behind().next().is_some()
     };
     let of_partitions = [
+        about(replicas, has_no_sound_copy, |found| {
+            (
+                "have no sound replica that is known to hold all acknowledged records",
+                replace_damaged(found),
+            )
+        }),
+        about(replicas, awaits_logs, |found| {
+            let awaited = distinct(found.iter().flat_map(|it| awaited(*it))).unwrap_or_default();
+            (
+                "have no leader until the logs of their replicas are compared",
+                format!(
+                    "start the brokers that they wait for, which may hold more than the others: {awaited}. If those are \
+                     gone for good, `corelog topic elect --unclean` gives up waiting, and first shows what may be lost"
+                ),
+            )
+        }),
         about(replicas, offline, |found| {
             let holders = found
                 .iter()
@@ -38,15 +87,15 @@ pub(super) fn findings(replicas: &Replicas) -> Vec<Finding> {
                 ),
             )
         }),
-        about(replicas, is_below_minimum, |found| {
+        about(replicas, lacks_minimum, |found| {
             let lower = "; a lower `min.insync.replicas` lets produces go on with fewer copies";
             (
                 "refuse produces at acks=all, as too few replicas are in sync",
-                catch_up(found) + lower,
+                catch_up(found, absent) + lower,
             )
         }),
         about(replicas, is_behind, |found| {
-            ("are not fully replicated", catch_up(found))
+            ("are not fully replicated", catch_up(found, absent))
         }),
         about(replicas, needs_all_replicas, |_| {
             let remedy = "give them more replicas, or a lower `min.insync.replicas`";
@@ -98,11 +147,37 @@ fn about<'a>(
     })
 }
 
-fn catch_up(found: &[Partition<'_>]) -> String {
-    let behind = distinct(found.iter().flat_map(|it| it.behind())).unwrap_or_default();
+fn replace_damaged(found: &[Partition<'_>]) -> String {
+    let damaged = distinct(found.iter().flat_map(|it| &it.state.damaged)).unwrap_or_default();
+    let repair = "stop such a broker and see `corelog log repair --help`";
+    let remedy = match found
+        .iter()
+        .any(|it| it.state.replicas.len() > it.state.damaged.len())
+    {
+        true => format!(
+            "`corelog topic elect --unclean` lets the longest other log lead, and first shows what may be lost; or {repair}"
+        ),
+        false => repair.to_owned(),
+    };
     format!(
-        "brokers whose replicas are behind: {behind}. They catch up by themselves while they run, and their logs say why not"
+        "brokers whose replicas are damaged or cannot be opened: {damaged}. Their logs say why. Damage does not heal \
+         here without an operator: {remedy}"
     )
+}
+
+fn catch_up(found: &[Partition<'_>], absent: &[BrokerId]) -> String {
+    let behind = || found.iter().flat_map(|it| it.behind());
+    let copying = distinct(behind().filter(|it| !absent.contains(it))).map(|brokers| {
+        format!(
+            "brokers whose replicas are behind: {brokers}. They catch up by themselves while they run, and their logs say why not"
+        )
+    });
+    let stuck = distinct(behind().filter(|it| absent.contains(it))).map(|brokers| {
+        format!(
+            "brokers whose replicas stay behind until they have rejoined the cluster: {brokers}"
+        )
+    });
+    Vec::from_iter(stuck.into_iter().chain(copying)).join("; ")
 }
 
 fn moves(replicas: &Replicas) -> Option<Finding> {
@@ -152,4 +227,65 @@ fn upgrade(replicas: &Replicas) -> Option<Finding> {
 fn distinct<T: Ord + ToString>(items: impl Iterator<Item = T>) -> Option<String> {
     let items = std::collections::BTreeSet::from_iter(items);
     (!items.is_empty()).then(|| listed(items))
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_client::{LeaderEpoch, PartitionIndex, PartitionReplicas};
+
+    use super::*;
+
+    fn brokers(ids: &[i32]) -> Vec<BrokerId> {
+        ids.iter().copied().map(BrokerId::new).collect()
+    }
+
+    fn leaderless(eligible: &[i32], awaited: &[i32], damaged: &[i32]) -> PartitionReplicas {
+        PartitionReplicas {
+            index: PartitionIndex::new(0),
+            leader: None,
+            leader_epoch: LeaderEpoch::ZERO,
+            min_in_sync: 2,
+            replicas: brokers(&[1, 2, 3]),
+            in_sync: Vec::new(),
+            eligible: brokers(eligible),
+            adding: Vec::new(),
+            removing: Vec::new(),
+            last_known_leader: None,
+            successor: None,
+            recovering_since: None,
+            logs: Vec::new(),
+            awaited: brokers(awaited),
+            damaged: brokers(damaged),
+        }
+    }
+
+    fn partition(state: &PartitionReplicas) -> Partition<'_> {
+        let topic = "orders";
+        Partition { topic, state }
+    }
+
+    #[test]
+    fn damage_needs_an_operator_only_if_no_other_replica_is_worth_waiting_for() {
+        for (state, awaits, is_stuck) in [
+            (leaderless(&[1], &[3], &[]), true, false),
+            (leaderless(&[1], &[3], &[1]), true, false),
+            (leaderless(&[1, 2], &[], &[1]), false, false),
+            (leaderless(&[1], &[1], &[1]), false, true),
+            (leaderless(&[], &[], &[1]), false, true),
+        ] {
+            assert_eq!(awaits_logs(partition(&state)), awaits, "{state:?}");
+            assert_eq!(has_no_sound_copy(partition(&state)), is_stuck, "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_broker_that_has_not_rejoined_is_not_said_to_catch_up() {
+        let mut state = leaderless(&[], &[], &[]);
+        state.in_sync = brokers(&[1]);
+        let one = catch_up(&[partition(&state)], &brokers(&[3]));
+        assert!(one.contains("rejoined the cluster: 3;"), "{one}");
+        assert!(one.contains("are behind: 2. They catch up"), "{one}");
+        let both = catch_up(&[partition(&state)], &brokers(&[2, 3]));
+        assert!(!both.contains("catch up"), "{both}");
+    }
 }

@@ -1,0 +1,52 @@
+//! The folders that brokers keep in `quarantine` until an operator has looked at them.
+
+use corelog_client::{BrokerId, Quarantine, Replicas};
+
+use super::findings::Finding;
+
+/// Folders that a finding names.
+const NAMED: usize = 8;
+
+/// One for each broker that has some.
+pub(super) fn findings(replicas: &Replicas) -> impl Iterator<Item = Finding> {
+    let quarantines = replicas.quarantines.iter();
+    quarantines.map(|(broker, quarantine)| finding(*broker, quarantine))
+}
+
+fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
+    let named = &quarantine.folders[..quarantine.folders.len().min(NAMED)];
+    let folders = match (quarantine.count as usize).saturating_sub(named.len()) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    };
+    Finding {
+        what: format!(
+            "broker {broker} keeps folders in quarantine that may hold the last copy of acknowledged records: {folders}"
+        ),
+        remedy: format!(
+            "on its machine, read each with `corelog log dump --records {}/FOLDER`, produce again what the topic lacks, then \
+             remove the folder. The broker never removes them",
+            quarantine.path
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finding_names_the_first_folders_and_where_they_lie() {
+        let mut quarantine = Quarantine::default();
+        quarantine.path = "/data/quarantine".to_owned();
+        quarantine.folders = (0..10).map(|it| format!("orders-{it}.1.cut")).collect();
+        quarantine.count = 120;
+        let Finding { what, remedy } = finding(BrokerId::new(2), &quarantine);
+        assert!(what.starts_with("broker 2 keeps"), "{what}");
+        assert!(what.ends_with("orders-7.1.cut and 112 more"), "{what}");
+        assert!(
+            remedy.contains("--records /data/quarantine/FOLDER"),
+            "{remedy}"
+        );
+    }
+}
