@@ -5,7 +5,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use corelog_protocol::record::split_batches;
 use corelog_protocol::{ErrorCode, Offset, TopicId};
 use tempfile::TempDir;
 
@@ -130,28 +129,8 @@ fn read_up_to_the_damage(connection: &mut Connection, topic: TopicId) -> (i64, E
     }
 }
 
-/// Reads everything; says how many batches have a wrong checksum and where the reading ended.
-fn read_past_bad_checksums(connection: &mut Connection, topic: TopicId) -> (usize, i64) {
-    let mut offset = Offset::ZERO;
-    let mut bad = 0;
-    loop {
-        let (answer, payload) = connection.fetch(topic, HARMED, offset, Duration::ZERO);
-        assert_eq!(answer.error, ErrorCode::None, "{:?}", answer.error_message);
-        if offset == answer.high_watermark {
-            return (bad, offset.get());
-        }
-        for batch in split_batches(&payload) {
-            let batch = batch.unwrap();
-            bad += usize::from(batch.verify_crc().is_err());
-            offset = batch.next_offset();
-        }
-    }
-}
-
-/// Like Kafka's, this broker serves the bytes of a batch as they are; its checksum goes with it, and
-/// who reads it checks that. A header that leads astray is noticed here.
 #[test]
-fn a_flipped_bit_in_a_closed_segment_is_noticed_by_whoever_reads_it() {
+fn a_flipped_bit_in_a_closed_segment_is_never_served() {
     let data = DataFolder::new();
     let segment = data.segments()[1].clone();
     let mut bytes = fs::read(&segment).unwrap();
@@ -159,10 +138,10 @@ fn a_flipped_bit_in_a_closed_segment_is_noticed_by_whoever_reads_it() {
     bytes[middle] ^= 4;
     fs::write(&segment, bytes).unwrap();
     data.assert_served(|connection, topic| {
-        assert_eq!(
-            read_past_bad_checksums(connection, topic),
-            (1, RECORDS as i64)
-        );
+        let (offset, error, message) = read_up_to_the_damage(connection, topic);
+        assert_eq!(error, ErrorCode::CorruptMessage, "{message}");
+        let (behind, _) = connection.fetch(topic, HARMED, Offset::new(offset + 1), Duration::ZERO);
+        assert_eq!(behind.error, ErrorCode::None, "only one batch is refused");
     });
 }
 
@@ -228,11 +207,16 @@ fn a_cut_segment_is_noticed() {
         .unwrap()
         .set_len(length - 2000)
         .unwrap();
-    data.assert_served(|connection, topic| {
-        let (offset, error, message) = read_up_to_the_damage(connection, topic);
-        assert!(offset > 0);
-        assert_eq!(error, ErrorCode::CorruptMessage, "{message}");
-    });
+    let name = closed.file_name().unwrap().to_str().unwrap();
+    data.assert_one_refused(&[name, &(length - 2000).to_string(), &length.to_string()]);
+}
+
+#[test]
+fn a_missing_closed_segment_makes_the_partition_suspect() {
+    let data = DataFolder::new();
+    let closed = data.segments()[1].clone();
+    fs::remove_file(&closed).unwrap();
+    data.assert_one_refused(&[closed.file_name().unwrap().to_str().unwrap(), "missing"]);
 }
 
 #[test]
@@ -243,11 +227,7 @@ fn swapped_segment_files_are_noticed() {
     fs::rename(&segments[0], &aside).unwrap();
     fs::rename(&segments[1], &segments[0]).unwrap();
     fs::rename(&aside, &segments[1]).unwrap();
-    data.assert_served(|connection, topic| {
-        let (offset, error, message) = read_up_to_the_damage(connection, topic);
-        assert_eq!(offset, 0, "no record of another offset is served");
-        assert_eq!(error, ErrorCode::CorruptMessage, "{message}");
-    });
+    data.assert_one_refused(&[segments[0].file_name().unwrap().to_str().unwrap()]);
 }
 
 #[test]
