@@ -24,8 +24,9 @@ pub use corelog_protocol::native::{
     BrokerInfo, BrokerStanding, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource,
     ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic, DeleteUntil, Election, GroupKind,
     GroupState, ListedGroup, ListedTransaction, MorePartitions, NewTopic, OffsetQuery,
-    PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine, QuorumMember,
-    Reassignment, RegisteredBroker, ReplicaLog, TopicDescription, TopicReplicas, TopicSelector,
+    PartitionDamage, PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine,
+    QuorumMember, Reassignment, RegisteredBroker, ReplicaLog, TopicDescription, TopicReplicas,
+    TopicSelector,
 };
 pub use groups::{GroupDescription, GroupMember};
 pub use moves::{Drain, ElectionKind, MoveResult};

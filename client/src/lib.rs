@@ -156,9 +156,10 @@ pub use admin::{
     ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType,
     CreatedTopic, DeleteUntil, Disk, Drain, Election, ElectionKind, GroupDescription, GroupKind,
     GroupMember, GroupState, ListedGroup, ListedTransaction, MorePartitions, MoveResult, NewTopic,
-    OffsetQuery, PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine,
-    QuorumMember, Reassignment, RegisteredBroker, ReplicaLog, Replicas, TopicDescription,
-    TopicListing, TopicReplicas, TopicSelector, TransactionDescription, TransactionFilter,
+    OffsetQuery, PartitionDamage, PartitionDescription, PartitionReplicas, ProducerDescription,
+    Quarantine, QuorumMember, Reassignment, RegisteredBroker, ReplicaLog, Replicas,
+    TopicDescription, TopicListing, TopicReplicas, TopicSelector, TransactionDescription,
+    TransactionFilter,
 };
 pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_iso_duration};
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};

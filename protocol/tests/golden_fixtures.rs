@@ -444,6 +444,19 @@ fn frames_about_the_cluster_keep_their_bytes() {
 }
 
 #[test]
+fn replicas_with_and_without_damage_are_read_as_each_other() {
+    let metadata = |name| split(&fixture(name, || unreachable!())).metadata;
+    let plain = samples::describe_replicas_response();
+    assert_eq!(
+        ReplicasWithDamage::decode(&metadata("describe_replicas_response.bin")),
+        Ok(plain.clone().into())
+    );
+    let with_damage = samples::describe_replicas_response_with_damage();
+    let frame = split(&frame_of(FrameKind::Response, &with_damage));
+    assert_eq!(DescribeReplicasResponse::decode(&frame.metadata), Ok(plain));
+}
+
+#[test]
 fn messages_about_moves_and_upgrades_keep_their_bytes() {
     use FrameKind::{Request, Response};
     golden(

@@ -132,6 +132,7 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt::<RemoveBrokerResponse>,
     attempt::<DescribeReplicasRequest>,
     attempt::<DescribeReplicasResponse>,
+    attempt::<ReplicasWithDamage>,
     attempt::<ElectLeadersRequest>,
     attempt::<ElectLeadersResponse>,
     attempt::<ReassignRequest>,

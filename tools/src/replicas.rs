@@ -27,6 +27,10 @@ const NAMED: usize = 8;
 pub(crate) struct Partition<'a> {
     pub(crate) topic: &'a str,
     pub(crate) state: &'a PartitionReplicas,
+    /// The replicas whose logs an election waits for.
+    pub(crate) awaited: &'a [BrokerId],
+    /// The replicas that are damaged, or cannot be opened.
+    pub(crate) damaged: &'a [BrokerId],
 }
 
 /// What a look at a move has found.
@@ -39,11 +43,15 @@ pub(crate) enum Progress {
 }
 
 pub(crate) fn partitions(replicas: &Replicas) -> impl Iterator<Item = Partition<'_>> + Clone {
-    replicas.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|state| Partition {
-            topic: &topic.name,
-            state,
+    replicas.topics.iter().flat_map(move |topic| {
+        topic.partitions.iter().map(move |state| {
+            let damage = replicas.damage.get(&(topic.id, state.index));
+            Partition {
+                topic: &topic.name,
+                state,
+                awaited: damage.map(|it| it.awaited.as_slice()).unwrap_or_default(),
+                damaged: damage.map(|it| it.damaged.as_slice()).unwrap_or_default(),
+            }
         })
     })
 }
@@ -211,9 +219,7 @@ impl<'a> Partition<'a> {
 
     /// Its leader, if that one's replica is damaged or cannot be opened.
     pub(crate) fn damaged_leader(self) -> Option<BrokerId> {
-        self.state
-            .leader
-            .filter(|it| self.state.damaged.contains(it))
+        self.state.leader.filter(|it| self.damaged.contains(it))
     }
 
     pub(crate) fn log_of(self, broker: BrokerId) -> Option<&'a ReplicaLog> {

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use corelog_protocol::native::{DescribeReplicasRequest, DescribeReplicasResponse};
-use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_protocol::native::{
+    DescribeReplicasRequest, DescribeReplicasResponse, ReplicasWithDamage,
+};
+use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 use futures_util::future::join_all;
 use tracing::debug;
 
 use super::calls::{Destination, OneBroker, Repeat};
-use super::{Admin, BrokerStanding, Quarantine, TopicReplicas, accept, selectors};
+use super::{Admin, BrokerStanding, PartitionDamage, Quarantine, TopicReplicas, accept, selectors};
 use crate::error::{AdminError, RequestError};
 
 const ACTION: &str = "describing replicas";
@@ -25,6 +27,8 @@ pub struct Replicas {
     pub disks: BTreeMap<BrokerId, Disk>,
     /// What the brokers that were asked keep for an operator to look at. Those that keep nothing are left out.
     pub quarantines: BTreeMap<BrokerId, Quarantine>,
+    /// Only the partitions that await replicas, or have damaged ones. A broker too old to tell of them adds none.
+    pub damage: BTreeMap<(TopicId, PartitionIndex), PartitionDamage>,
     /// The topics: in the order of the question, or all by name.
     pub topics: Vec<TopicReplicas>,
 }
@@ -46,6 +50,15 @@ impl Replicas {
         known.min().unwrap_or(self.feature_level)
     }
 
+    /// Who is awaited stays as the first answer has it, like the leaders.
+    fn note_damaged(&mut self, damage: Vec<PartitionDamage>) {
+        for told in damage.into_iter().filter(|it| !it.damaged.is_empty()) {
+            let known = self.damage.entry((told.topic_id, told.index));
+            let known = known.or_insert_with(|| PartitionDamage::new(told.topic_id, told.index));
+            known.damaged.extend(told.damaged);
+        }
+    }
+
     fn note_disk(&mut self, response: &DescribeReplicasResponse) {
         if let Some((bytes, free_bytes)) = response.disk_bytes.zip(response.disk_free_bytes) {
             self.disks
@@ -64,7 +77,7 @@ impl Admin {
             topics: topics.map(selectors),
             with_logs: false,
         };
-        let mut response = match self.call(ACTION, &request, Repeat::Harmless).await {
+        let answer = match self.call(ACTION, &request, Repeat::Harmless).await {
             Err(
                 error @ AdminError::Request(RequestError::Broker {
                     code: ErrorCode::UnsupportedVersion,
@@ -73,6 +86,7 @@ impl Admin {
             ) => self.ask_a_newer_broker(&request).await.ok_or(error)?,
             response => response?,
         };
+        let (mut response, damage) = (answer.replicas, answer.damage.into_iter());
         for topic in &response.topics {
             accept(topic.error, &None, &topic.name)?;
         }
@@ -86,6 +100,7 @@ impl Admin {
             brokers: response.brokers,
             disks: BTreeMap::new(),
             quarantines: BTreeMap::new(),
+            damage: damage.map(|it| ((it.topic_id, it.index), it)).collect(),
             topics: response.topics,
         })
     }
@@ -111,17 +126,18 @@ impl Admin {
         let places = replicas.topics.iter().enumerate();
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
         for answer in answers.into_iter().flatten() {
-            replicas.note_disk(&answer);
-            let quarantine = answer.quarantine.map(|it| (answer.broker, it));
+            replicas.note_disk(&answer.replicas);
+            replicas.note_damaged(answer.damage);
+            let broker = answer.replicas.broker;
+            let quarantine = answer.quarantine.map(|it| (broker, it));
             replicas.quarantines.extend(quarantine);
-            for told in answer.topics {
+            for told in answer.replicas.topics {
                 let Some(place) = places.get(&told.id) else {
                     continue;
                 };
                 let partitions = replicas.topics[*place].partitions.iter_mut();
                 for (partition, told) in partitions.zip(told.partitions) {
                     partition.logs.extend(told.logs);
-                    partition.damaged.extend(told.damaged);
                 }
             }
         }
@@ -132,7 +148,7 @@ impl Admin {
     async fn ask_a_newer_broker(
         &self,
         request: &DescribeReplicasRequest,
-    ) -> Option<DescribeReplicasResponse> {
+    ) -> Option<ReplicasWithDamage> {
         for broker in self.describe_cluster().await.ok()?.brokers {
             if let Some(response) = self.ask_for_replicas(broker.id, request).await {
                 return Some(response);
@@ -145,7 +161,7 @@ impl Admin {
         &self,
         broker: BrokerId,
         request: &DescribeReplicasRequest,
-    ) -> Option<DescribeReplicasResponse> {
+    ) -> Option<ReplicasWithDamage> {
         if !self.cluster.answers(broker).await {
             return None;
         }

@@ -92,8 +92,6 @@ pub(crate) fn describe_replicas_response() -> DescribeReplicasResponse {
             last_epoch: Some(LeaderEpoch::new(6)),
             size_bytes: 4096,
         }],
-        awaited: Vec::new(),
-        damaged: Vec::new(),
     };
     DescribeReplicasResponse {
         broker: BrokerId::new(2),
@@ -115,14 +113,15 @@ pub(crate) fn describe_replicas_response() -> DescribeReplicasResponse {
             throttled: true,
             partitions: vec![partition],
         }],
-        quarantine: None,
     }
 }
 
-pub(crate) fn describe_replicas_response_with_damage() -> DescribeReplicasResponse {
-    let mut response = describe_replicas_response();
-    let partition = &mut response.topics[0].partitions[0];
-    (partition.awaited, partition.damaged) = (brokers(&[1, 4]), brokers(&[2]));
+pub(crate) fn describe_replicas_response_with_damage() -> ReplicasWithDamage {
+    let mut response = ReplicasWithDamage::from(describe_replicas_response());
+    let topic = &response.replicas.topics[0];
+    let mut damage = PartitionDamage::new(topic.id, topic.partitions[0].index);
+    (damage.awaited, damage.damaged) = (brokers(&[1, 4]), brokers(&[2]));
+    response.damage.push(damage);
     let quarantine = response.quarantine.insert(Quarantine::default());
     quarantine.path = "/var/lib/corelog/quarantine".to_owned();
     quarantine.count = 101;

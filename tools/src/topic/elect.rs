@@ -119,9 +119,9 @@ fn candidate(partition: Partition<'_>, unclean: bool) -> Result<Option<BrokerId>
             )),
             None => Ok(None),
         },
-        (true, _) => match furthest(&state.logs, &state.damaged) {
+        (true, _) => match furthest(&state.logs, partition.damaged) {
             Some(log) => Ok(Some(log.broker)),
-            None if !state.damaged.is_empty() => Err(
+            None if !partition.damaged.is_empty() => Err(
                 "those of its replicas that answer are damaged: start another one's broker, or see `corelog log repair --help`"
                     .to_owned(),
             ),
@@ -164,7 +164,7 @@ fn write_losses(candidates: &[Candidate<'_>], out: &mut dyn Write) -> io::Result
                 || partition.state.in_sync.contains(broker);
             let fate = match log.map(|log| log.log_end_offset.get() - end) {
                 _ if broker == leader => "leads".to_owned(),
-                _ if partition.state.damaged.contains(broker) => {
+                _ if partition.damaged.contains(broker) => {
                     format!("is damaged, and loses what it has from offset {end} on")
                 }
                 Some(..=0) => "follows".to_owned(),

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use corelog_protocol::native::messages::{
-    BrokerStanding, DescribeReplicasRequest, DescribeReplicasResponse, PartitionReplicas,
-    TopicReplicas, TopicSelector,
+    BrokerStanding, DescribeReplicasRequest, DescribeReplicasResponse, PartitionDamage,
+    PartitionReplicas, ReplicasWithDamage, TopicReplicas, TopicSelector,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -14,10 +14,7 @@ use crate::log::TopicPartition;
 use crate::metadata::{BrokerRegistration, TopicImage};
 use crate::shard::{ReplicaLogs, Router};
 
-pub(super) async fn answer(
-    router: Router,
-    request: DescribeReplicasRequest,
-) -> DescribeReplicasResponse {
+pub(super) async fn answer(router: Router, request: DescribeReplicasRequest) -> ReplicasWithDamage {
     let image = router.image();
     let topics: Vec<Result<&TopicImage, TopicSelector>> = match request.topics {
         None => image.topics().map(|topic| Ok(&**topic)).collect(),
@@ -39,20 +36,44 @@ pub(super) async fn answer(
         }
         false => (ReplicaLogs::new(), None),
     };
+    let broker = router.broker_id();
+    let known = topics.iter().flatten();
+    let damage: Vec<PartitionDamage> = known
+        .flat_map(|topic| damage_of(topic, broker, &logs))
+        .collect();
     let topics = topics.into_iter();
     let disk = router.free_space();
-    let broker = router.broker_id();
-    DescribeReplicasResponse {
+    let mut response = ReplicasWithDamage::from(DescribeReplicasResponse {
         broker,
         feature_level: image.feature_level,
         disk_bytes: disk.map(|disk| disk.total_bytes),
         disk_free_bytes: disk.map(|disk| disk.bytes),
         brokers: image.brokers.values().map(standing).collect(),
         topics: topics
-            .map(|topic| topic.map_or_else(unknown, |topic| describe(topic, broker, &logs)))
+            .map(|topic| topic.map_or_else(unknown, |topic| describe(topic, &logs)))
             .collect(),
-        quarantine,
-    }
+    });
+    response.quarantine = quarantine;
+    response.damage = damage;
+    response
+}
+
+/// The partitions that await replicas, or whose replica on this broker is damaged or cannot be opened.
+fn damage_of(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> Vec<PartitionDamage> {
+    let partitions = topic.indexed_partitions().map(|(index, partition)| {
+        let own = logs.get(&TopicPartition {
+            topic_id: topic.id,
+            partition: index,
+        });
+        let is_damaged = own.is_some_and(|it| it.is_damaged || it.log.is_none());
+        let mut damage = PartitionDamage::new(topic.id, index);
+        damage.awaited = partition.awaited().collect();
+        damage.damaged = Vec::from_iter(is_damaged.then_some(broker));
+        damage
+    });
+    partitions
+        .filter(|it| !it.awaited.is_empty() || !it.damaged.is_empty())
+        .collect()
 }
 
 fn standing(broker: &BrokerRegistration) -> BrokerStanding {
@@ -65,14 +86,12 @@ fn standing(broker: &BrokerRegistration) -> BrokerStanding {
     }
 }
 
-fn describe(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> TopicReplicas {
+fn describe(topic: &TopicImage, logs: &ReplicaLogs) -> TopicReplicas {
     let partitions = topic.indexed_partitions().map(|(index, partition)| {
         let id = TopicPartition {
             topic_id: topic.id,
             partition: index,
         };
-        let own = logs.get(&id);
-        let is_damaged = own.is_some_and(|it| it.is_damaged || it.log.is_none());
         PartitionReplicas {
             index,
             leader: partition.leader,
@@ -86,9 +105,7 @@ fn describe(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> TopicRe
             last_known_leader: partition.last_known_leader,
             successor: partition.successor,
             recovering_since: partition.recovering_since,
-            logs: Vec::from_iter(own.and_then(|it| it.log)),
-            awaited: partition.awaited().collect(),
-            damaged: Vec::from_iter(is_damaged.then_some(broker)),
+            logs: Vec::from_iter(logs.get(&id).and_then(|it| it.log)),
         }
     });
     let mut lists = THROTTLED_REPLICAS

@@ -2,7 +2,7 @@
 //! reach.
 
 use super::parts::TopicSelector;
-use crate::native::table::{ListIfAny, fields};
+use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 fields! {
@@ -29,21 +29,6 @@ fields! {
         pub brokers: Vec<BrokerStanding>,
         /// The topics asked for, in the order of the request.
         pub topics: Vec<TopicReplicas>,
-        /// What the broker keeps for an operator to look at, if anything. Told only `with_logs`.
-        pub quarantine: Option<Quarantine>,
-    }
-
-    /// The folders in a broker's `quarantine` that stay until an operator removes them. They may hold the last copy of
-    /// acknowledged records.
-    #[derive(Default)]
-    #[non_exhaustive]
-    pub struct Quarantine: QuarantineArgs {
-        /// Where they lie, on the broker's machine.
-        pub path: String,
-        /// How many there are.
-        pub count: u32,
-        /// The names of the first 100.
-        pub folders: Vec<String>,
     }
 
     /// What decides whether a broker gets leaders and replicas.
@@ -104,10 +89,6 @@ fields! {
         pub recovering_since: Option<LeaderEpoch>,
         /// How far replicas reach. A broker tells of its own only.
         pub logs: Vec<ReplicaLog>,
-        /// The replicas whose logs an election waits for, while the partition has no leader.
-        pub awaited: Vec<BrokerId> as ListIfAny(awaited),
-        /// The replicas that are damaged, or cannot be opened. A broker tells of its own only, and only `with_logs`.
-        pub damaged: Vec<BrokerId> as ListIfAny(damaged),
     }
 
     /// How far one replica reaches.

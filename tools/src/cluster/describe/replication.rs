@@ -22,21 +22,17 @@ fn awaits_logs(partition: Partition<'_>) -> bool {
 }
 
 fn awaited(partition: Partition<'_>) -> impl Iterator<Item = BrokerId> {
-    let state = partition.state;
-    state
-        .awaited
-        .iter()
-        .copied()
-        .filter(|it| !state.damaged.contains(it))
+    let awaited = partition.awaited.iter().copied();
+    awaited.filter(move |it| !partition.damaged.contains(it))
 }
 
 /// Some replica is damaged, and no other is known to hold all that was acknowledged: nothing heals by itself.
 fn has_no_sound_copy(partition: Partition<'_>) -> bool {
     let state = partition.state;
     let mut holders = state.in_sync.iter().chain(&state.eligible);
-    !state.damaged.is_empty()
+    !partition.damaged.is_empty()
         && !awaits_logs(partition)
-        && holders.all(|it| state.damaged.contains(it))
+        && holders.all(|it| partition.damaged.contains(it))
 }
 
 /// The gravest first. A partition's only replica is told of with its broker, unless it is damaged. The brokers that
@@ -148,11 +144,11 @@ fn about<'a>(
 }
 
 fn replace_damaged(found: &[Partition<'_>]) -> String {
-    let damaged = distinct(found.iter().flat_map(|it| &it.state.damaged)).unwrap_or_default();
+    let damaged = distinct(found.iter().flat_map(|it| it.damaged)).unwrap_or_default();
     let repair = "stop such a broker and see `corelog log repair --help`";
     let remedy = match found
         .iter()
-        .any(|it| it.state.replicas.len() > it.state.damaged.len())
+        .any(|it| it.state.replicas.len() > it.damaged.len())
     {
         true => format!(
             "`corelog topic elect --unclean` lets the longest other log lead, and first shows what may be lost; or {repair}"
@@ -239,7 +235,7 @@ mod tests {
         ids.iter().copied().map(BrokerId::new).collect()
     }
 
-    fn leaderless(eligible: &[i32], awaited: &[i32], damaged: &[i32]) -> PartitionReplicas {
+    fn leaderless(eligible: &[i32]) -> PartitionReplicas {
         PartitionReplicas {
             index: PartitionIndex::new(0),
             leader: None,
@@ -254,33 +250,48 @@ mod tests {
             successor: None,
             recovering_since: None,
             logs: Vec::new(),
-            awaited: brokers(awaited),
-            damaged: brokers(damaged),
         }
     }
 
     fn partition(state: &PartitionReplicas) -> Partition<'_> {
         let topic = "orders";
-        Partition { topic, state }
+        Partition {
+            topic,
+            state,
+            awaited: &[],
+            damaged: &[],
+        }
     }
 
     #[test]
     fn damage_needs_an_operator_only_if_no_other_replica_is_worth_waiting_for() {
-        for (state, awaits, is_stuck) in [
-            (leaderless(&[1], &[3], &[]), true, false),
-            (leaderless(&[1], &[3], &[1]), true, false),
-            (leaderless(&[1, 2], &[], &[1]), false, false),
-            (leaderless(&[1], &[1], &[1]), false, true),
-            (leaderless(&[], &[], &[1]), false, true),
+        for (state, awaited, damaged, awaits, is_stuck) in [
+            (leaderless(&[1]), brokers(&[3]), brokers(&[]), true, false),
+            (leaderless(&[1]), brokers(&[3]), brokers(&[1]), true, false),
+            (
+                leaderless(&[1, 2]),
+                brokers(&[]),
+                brokers(&[1]),
+                false,
+                false,
+            ),
+            (leaderless(&[1]), brokers(&[1]), brokers(&[1]), false, true),
+            (leaderless(&[]), brokers(&[]), brokers(&[1]), false, true),
         ] {
-            assert_eq!(awaits_logs(partition(&state)), awaits, "{state:?}");
-            assert_eq!(has_no_sound_copy(partition(&state)), is_stuck, "{state:?}");
+            let partition = Partition {
+                awaited: &awaited,
+                damaged: &damaged,
+                ..partition(&state)
+            };
+            let case = format!("{state:?}, awaited {awaited:?}, damaged {damaged:?}");
+            assert_eq!(awaits_logs(partition), awaits, "{case}");
+            assert_eq!(has_no_sound_copy(partition), is_stuck, "{case}");
         }
     }
 
     #[test]
     fn a_broker_that_has_not_rejoined_is_not_said_to_catch_up() {
-        let mut state = leaderless(&[], &[], &[]);
+        let mut state = leaderless(&[]);
         state.in_sync = brokers(&[1]);
         let one = catch_up(&[partition(&state)], &brokers(&[3]));
         assert!(one.contains("rejoined the cluster: 3;"), "{one}");

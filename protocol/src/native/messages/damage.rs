@@ -1,0 +1,113 @@
+//! What a broker adds to its answer to DescribeReplicas: damaged replicas, elections that wait, and its quarantine.
+
+use flatbuffers::{FlatBufferBuilder, WIPOffset};
+
+use super::describe_replicas::DescribeReplicasResponse;
+use crate::native::table::{Argument, Field, ListIfAny, Place, Table, fields};
+use crate::native::{DecodeError, tables};
+use crate::{BrokerId, PartitionIndex, TopicId};
+
+/// The whole answer to DescribeReplicas. Its table begins with the fields of [`DescribeReplicasResponse`], so either type
+/// reads the bytes of the other. An older broker's answer reads as one without damage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicasWithDamage {
+    /// The part that every broker sends.
+    pub replicas: DescribeReplicasResponse,
+    /// What the broker keeps for an operator to look at, if anything. Told only `with_logs`.
+    pub quarantine: Option<Quarantine>,
+    /// Only the partitions that await replicas, or whose replica on this broker is damaged.
+    pub damage: Vec<PartitionDamage>,
+}
+
+fields! {
+    /// The folders in a broker's `quarantine` that stay until an operator removes them. They may hold the last copy of
+    /// acknowledged records.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct Quarantine: QuarantineArgs {
+        /// Where they lie, on the broker's machine.
+        pub path: String,
+        /// How many there are.
+        pub count: u32,
+        /// The names of the first 100.
+        pub folders: Vec<String>,
+    }
+
+    /// The replicas of one partition that are awaited or damaged.
+    #[non_exhaustive]
+    pub struct PartitionDamage: PartitionDamageArgs {
+        /// Its topic.
+        pub topic_id: TopicId,
+        /// Its number in the topic.
+        pub index: PartitionIndex,
+        /// The replicas whose logs an election waits for, while the partition has no leader.
+        pub awaited: Vec<BrokerId>,
+        /// The replicas that are damaged, or cannot be opened. A broker tells of its own only, and only `with_logs`.
+        pub damaged: Vec<BrokerId>,
+    }
+}
+
+impl PartitionDamage {
+    /// Of a partition with no replica awaited or damaged.
+    pub fn new(topic_id: TopicId, index: PartitionIndex) -> Self {
+        Self {
+            topic_id,
+            index,
+            awaited: Vec::new(),
+            damaged: Vec::new(),
+        }
+    }
+}
+
+impl From<DescribeReplicasResponse> for ReplicasWithDamage {
+    fn from(replicas: DescribeReplicasResponse) -> Self {
+        Self {
+            replicas,
+            quarantine: None,
+            damage: Vec::new(),
+        }
+    }
+}
+
+macro_rules! place {
+    ($field:ident) => {
+        &Place {
+            table: "ReplicasWithDamage",
+            field: stringify!($field),
+        }
+    };
+}
+
+/// Takes the fields of [`DescribeReplicasResponse`].
+macro_rules! table_that_begins_with {
+    ($($field:ident),+) => {
+        impl Table for ReplicasWithDamage {
+            type Stored<'a> = tables::ReplicasWithDamage<'a>;
+
+            fn write<'a>(&self, builder: &mut FlatBufferBuilder<'a>) -> WIPOffset<Self::Stored<'a>> {
+                $(let $field = Field::write(&self.replicas.$field, builder);)+
+                let quarantine = Field::write(&self.quarantine, builder);
+                let damage = ListIfAny::write(&self.damage, builder);
+                let arguments = tables::ReplicasWithDamageArgs {
+                    $($field: Argument::of(&$field),)+
+                    quarantine: Argument::of(&quarantine),
+                    damage: Argument::of(&damage),
+                };
+                tables::ReplicasWithDamage::create(builder, &arguments)
+            }
+
+            fn read(table: Self::Stored<'_>) -> Result<Self, DecodeError> {
+                Ok(Self {
+                    replicas: DescribeReplicasResponse {
+                        $($field: Field::read(table.$field(), place!($field))?,)+
+                    },
+                    quarantine: Field::read(table.quarantine(), place!(quarantine))?,
+                    damage: ListIfAny::read(table.damage(), place!(damage))?,
+                })
+            }
+        }
+    };
+}
+
+table_that_begins_with! { broker, feature_level, disk_bytes, disk_free_bytes, brokers, topics }
