@@ -253,6 +253,54 @@ fn a_closed_segment_of_ours_that_is_missing_is_damage() {
     assert_eq!(verify(folder.path()).0, 0);
 }
 
+/// Closed segments are lost in each way. Only `--accept` gives their records up, and the folder then serves the rest.
+#[test]
+fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, partition) = (folder.path(), folder.path().join("data/events-0"));
+    with_segments(root).terminate();
+    let closed: Vec<_> = bases(&partition)
+        .iter()
+        .map(|base| segment(&partition, *base))
+        .collect();
+    let served = || {
+        assert_eq!(verify(root).0, 0, "{:#}", verify(root).1);
+        let mut broker = BrokerProcess::start(root);
+        let lines = broker.run(&["consume", "events", "-e", "-f", "%o\\n"]);
+        broker.terminate();
+        assert_eq!(verify(root).0, 0, "{:#}", verify(root).1);
+        String::from_utf8(lines).unwrap().lines().count()
+    };
+    let mut records = 360;
+    type Harm = fn(&Path);
+    let harms: [(usize, Harm, bool); 4] = [
+        (3, |path| flip(path, 100, 0), false),
+        (1, |path| fs::remove_file(path).unwrap(), true),
+        (
+            4,
+            |path| fs::write(path, &fs::read(path).unwrap()[..100]).unwrap(),
+            true,
+        ),
+        (0, |path| fs::remove_file(path).unwrap(), true),
+    ];
+    for (number, harm, needs_accept) in harms {
+        harm(&closed[number]);
+        assert_eq!(verify(root).0, 1, "segment {number}");
+        let output = log(&["repair", "--apply"], &partition);
+        assert_eq!(output.status.success(), !needs_accept, "{output:?}");
+        if needs_accept {
+            let output = log(&["repair", "--accept", "--apply"], &partition);
+            assert!(output.status.success(), "{output:?}");
+        }
+        let left = served();
+        assert!(
+            left < records && left >= records - 65,
+            "{left} of {records}"
+        );
+        records = left;
+    }
+}
+
 /// Runs `check` while a file or folder is moved out of its data folder.
 fn without(path: &Path, check: impl FnOnce()) {
     let elsewhere = tempfile::tempdir().unwrap();

@@ -10,6 +10,7 @@ mod batch_stream;
 mod begun_block;
 mod dump;
 mod headers;
+mod manifest;
 mod place;
 mod repair;
 mod sequential;

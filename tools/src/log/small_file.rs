@@ -6,6 +6,8 @@ use std::path::Path;
 
 use corelog_protocol::{LeaderEpoch, Offset, TopicId};
 
+/// What our compaction leaves in a partition's folder; Kafka has one for all partitions, elsewhere.
+pub(crate) const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
 /// Kafka's text files.
 pub(crate) const LARGEST_TEXT: u64 = 16 << 20;
 /// `.index`, `.timeindex` and `.txnindex`.

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use corelog_broker::log::TopicPartition;
-use corelog_broker::log::inspect::{Checkpoint, JOURNAL_FOLDER, PartitionPlace, START_CHECKPOINT};
+use corelog_broker::log::inspect::{
+    Checkpoint, JOURNAL_FOLDER, PartitionPlace, START_CHECKPOINT, SegmentManifest,
+};
 
 use super::quarantine::{Quarantine, replace};
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
@@ -62,6 +64,24 @@ impl Checkpoints {
         place: &PartitionPlace,
         quarantine: &Quarantine,
     ) -> anyhow::Result<()> {
+        self.rewrite(id, quarantine, |bytes| Checkpoint::accept(bytes, id, place))
+    }
+
+    /// Has the next start take the partition's closed segments as it finds them.
+    pub(super) fn reset_manifest(
+        &self,
+        id: TopicPartition,
+        quarantine: &Quarantine,
+    ) -> anyhow::Result<()> {
+        self.rewrite(id, quarantine, |bytes| SegmentManifest::reset(bytes, id))
+    }
+
+    fn rewrite(
+        &self,
+        id: TopicPartition,
+        quarantine: &Quarantine,
+        change: impl Fn(&[u8]) -> Result<Vec<u8>, String>,
+    ) -> anyhow::Result<()> {
         for (path, ..) in &self.files {
             // As it is now: another partition may have been accepted before.
             let (_, bytes, checkpoint) = read(path)?;
@@ -69,11 +89,10 @@ impl Checkpoints {
             if !is_start && !checkpoint.partitions.contains_key(&id) {
                 continue;
             }
-            let accepted = Checkpoint::accept(&bytes, id, place);
-            let accepted =
-                accepted.map_err(|problem| anyhow::anyhow!("{} is {problem}", path.display()))?;
-            quarantine.keep(path)?;
-            replace(path, &accepted)?;
+            let changed = change(&bytes)
+                .map_err(|problem| anyhow::anyhow!("{} is {problem}", path.display()))?;
+            quarantine.keep_once(path)?;
+            replace(path, &changed)?;
         }
         Ok(())
     }

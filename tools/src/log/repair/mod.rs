@@ -6,6 +6,7 @@
 
 mod checkpoints;
 mod decisions;
+mod lost_segments;
 mod mend;
 mod partition;
 mod producers;

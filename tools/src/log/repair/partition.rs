@@ -10,6 +10,7 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Transact
 
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
+use super::lost_segments::first_loss;
 use super::mend::{Freedom, mend, problems};
 use super::producers::remembered;
 use super::quarantine::{Act, Quarantine, reindex, replace, take_out};
@@ -51,6 +52,8 @@ struct Mended {
     endings: Endings,
     /// What becomes of those transactions, in words.
     told: String,
+    /// Which closed segments are missing or shortened.
+    loss: Option<String>,
 }
 
 impl Repair<'_> {
@@ -85,7 +88,8 @@ impl Repair<'_> {
             return Ok(());
         }
         let is_empty = self.folder.segments.is_empty() && self.folder.swaps.is_empty();
-        if is_empty && suspicion.is_none() {
+        let had_records = place.is_some_and(|it| Some(it.next_offset) > known.log_start());
+        if is_empty && suspicion.is_none() && !had_records {
             return Ok(());
         }
         let log = SettledLog::of(self.folder, place.map(|place| place.segment_base));
@@ -98,6 +102,15 @@ impl Repair<'_> {
             }
         };
         let mut standing = survey(log.segments.iter());
+        let loss = first_loss(self.folder, known, &log.segments, &standing.segments);
+        if let Some(loss) = loss.as_ref().filter(|_| !self.accept) {
+            let why = format!(
+                "{loss}; restore the partition from a backup, or serve what is left: {}",
+                self.accept_command()
+            );
+            self.leave(&self.folder.path.clone(), why);
+            return Ok(());
+        }
         let has_list = |segment| aborted_list::path_of(segment).exists();
         let has_transactions = standing.has_transactions || log.segments.iter().any(has_list);
         if self.accept && has_transactions && self.decisions_are_in_the_journal() {
@@ -121,6 +134,17 @@ impl Repair<'_> {
             None if known.is_for_the_replay() => Freedom::IndexesOnly,
             None => Freedom::Full,
         };
+        let mut closed = log.segments.iter().zip(&standing.segments);
+        let changes_closed = closed.any(|(segment, found)| {
+            place.is_some_and(|it| segment.base_offset < it.segment_base)
+                && found.unreadable.is_none()
+                && !found.is_whole(segment.bytes)
+        });
+        if let (Some(id), Some(checkpoints), true) = (id, checkpoints, changes_closed && self.apply)
+        {
+            // First: a start after an interrupted repair must not take a mended segment for a damaged one.
+            checkpoints.reset_manifest(id, &quarantine)?;
+        }
         let mut follower = (has_transactions && (accept || !known.is_for_the_replay()))
             .then(|| Follower::new(place, !accept));
         let mut mended = self.segments(
@@ -134,6 +158,7 @@ impl Repair<'_> {
             let end = standing.next_offset;
             (mended.endings, mended.told) = self.end_open(follower, checkpointed.as_ref(), end)?;
         }
+        mended.loss = loss;
         // Not from headers that are not what was written.
         let are_believed = standing
             .segments
@@ -411,7 +436,7 @@ impl Repair<'_> {
     ) -> anyhow::Result<()> {
         let (segment_base, position) = mended.last.unwrap_or((Offset::ZERO, 0));
         let path_of = |base: Offset| self.folder.path.join(format!("{:020}.log", base.get()));
-        if checkpoints.suspicion(id).is_none() {
+        if checkpoints.suspicion(id).is_none() && mended.loss.is_none() {
             // Nobody knows of it: a broker takes over what is there. Or all is as it is known.
             let Some(known) = known else { return Ok(()) };
             // A log that was cut back into a gap ends behind its last batch.
@@ -428,10 +453,13 @@ impl Repair<'_> {
         let first = first.map_or(Offset::ZERO, |segment| segment.base_offset);
         let log_start = known.map_or(first, |known| known.log_start.max(first));
         let log_start = log_start.min(standing.next_offset);
+        let loss = mended.loss.as_ref().map(|it| format!(", although {it}"));
         let what = format!(
             "serve it with what its segments hold, offsets {log_start} up to, but not including, \
-             {}{}",
-            standing.next_offset, mended.told
+             {}{}{}",
+            standing.next_offset,
+            loss.unwrap_or_default(),
+            mended.told
         );
         if !self.step(&self.folder.path.clone(), what) {
             return Ok(());

@@ -209,13 +209,22 @@ impl Quarantine {
         sync(&self.folder)
     }
 
+    /// As [`Quarantine::keep`], unless the quarantine has an earlier state of the file.
+    pub(super) fn keep_once(&self, file: &Path) -> anyhow::Result<()> {
+        match self
+            .folder
+            .join(file.file_name().unwrap_or_default())
+            .exists()
+        {
+            true => Ok(()),
+            false => self.keep(file),
+        }
+    }
+
     /// Gives a list of aborted transactions these bytes, or removes it if there are none. The old one is in
     /// the quarantine, where mending its segment may have put it already.
     pub(super) fn replace_list(&self, list: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-        let name = list.file_name().unwrap_or_default();
-        if !self.folder.join(name).exists() {
-            self.keep(list)?;
-        }
+        self.keep_once(list)?;
         match (bytes.is_empty(), list.exists()) {
             (false, _) => replace(list, bytes),
             (true, true) => self.perform(&[Act::Remove(list.to_owned())]),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use corelog_broker::log::inspect::{
     BLOCK, Checkpoint, GROUP_HEADER_BYTES, JournalGroup, PartitionPlace, START_CHECKPOINT,
-    saved_blocks,
+    SegmentManifest, saved_blocks,
 };
 use corelog_broker::log::{ShardFile, TopicPartition};
 use corelog_protocol::Offset;
@@ -30,6 +30,8 @@ pub(crate) struct JournalFolder {
     pub(crate) start: Option<Checkpoint>,
     /// That one, overlaid by those of the shards.
     places: BTreeMap<TopicPartition, PartitionPlace>,
+    /// Of those whose checkpoint has one.
+    manifests: BTreeMap<TopicPartition, SegmentManifest>,
     /// What the groups say that no checkpoint covers.
     news: BTreeMap<TopicPartition, News>,
     /// The partitions that the shards' checkpoints name.
@@ -58,6 +60,8 @@ pub(crate) struct News {
 pub(crate) struct Known<'a> {
     /// Where our checkpoint says that the log stands.
     pub(crate) place: Option<&'a PartitionPlace>,
+    /// The closed segments that this checkpoint lists.
+    pub(crate) manifest: Option<&'a SegmentManifest>,
     news: Option<News>,
     journal_is_in_doubt: bool,
     /// A start restores its begun block if a power cut tore it.
@@ -121,7 +125,8 @@ pub(super) fn check(
     let mut found = JournalFolder::default();
     let path = folder.join(START_CHECKPOINT);
     match read_checkpoint(&path) {
-        Ok(start) => {
+        Ok((start, manifests)) => {
+            found.manifests = manifests;
             found.places = start.partitions.clone();
             found.start = Some(start);
         }
@@ -162,9 +167,14 @@ pub(crate) fn read(folder: &Path, files: &[PathBuf]) -> JournalFolder {
     check(folder, files, &mut Findings::default(), &Progress::new(0))
 }
 
-fn read_checkpoint(path: &Path) -> Result<Checkpoint, String> {
+fn read_checkpoint(
+    path: &Path,
+) -> Result<(Checkpoint, BTreeMap<TopicPartition, SegmentManifest>), String> {
     match read_bounded(path, LARGEST_CHECKPOINT) {
-        Ok(bytes) => Checkpoint::decode(&bytes),
+        Ok(bytes) => Ok((
+            Checkpoint::decode(&bytes)?,
+            SegmentManifest::decode(&bytes)?,
+        )),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err("missing".to_owned()),
         Err(error) => Err(format!("unreadable ({error})")),
     }
@@ -182,6 +192,7 @@ impl JournalFolder {
     pub(crate) fn known(&self, id: TopicPartition) -> Known<'_> {
         Known {
             place: self.places.get(&id),
+            manifest: self.manifests.get(&id),
             news: self.news.get(&id).copied(),
             journal_is_in_doubt: self.is_in_doubt,
             has_saved_block: self.touched.contains(&id) && self.saved_blocks.contains(&id),
@@ -249,7 +260,7 @@ impl JournalFolder {
     }
 
     fn overlay(&mut self, shard: u16, path: &Path) -> Result<(), String> {
-        let overlay =
+        let (overlay, manifests) =
             read_checkpoint(path).map_err(|problem| format!("the checkpoint is {problem}"))?;
         if self.is_current(overlay.generation, overlay.salt) {
             let known = self.shards.entry(shard).or_default();
@@ -257,6 +268,9 @@ impl JournalFolder {
             known.covered = overlay.covered_sequence;
             known.flushed = known.flushed.max(overlay.flushed_sequence);
             self.overlaid.extend(overlay.partitions.keys());
+            self.manifests
+                .retain(|id, _| !overlay.partitions.contains_key(id));
+            self.manifests.extend(manifests);
             self.places.extend(overlay.partitions);
         }
         Ok(())

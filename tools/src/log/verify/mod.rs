@@ -302,6 +302,8 @@ impl Verify<'_> {
             epochs: Vec::new(),
             end_is_lost: false,
             told: 0,
+            previous: None,
+            was_repaired: false,
             torn_from: None,
             has_damaged_batches: false,
             is_compacted: false,

@@ -19,8 +19,10 @@ use crate::log::batch_search::{Search, find_batch};
 use crate::log::batch_stream::{Batch, BatchStream, Broken};
 use crate::log::begun_block;
 use crate::log::headers::{self, HeaderCheck, Headers};
+use crate::log::manifest::{self, Hole};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::sequential::SequentialFile;
+use crate::log::small_file::FIRST_DIRTY;
 use crate::log::swap::{Fate, SettledLog, Swap};
 
 /// The most that a batch is decompressed to.
@@ -30,8 +32,7 @@ const LARGEST_BATCH: usize = 256 << 20;
 /// Leader epochs remembered to compare with `leader-epoch-checkpoint`.
 const MOST_EPOCHS: usize = 1 << 20;
 
-/// Our compaction's; Kafka has one for all partitions, elsewhere.
-const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
+const KNOWN_HOLE: &str = "a repair or a cut into a gap left them out, here or at a leader";
 
 /// What went by.
 #[derive(Debug, Default, Clone, Serialize)]
@@ -62,6 +63,10 @@ pub(super) struct PartitionCheck<'a> {
     pub(super) epochs: Vec<(LeaderEpoch, Offset, Offset)>,
     /// The last bytes of the segment before are no batch, or damaged: where it ended is not known.
     pub(super) end_is_lost: bool,
+    /// The segment before the one that is read.
+    pub(super) previous: Option<SegmentFile>,
+    /// No manifest lists its holes, and a repair may have left some.
+    pub(super) was_repaired: bool,
     /// Findings about segments.
     pub(super) told: u64,
     /// Where the active segment's begun block starts, if a power cut tore it and a start restores it.
@@ -79,6 +84,9 @@ impl PartitionCheck<'_> {
     pub(super) fn run(&mut self, folder: &PartitionFolder) {
         self.totals.partitions += 1;
         self.is_compacted_by_us = folder.path.join(FIRST_DIRTY).exists();
+        self.was_repaired = self.known.place.is_some()
+            && self.known.manifest.is_none()
+            && manifest::was_repaired(folder);
         let closed_end = self.known.place.map(|place| place.segment_base);
         let log = SettledLog::of(folder, closed_end).unwrap_or_else(|error| {
             let what = format!("what compaction left in it cannot be read: {error}");
@@ -99,6 +107,7 @@ impl PartitionCheck<'_> {
         let last = log.segments.len().saturating_sub(1);
         for (number, segment) in log.segments.iter().enumerate() {
             self.segment(segment, number == last);
+            self.previous = Some(segment.clone());
         }
         self.end(folder, log.segments.last());
         if let Some((active, from)) = changed.filter(|_| !self.has_damaged_batches) {
@@ -109,8 +118,8 @@ impl PartitionCheck<'_> {
                 }
                 None => Finding::damage(&active.path, what),
             };
-            let mend = self.mend.replace(" --apply", " --accept --apply");
-            self.findings.add(finding.at(from).mended_by(&mend));
+            self.findings
+                .add(finding.at(from).mended_by(&self.accept()));
         }
         if let Some(finding) = epochs::finding(&folder.path, &self.epochs, self.known) {
             self.findings.add(finding.mended_by(&self.mend));
@@ -173,23 +182,43 @@ impl PartitionCheck<'_> {
                 ))
             );
             let finding = Finding::damage(&path, what).at(held);
-            self.findings.add(finding.mended_by(&self.mend));
+            self.findings.add(finding.mended_by(&self.accept()));
         }
-        let first = segments.first().map(|segment| segment.base_offset);
-        let log_start = self.known.log_start();
-        if let (Some(first), Some(log_start)) = (first, log_start)
+        // An active segment without records may have no file.
+        let first = segments
+            .first()
+            .map_or(place.segment_base, |it| it.base_offset);
+        if let Some(log_start) = self.known.log_start()
             && first > log_start
         {
             let what = format!("its first segment begins at offset {first}, and the log at ");
             let finding = if self.known.may_begin_later() {
                 let rest = "by the checkpoint; what the journal said of it later is lost";
                 Finding::note(&folder.path, format!("{what}{log_start} {rest}"))
+            } else if self.is_known(Hole {
+                from: log_start,
+                to: first,
+            }) {
+                Finding::note(&folder.path, format!("{what}{log_start}: {KNOWN_HOLE}"))
             } else {
                 Finding::damage(&folder.path, format!("{what}{log_start}"))
             };
             let finding = finding.of_offset(log_start.get());
-            self.findings.add(finding.mended_by(&self.mend));
+            self.findings.add(finding.mended_by(&self.accept()));
         }
+    }
+
+    /// Whether a start takes the hole for one that belongs to the log.
+    fn is_known(&self, hole: Hole) -> bool {
+        match self.known.manifest {
+            Some(manifest) => hole.loss(manifest, self.previous.as_ref()).is_none(),
+            None => self.was_repaired,
+        }
+    }
+
+    /// The command that gives up what is lost.
+    fn accept(&self) -> String {
+        self.mend.replace(" --apply", " --accept --apply")
     }
 
     /// What lies behind the checkpoint is the journal's to say, and so is a torn block of which it has a copy.
@@ -392,6 +421,12 @@ impl PartitionCheck<'_> {
         if base > next {
             self.totals.gaps += 1;
             self.is_compacted = true;
+            if self.is_unknown_gap(segment, base) {
+                let what = format!(
+                    "a batch begins at offset {base}, the one before ends at {next}, and the checkpoint knows no gap there"
+                );
+                self.tell(segment, batch.position, what);
+            }
         }
         self.epoch_of(segment, batch);
         if batch.attributes().compression().is_none() {
@@ -404,6 +439,21 @@ impl PartitionCheck<'_> {
         // One of the two is wrong, and only the next ones can tell which: from here on it is this
         // one's word that counts, so that one wrong offset is told once.
         self.next_offset = Some(batch.next_offset());
+    }
+
+    /// Whether a gap within a segment that ends at `end` is one that a read would refuse.
+    fn is_unknown_gap(&self, segment: &SegmentFile, end: Offset) -> bool {
+        let Some(listed) = self.known.manifest else {
+            return false;
+        };
+        // A damaged batch before it explains the gap, and so does a compaction since the checkpoint.
+        let is_active = self
+            .known
+            .place
+            .is_some_and(|it| segment.base_offset >= it.segment_base);
+        let may_be_compacted =
+            !is_active && (self.is_compacted_by_us || !manifest::lists(listed, segment));
+        end > listed.gaps_end && !may_be_compacted && !self.has_damaged_batches
     }
 
     fn epoch_of(&mut self, segment: &SegmentFile, batch: &Batch) {
@@ -483,10 +533,26 @@ impl PartitionCheck<'_> {
         }
         let by_the_journal = "the journal says what belongs there";
         // Of what we close, each segment ends where the next one begins, cleaned or not.
+        let closed_end = self
+            .known
+            .place
+            .map_or(to, |place| to.min(place.segment_base));
+        let hole = Hole {
+            from,
+            to: closed_end,
+        };
+        let loss = self
+            .known
+            .manifest
+            .and_then(|it| hole.loss(it, self.previous.as_ref()));
         let (to, is_damage, why) = match self.known.place {
             Some(place) if from < place.segment_base => {
                 let to = to.min(place.segment_base);
-                if self.is_compacted && !self.is_compacted_by_us {
+                if let Some(loss) = &loss {
+                    (to, true, loss.as_str())
+                } else if self.is_known(hole) {
+                    (to, false, KNOWN_HOLE)
+                } else if self.is_compacted && !self.is_compacted_by_us {
                     let why = "another broker compacted it, or a segment is not there";
                     (to, false, why)
                 } else if self.is_compacted_by_us && only_ends_an_epoch(&place.epochs, from, to) {
@@ -510,7 +576,8 @@ impl PartitionCheck<'_> {
             true => Finding::damage(file, what),
             false => Finding::note(file, what),
         };
-        self.findings.add(finding.of_offset(from.get()));
+        self.findings
+            .add(finding.of_offset(from.get()).mended_by(&self.accept()));
     }
 
     /// The log goes on where the checkpoint says, in a segment that may have no file yet.
