@@ -53,3 +53,14 @@ fn a_rolling_restart_and_a_drain_lose_nothing_that_the_leader_alone_has_acknowle
     assert!(report["errors_by_kind"].as_object().unwrap().is_empty());
     assert!(report["new_epochs"].as_u64().unwrap() >= 3);
 }
+
+#[test]
+fn a_damaged_and_a_rolled_back_folder_lose_nothing() {
+    let report = verified("--damage-every 2 --roll-back-every 3 --seed 2");
+    assert_eq!(report["records"], report["acknowledged"]);
+    assert!(times(&report, "roll_back") > 0);
+    let damages = report["cluster"]["damages"].as_object().unwrap().values();
+    let damages: u64 = damages.map(|count| count.as_u64().unwrap()).sum();
+    assert!(damages > 0);
+    assert_eq!(damages, times(&report, "damage"));
+}

@@ -35,4 +35,13 @@ pub(crate) struct ClusterArgs {
     /// Drain a broker and give it its work back; with more than three brokers its replicas move too
     #[arg(long, requires = "cluster", conflicts_with = "brokers", value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=3600))]
     pub(crate) drain_every: Option<u64>,
+
+    /// Stop or kill a broker, damage its folder and start it: a flipped bit, a shortened or removed file, or a
+    /// removed partition. Always the same broker, each time so long after it has recovered
+    #[arg(long, requires = "cluster", conflicts_with = "brokers", value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=3600))]
+    pub(crate) damage_every: Option<u64>,
+
+    /// Stop or kill that broker, put an earlier copy of its folder back and start it
+    #[arg(long, requires = "cluster", conflicts_with = "brokers", value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=3600))]
+    pub(crate) roll_back_every: Option<u64>,
 }

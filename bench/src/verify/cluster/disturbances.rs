@@ -82,15 +82,25 @@ impl Cluster {
                 Disturbance::Fill => self.fill(random).await?,
                 Disturbance::Restart => self.restart(round % self.nodes.len()).await?,
                 Disturbance::Drain => self.drain(random).await?,
+                Disturbance::Damage => self.damage(random).await?,
+                Disturbance::RollBack => self.roll_back(random).await?,
             }
             *self.diary().counts.entry(kind).or_default() += 1;
         }
         Ok(())
     }
 
+    /// What is in memory alone lasts only while a replica with all of it does.
+    pub(super) fn is_fragile(&self) -> bool {
+        self.durability == Some(Durability::Memory)
+    }
+
     async fn kill(&self, random: &mut StdRng) -> Result<()> {
-        // What is in memory alone lasts only while a replica with all of it does.
-        let is_fragile = self.durability == Some(Durability::Memory);
+        let is_fragile = self.is_fragile();
+        let _one_at_a_time = match is_fragile {
+            true => Some(self.losing_data.lock().await),
+            false => None,
+        };
         if is_fragile {
             self.wait_until_in_sync().await?;
         }
@@ -256,7 +266,7 @@ impl Cluster {
     }
 
     /// Notes what has begun, and waits as long as it is to last: in a short run, half of that at most.
-    async fn last(&self, random: &mut StdRng, what: &str) {
+    pub(super) async fn last(&self, random: &mut StdRng, what: &str) {
         let seconds = if random.random() { SHORT } else { LONG };
         let length = Duration::from_secs_f64(random.random_range(seconds)).min(self.duration / 2);
         self.note(&format!("{what} for {length:.1?}"));

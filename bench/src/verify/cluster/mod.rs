@@ -9,9 +9,12 @@
 //! | `node` | a broker's process |
 //! | `network`, `disk` | the links between brokers, and their file systems |
 //! | `disturbances` | kills, pauses, cuts, stalled and full disks, restarts and drains |
+//! | `bad_disk`, `damage` | one broker's folder is damaged or rolled back, and the broker recovers |
 //! | `replicas`, `compacted` | whether all copies are equal in the end |
 
+mod bad_disk;
 mod compacted;
+mod damage;
 mod disk;
 mod disturbances;
 mod kernel;
@@ -80,6 +83,8 @@ pub(crate) struct Cluster {
     servers: String,
     /// The operator.
     admin: Admin,
+    /// Held from when a broker loses data until it has recovered: only one at a time may.
+    losing_data: Mutex<()>,
     diary: RefCell<Diary>,
 }
 
@@ -87,6 +92,8 @@ struct Diary {
     /// What happened when, by the clocks of the history and of the brokers' logs.
     file: File,
     counts: BTreeMap<Disturbance, u64>,
+    /// By their kind.
+    damages: BTreeMap<String, u64>,
     kills: Vec<Kill>,
 }
 
@@ -102,6 +109,8 @@ pub(crate) struct Kill {
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct ClusterReport {
     disturbances: BTreeMap<Disturbance, u64>,
+    /// What `--damage-every` did, by its kind.
+    damages: BTreeMap<String, u64>,
     /// Those of the load's topic.
     replicas: usize,
     batches_compared: u64,
@@ -171,9 +180,11 @@ impl Cluster {
             network,
             admin: operator(&servers).await?,
             servers,
+            losing_data: Mutex::new(()),
             diary: RefCell::new(Diary {
                 file: file.context("cannot write the list of disturbances")?,
                 counts: BTreeMap::new(),
+                damages: BTreeMap::new(),
                 kills: Vec::new(),
             }),
         })
@@ -238,8 +249,10 @@ impl Cluster {
             node.wait().await?;
             replicas::find_diverged(node.id, &node.data_dir(), faults)?;
         }
+        let damages = self.diary().damages.clone();
         let mut report = ClusterReport {
             disturbances: self.diary().counts.clone(),
+            damages,
             replicas: 0,
             batches_compared: 0,
             compacted_replicas: 0,
@@ -360,6 +373,9 @@ impl fmt::Display for ClusterReport {
             .collect();
         if !counts.is_empty() {
             writeln!(out, "{:width$}{}", "disturbed", counts.join(", "))?;
+        }
+        for (kind, count) in &self.damages {
+            writeln!(out, "{:width$}{count} x {kind}", "")?;
         }
         writeln!(
             out,

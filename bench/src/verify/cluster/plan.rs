@@ -18,6 +18,8 @@ pub(crate) enum Disturbance {
     Fill,
     Restart,
     Drain,
+    Damage,
+    RollBack,
 }
 
 impl Disturbance {
@@ -30,6 +32,8 @@ impl Disturbance {
             Self::Fill => "fill",
             Self::Restart => "restart",
             Self::Drain => "drain",
+            Self::Damage => "damage",
+            Self::RollBack => "roll-back",
         }
     }
 }
@@ -57,6 +61,8 @@ impl ClusterPlan {
             (Disturbance::Fill, of_cluster.fill_every),
             (Disturbance::Restart, of_cluster.restart_every),
             (Disturbance::Drain, of_cluster.drain_every),
+            (Disturbance::Damage, of_cluster.damage_every),
+            (Disturbance::RollBack, of_cluster.roll_back_every),
         ];
         let mut disturbances = Vec::new();
         for (disturbance, every) in asked {
