@@ -2,16 +2,20 @@
 """Upgrades three brokers from an older build and back, one after the other and under load, and proves that nothing is lost.
 
     cargo build --release
-    bench/upgrade.py OLD/corelog-broker [--binaries target/release] [--folder DIR] [--rate 2000]
+    bench/upgrade.py OLD/corelog-broker [--from-level 1] [--binaries target/release] [--folder DIR] [--rate 2000]
 
 OLD is a build of feature level 1, whose partitions have one replica. The cluster goes to the new build, back to the old
 one, and to the new one again. Then the upgrade is finalized, the topic gets three replicas, and each broker is killed
 once. `corelog-bench --verify --cluster 3` is the load and the judge all the while. What must be refused on the way is
 tried. About a minute. If anything fails, the brokers' files and logs stay.
+
+With --from-level 2, OLD is a build of feature level 2. The topic then has three replicas all along, and each broker is
+also killed once while the builds are mixed.
 """
 
 import argparse
 import hashlib
+import json
 import shutil
 import signal
 import sys
@@ -20,7 +24,7 @@ import time
 from pathlib import Path
 
 from clusters import Corelog, end_by_signals, until
-from peers import ROOT, START, Failed, started
+from peers import ROOT, START, Failed, run, started
 
 SETTINGS = ["offsets.topic.num.partitions=6", "journal.file.bytes=8MiB"]
 # Seconds of load between two steps.
@@ -69,9 +73,61 @@ def there_and_back(cluster, old, new):
     finalize()
 
 
+def expect_level(cluster: Corelog, level: int) -> None:
+    found = json.loads(cluster.corelog("cluster", "upgrade", "--format", "json"))["feature_level"]
+    if found != level:
+        raise Failed(f"the cluster is at feature level {found}, not {level}")
+
+
+def kill_each(cluster: Corelog) -> None:
+    for id in cluster.ids:
+        step(f"broker {id} is killed")
+        cluster.kill(id)
+        cluster.start(id)
+        cluster.wait_until_in_sync()
+
+
+def there_and_back_with_replicas(cluster: Corelog, old: Path, new: Path) -> None:
+    """From feature level 2 to the highest that the new build knows."""
+
+    def finalize() -> int:
+        told = cluster.corelog("cluster", "upgrade", "--finalize", "--yes", "--format", "json")
+        return int(json.loads(told)["feature_level"])
+
+    def while_mixed() -> None:
+        refused("finalizing beside older brokers", finalize)
+        kill_each(cluster)
+
+    expect_level(cluster, 2)
+    if any(len(it.replicas) != 3 for it in cluster.partitions()):
+        raise Failed("a partition does not have three replicas")
+    roll(cluster, new, while_mixed)
+    roll(cluster, old)
+    roll(cluster, new)
+    expect_level(cluster, 2)
+    step("the upgrade is finalized")
+    if (level := finalize()) <= 2:
+        raise Failed("the new build knows no higher feature level")
+    expect_level(cluster, level)
+    print(f"  the cluster is at feature level {level}", flush=True)
+
+
+def expect_no_replica_set_aside(cluster: Corelog) -> None:
+    """A replica that a build cannot read is copied anew, which no client notices."""
+    for id in cluster.ids:
+        folder = cluster.data_dir(id)
+        # What a follower cuts after a kill is kept there too.
+        found = [it for it in folder.glob("quarantine/*") if (it / "partition.metadata").exists()]
+        if found := [*found, *folder.glob("journal/set-aside-*")]:
+            raise Failed(f"broker {id} has set {found[0]} aside")
+        run([cluster.binaries / "corelog", "log", "verify", "--records", folder], START)
+    print("All folders pass `corelog log verify`.")
+
+
 def replicate_and_kill(cluster, topic, old, new):
-    step("the topic gets three replicas")
-    cluster.corelog("topic", "reassign", topic, "--replicas", "1,2,3", "--yes")
+    if any(len(it.replicas) < 3 for it in cluster.partitions() if it.topic == topic):
+        step("the topic gets three replicas")
+        cluster.corelog("topic", "reassign", topic, "--replicas", "1,2,3", "--yes")
     until("every partition has three replicas", lambda: all(len(it.in_sync) == 3 for it in cluster.partitions()))
     for id in cluster.ids:
         step(f"broker {id} is killed")
@@ -107,7 +163,10 @@ def prove(options, folder):
         with started([*command, "--duration", "3600", "--rate", str(options.rate)], sys.stdout) as load:
             until("the group has begun", lambda: any(it.topic == "__consumer_offsets" for it in cluster.partitions()))
             topic = next(it.topic for it in cluster.partitions() if it.topic.startswith("corelog-bench"))
-            there_and_back(cluster, old, new)
+            if options.from_level == 1:
+                there_and_back(cluster, old, new)
+            else:
+                there_and_back_with_replicas(cluster, old, new)
             replicate_and_kill(cluster, topic, old, new)
             step("the load ends")
             load.send_signal(signal.SIGUSR1)
@@ -115,12 +174,14 @@ def prove(options, folder):
                 raise Failed("the load has found a fault, or could not be judged")
         cluster.wait_until_in_sync()
         compare_replicas(cluster, topic)
+        expect_no_replica_set_aside(cluster)
 
 
 def main():
     end_by_signals()
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("old", type=Path, help="the older corelog-broker")
+    arguments.add_argument("--from-level", type=int, choices=(1, 2), default=1, help="the feature level of OLD")
     arguments.add_argument("--binaries", type=lambda it: Path(it).resolve(), default=ROOT / "target/release")
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     arguments.add_argument("--rate", type=int, default=2000, help="records a second")
