@@ -23,6 +23,8 @@ use crate::witness;
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// Three times what a busy cluster takes in a virtual second. More is a loop without a pause.
 const STEPS_A_SECOND_MAX: u64 = 30_000;
+/// And so many for each start, which takes little virtual time.
+const STEPS_A_START_MAX: u64 = 3_000;
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Told {
@@ -105,7 +107,8 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     }
     check_sound_disks(cluster);
     let (steps, age) = (cluster.world.steps(), cluster.world.age());
-    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) {
+    let starts = cluster.model().counts.get("starts").copied().unwrap_or(0);
+    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts {
         cluster.fail(format!("something spins: {steps} steps in {age:?}"));
     }
 }

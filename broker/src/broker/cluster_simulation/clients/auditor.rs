@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use super::super::chance::{once_in, pause};
 use super::super::cluster::Cluster;
 use super::super::model::{Place, Stored};
+use super::super::plan::node_of;
 use super::client::{Client, Target};
 use super::inspector::whole_image;
 use super::log::Log;
@@ -62,11 +63,12 @@ async fn read(cluster: &Rc<Cluster>, place: Place, is_internal: bool) -> Vec<Sto
     if cluster.state(place).unwrap().leader.is_none() && once_in(2) {
         moves::elect(&mut client, place, true).await;
     }
-    let source = (Target::Leader(place), place);
     let reading = async {
         let mut breaks = cluster.model().breaks(place);
         while log.end < cluster.model().partitions.committed_end(place) {
-            let from = log.end;
+            // The metadata that clients get has no internal topics.
+            let leader = cluster.state(place).unwrap().leader.map(node_of);
+            let (source, from) = ((leader.map_or(Target::Any, Target::Node), place), log.end);
             if is_internal {
                 log.end = scrubber::read_internal(&mut client, source, from).await;
             } else {

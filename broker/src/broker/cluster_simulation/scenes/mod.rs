@@ -84,12 +84,12 @@ scenes! {
     quorum::the_controller_alone, together:
         controller::OneVoterVouches => "a deposed leader answers";
     quorum::votes_survive_power, together:
-        controller::EntryNotFlushed => "is damaged",
+        controller::EntryNotFlushed => "is lost",
         controller::ImageBeforeFlush => "ahead of its disk";
     quorum::members_change_while_links_break, apart:
         controller::VoterBeforeCatchUp => "the next leader";
     quorum::an_empty_voter_elects_nobody, apart:
-        controller::NumberUsedAgain => "";
+        controller::NumberUsedAgain => "lacks a committed entry";
     disks::an_empty_disk_under_an_old_name, apart:
         controller::EmptyDiskStaysInSets => "lacks committed records";
     disks::one_power_cut_and_two_pauses, together:
@@ -107,7 +107,7 @@ scenes! {
     lying_disks::a_bit_flips_on_the_leader, apart:
         log::ReadsNotChecked => "a damaged batch is served";
     lying_disks::the_metadata_goes_back, apart:
-        controller::OldMetadataTrusted => "";
+        controller::OldMetadataTrusted => "lacks committed records";
 }
 
 #[test]

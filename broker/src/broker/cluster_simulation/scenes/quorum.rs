@@ -137,11 +137,15 @@ pub(super) async fn an_empty_voter_elects_nobody(cluster: &Rc<Cluster>) {
     .await;
     replace_the_disk(cluster, emptied);
     cluster.start(emptied);
-    let admission = async { while cluster.next_seen().await != emptied {} };
+    let admission = async {
+        while !cluster.model().lives.serves(emptied) {
+            pause(1..3).await;
+        }
+    };
     let _ = timeout(Duration::from_millis(500), admission).await;
     stage.kill(controller);
     cluster.start(absent);
-    pause(3_000..3_100).await;
+    pause(2_000..2_100).await;
     if cluster.model().metadata.controller() == Some(absent) {
         cluster.fail("a voter is elected that lacks a committed entry".to_owned());
     }
