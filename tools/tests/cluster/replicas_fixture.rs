@@ -36,6 +36,12 @@ fn the_folders_of_a_killed_cluster_hold_everything_and_the_broker_that_was_behin
     until_brokers_have(&cluster, "leaders", [0, 0, 5]);
     assert_holds_what_was_written(&cluster);
 
+    let told = cluster.run(&["cluster", "upgrade"]);
+    assert!(told.contains("--finalize` raises it to 3"), "{told}");
+    let told = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);
+    assert!(told.contains("at feature level 3, the highest"), "{told}");
+    assert_holds_what_was_written(&cluster);
+
     cluster.produce("orders", 0..6);
     let read = cluster.run(&["consume", "orders", "-o", "9", "-e"]);
     let mut read: Vec<&str> = read.lines().collect();
