@@ -192,13 +192,14 @@ impl Place {
 impl DataFolder {
     fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataFolder> {
         /// What a broker keeps beside journals and partitions.
-        const KNOWN: [&str; 11] = [
+        const KNOWN: [&str; 12] = [
             ".lock",
             ".polling-probe",
             "meta.properties",
             "ports.json",
             "ports.json.tmp",
             "last_runs",
+            "generation",
             "metadata",
             "quarantine",
             "import",
