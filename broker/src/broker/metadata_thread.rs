@@ -17,7 +17,7 @@ use super::last_runs::LastRuns;
 use super::pulses::Pulses;
 use super::{ShardError, StartError};
 use crate::config::ConfigError;
-use crate::controller::{CaughtUp, Controller, ControllerError, EnterError, Node, Own};
+use crate::controller::{Controller, ControllerError, EnterError, Node, Own};
 use crate::log::failure_mark;
 use crate::metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, RunEnd};
 use crate::peer::{self, Arrivals, Door};
@@ -58,8 +58,6 @@ pub(super) struct Known {
     pub(super) image: Arc<MetadataImage>,
     /// Other nodes stand behind the image: what it does not know does not exist.
     pub(super) is_confirmed: bool,
-    /// The image that this start found on its disk, unless it has joined since.
-    pub(super) before: Option<Arc<MetadataImage>>,
     pub(super) import: Import,
 }
 
@@ -136,7 +134,7 @@ async fn begin(
     let Some(registration) = start.registration else {
         return Ok(());
     };
-    let CaughtUp { controller, before } = node.catch_up(&storage).await?;
+    let controller = node.catch_up(&storage).await?;
     let import = Import::find(&storage).await;
     let mut import = import.map_err(|error| at_start(ShardError::Import(error)))?;
     // Nobody waits for the partitions of a broker that is alone, so it need not be ready before it leads. Its
@@ -162,7 +160,6 @@ async fn begin(
     let _ = start.known.send(Known {
         image,
         is_confirmed: controller.is_image_confirmed(),
-        before,
         import,
     });
 

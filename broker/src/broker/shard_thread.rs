@@ -268,7 +268,7 @@ async fn begin_broker(
     progress.begin("reading the journals", 0);
     let topics = known_topics(&image, config.broker_id);
     let began = now();
-    let absence = |id| absence_in(&known, config.broker_id, id);
+    let absence = |id| absence_in(&known, id);
     let rules = recovery_rules(&image, config.broker_id);
     let recovered = recover_with_rules(storage, &topics, &absence, progress, rules).await?;
     tracing::info!("recovered: {}", recovered.report);
@@ -367,16 +367,12 @@ pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopi
 }
 
 /// Why a partition is not among the [`known_topics`], if the metadata can tell.
-fn absence_in(known: &Known, broker: BrokerId, id: TopicPartition) -> Option<Absence> {
+fn absence_in(known: &Known, id: TopicPartition) -> Option<Absence> {
     let Some(topic) = known.image.topic_by_id(id.topic_id) else {
         return known.is_confirmed.then_some(Absence::TopicGone);
     };
     let folder = topic.partition_folder(id.partition);
-    let before = known.before.as_ref();
-    let before = before.and_then(|it| it.partition(id.topic_id, id.partition));
-    let was_here = before.is_some_and(|(_, it)| it.replicas.contains(&broker));
     Some(match topic.partition(id.partition) {
-        Some(_) if was_here => Absence::Moved { folder },
         None if !known.is_confirmed => Absence::NotInTopic { folder },
         Some(_) | None => Absence::Elsewhere { folder },
     })

@@ -44,7 +44,7 @@ pub(crate) use command::{
     Outcome, ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
 };
 pub(crate) use member::Controller;
-pub(crate) use node::{CaughtUp, EnterError, Node, Own};
+pub(crate) use node::{EnterError, Node, Own};
 pub(crate) use store::{
     Member, MetadataError, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner, StoredCopy,
 };

@@ -10,7 +10,6 @@ use std::time::Duration;
 use corelog_protocol::{BrokerId, ErrorCode};
 use futures_util::future::join_all;
 
-pub(crate) use self::rejoin::CaughtUp;
 use super::calls::{AskingHeartbeat, Belonging, Heartbeat, Identify, Identity, Join};
 use super::cluster::ControllerError;
 use super::decide::brokers::RegistrationError;

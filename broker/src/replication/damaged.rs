@@ -17,7 +17,7 @@ pub(crate) struct Damaged {
 pub(crate) enum Harm {
     /// Its files are damaged, or lack what they must hold.
     Damaged,
-    /// It holds committed records that its leader lacks, and may be their last copy.
+    /// It may hold the last copy of records, such as committed ones that its leader lacks.
     Diverged,
 }
 

@@ -34,7 +34,7 @@ use crate::log::{
 use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
 use crate::partition::{Questions, Refusal};
-use crate::replication::{Damaged, Replication};
+use crate::replication::{Damaged, Harm, Replication};
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{
     BufferPool, MeshPort, Notify, Progress, Semaphore, ShutdownSignal, Task, spawn,
@@ -371,6 +371,18 @@ impl ShardState {
                 self.unusable(
                     owned,
                     &format!("{error}; it is opened once that has passed"),
+                )
+            }
+            // A lost write or a flipped bit in `partition.metadata` looks like another topic's folder.
+            LogError::ForeignFolder { found: owner, .. } if owned.state().replicas.len() > 1 => {
+                let harm = match owner.parse::<TopicId>() {
+                    Ok(_) => Harm::Diverged,
+                    Err(_) => Harm::Damaged,
+                };
+                self.damaged.note(owned.id, harm);
+                self.unusable(
+                    owned,
+                    &format!("{error}; it is copied anew from another replica"),
                 )
             }
             _ => self.unusable(owned, &error.to_string()),

@@ -4,35 +4,27 @@
 //! Its files stay as they are until a controller has admitted it, and it never founds a cluster.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use super::{EnterError, Node, Waiting};
 use crate::controller::catch_up::Membership;
 use crate::controller::forming::Asked;
 use crate::controller::member::Controller;
 use crate::controller::store::{EmptyStore, MetadataStore};
-use crate::metadata::{BrokerDefaults, MetadataImage};
+use crate::metadata::BrokerDefaults;
 use crate::peer::Peers;
 use crate::runtime::{Storage, now};
-
-/// A node whose image holds all that was committed when it started.
-pub(crate) struct CaughtUp {
-    pub controller: Controller,
-    /// What its folder held at the start, unless it has joined since.
-    pub before: Option<Arc<MetadataImage>>,
-}
 
 impl Node {
     /// After [`Node::enter`]: waits for the controller's metadata, however long there is no controller.
     pub(crate) async fn catch_up(
         self: &Rc<Self>,
         storage: &Storage,
-    ) -> Result<CaughtUp, EnterError> {
+    ) -> Result<Controller, EnterError> {
         loop {
             let controller = self.controller().expect("the node has entered");
-            let before = self.opened.take().and_then(|it| it.id.map(|_| it.image));
+            self.opened.take();
             if controller.catch_up().await? == Membership::Current {
-                return Ok(CaughtUp { controller, before });
+                return Ok(controller);
             }
             self.has_entered.clear();
             self.controller.take();

@@ -1,8 +1,8 @@
 //! Partitions that have left this broker while their topic lives on.
 //!
 //! No id of a deleted topic tells of them, and `start.checkpoint` and the journals of the run in which they
-//! left still name them. They are not lost records, so the start forgets them. It deletes their files only if
-//! it has seen the metadata move them away; all others go to `quarantine`.
+//! left still name them. They are not lost records, so the start forgets them. Their files go to
+//! `quarantine`: an unclean election may have passed them over while the broker was away.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,8 +18,6 @@ use crate::runtime::{DirEntry, Storage, unix_millis};
 /// What the metadata says of a partition that this broker does not hold.
 #[derive(Debug)]
 pub(crate) enum Absence {
-    /// A reassignment has taken it away since the last run, so its new replicas hold all that is committed.
-    Moved { folder: String },
     /// It does not belong here, and nothing proves that others have its records.
     Elsewhere { folder: String },
     /// The topic has fewer partitions. Either a recovery of the cluster has dropped it, or the metadata has gone
@@ -41,10 +39,6 @@ pub(super) async fn finish_departures(
     let mut departed = BTreeSet::new();
     for id in strangers {
         let is_gone = match absence(id) {
-            Some(Absence::Moved { folder }) => has_gone(
-                id,
-                folder::remove_unopened(storage, id, &data.join(folder)).await,
-            ),
             Some(Absence::Elsewhere { folder }) => {
                 has_gone(id, set_aside(storage, id, &folder).await)
             }

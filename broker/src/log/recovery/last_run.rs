@@ -128,7 +128,8 @@ impl LastRun {
             let data = Path::new(DATA_FOLDER);
             let listed = storage.list(data).await;
             let folders = listed.map_err(RecoveryError::io("list", data))?;
-            if !folders.is_empty() || files.iter().any(|path| is_journal(path)) {
+            let has_run = rules.has_replicas && later_generation(storage, files, 0).await.is_some();
+            if has_run || !folders.is_empty() || files.iter().any(|path| is_journal(path)) {
                 let problem = "missing".to_owned();
                 return Err(RecoveryError::Checkpoint { path, problem });
             }

@@ -150,6 +150,12 @@ async fn replay_journals(
     let departed = finish_departures(storage, unknown.clone(), absence).await?;
     unknown.retain(|id| !departed.contains(id) && !last_run.suspects.contains_key(id));
     last_run.suspects.retain(|id, _| !departed.contains(id));
+    // The folder of a topic that the cluster has dropped lacks the records that are only in a journal.
+    let touched = journals.iter().flat_map(|it| &it.journal.touched);
+    let is_dropped = |id: &TopicPartition| {
+        departed.contains(id) && matches!(absence(*id), Some(Absence::TopicGone))
+    };
+    let dropped: BTreeSet<_> = touched.copied().filter(is_dropped).collect();
     let evidence: Vec<Evidence> = journals.iter().map(Evidence::of).collect();
 
     let partitions = std::mem::take(&mut last_run.partitions);
@@ -174,13 +180,13 @@ async fn replay_journals(
     // Before anything says that the old journals mean nothing any more.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
     let told_of: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
-    if !told_of.is_empty() || !unknown.is_empty() {
+    if !told_of.is_empty() || !unknown.is_empty() || !dropped.is_empty() {
         let folder = set_aside_folder(last_run.generation);
         for id in &told_of {
             let reason = outcome.suspects.entry(*id).or_default();
             *reason = format!("{reason}; its journals are kept in {}", folder.display());
         }
-        let about = told_of.union(&unknown).copied().collect();
+        let about = told_of.union(&unknown).chain(&dropped).copied().collect();
         let shards: Vec<LastShard> = evidence
             .into_iter()
             .filter(|evidence| {
@@ -191,7 +197,7 @@ async fn replay_journals(
             .map(|evidence| evidence.shard)
             .collect();
         last_run.set_aside(storage, &shards).await?;
-        report_unknown_topics(&unknown, &folder);
+        report_unknown_topics(&(&unknown | &dropped), &folder);
         for id in unknown {
             // The metadata may come back, and its segments must not pass for all there was.
             let reason = format!(

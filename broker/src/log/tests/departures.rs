@@ -261,24 +261,6 @@ fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
     }
 }
 
-#[test]
-fn a_partition_that_was_seen_to_move_is_deleted() {
-    let (mut simulator, disk, rig) = running(4);
-    drop(rig);
-    simulator.crash();
-    let moved = || Absence::Moved {
-        folder: FOLDER.to_owned(),
-    };
-    assert!(
-        !simulator
-            .run(recover_without_it(&disk, moved))
-            .knows(partition(1))
-    );
-    simulator.crash();
-    assert!(!has_files_in(&simulator, "data/topic-1"));
-    assert!(!has_files_in(&simulator, "quarantine/"));
-}
-
 /// Its folder would keep its name from a later topic.
 #[test]
 fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
@@ -294,4 +276,5 @@ fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
     assert!(has_files_in(&simulator, "data/topic-0"));
     assert!(!has_files_in(&simulator, "data/topic-1"));
     assert!(has_files_in(&simulator, "quarantine/topic-1."));
+    assert!(has_files_in(&simulator, "journal/set-aside-"));
 }

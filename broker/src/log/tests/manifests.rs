@@ -309,6 +309,16 @@ fn a_journal_folder_that_went_back_as_a_whole_is_noticed() {
 }
 
 #[test]
+fn a_folder_that_has_lost_its_journal_and_its_data_does_not_pass_for_a_new_one() {
+    let mut simulator = stopped();
+    assert_eq!(recover_in_cluster(&mut simulator).suspects, []);
+    for folder in ["journal", "data"] {
+        simulator.disk().lose(Path::new(folder)).unwrap();
+    }
+    assert_eq!(recover_in_cluster(&mut simulator).suspects.len(), 1);
+}
+
+#[test]
 fn a_damaged_checkpoint_of_an_earlier_run_harms_nobody() {
     let mut simulator = stopped();
     assert_eq!(recover_in_cluster(&mut simulator).suspects, []);
