@@ -17,6 +17,7 @@ use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use super::calls::{
     Answer, Append, Appended, AskVote, Envelope, HandOver, PIECE_BYTES, SnapshotPiece,
 };
+use super::log::Log;
 use super::restart::Restart;
 use super::types::{RaftSnapshot, RaftVote, Types};
 use crate::controller::store::{EntryId, NodeNumber, State};
@@ -38,6 +39,7 @@ pub(super) struct Links {
     pub(super) cluster_id: String,
     pub(super) node: NodeNumber,
     pub(super) restart: Rc<Restart>,
+    pub(super) log: Log,
 }
 
 /// The way to one member.
@@ -46,6 +48,7 @@ pub(super) struct Link {
     broker: BrokerId,
     envelope: Envelope,
     restart: Rc<Restart>,
+    log: Log,
     /// The entry that the member lacked in the last call.
     conflict: Option<EntryId>,
 }
@@ -63,6 +66,7 @@ impl RaftNetworkFactory<Types> for Links {
                 to,
             },
             restart: Rc::clone(&self.restart),
+            log: self.log.clone(),
             conflict: None,
         }
     }
@@ -150,6 +154,11 @@ impl RaftNetworkV2<Types> for Link {
             committed: request.leader_commit.map(Into::into),
         };
         let after = call.after;
+        // When a member's log goes back, openraft sends it a snapshot and leaves the old stream running. Once that
+        // stream's entries are dropped, it sends empty calls until one fails.
+        if call.entries.is_empty() && self.log.take_missed_read(after) {
+            return Err(Unreachable::from_string("the next entries are dropped").into());
+        }
         let appended = self.call(call).await?;
         let conflict = after.filter(|_| appended == Appended::Conflict);
         if std::mem::replace(&mut self.conflict, conflict) == conflict && conflict.is_some() {

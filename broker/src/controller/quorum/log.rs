@@ -36,6 +36,8 @@ pub(super) struct Tail {
     dropped: Cell<Option<EntryId>>,
     entries: RefCell<VecDeque<Entry>>,
     bytes: Cell<usize>,
+    /// Where the last read began that asked for dropped entries.
+    missed: Cell<Option<u64>>,
 }
 
 impl Tail {
@@ -45,6 +47,7 @@ impl Tail {
             dropped: Cell::new(store.snapshot_id()),
             entries: RefCell::new(store.entries().iter().cloned().collect()),
             bytes: Cell::new(store.entries().iter().map(weight).sum()),
+            missed: Cell::new(None),
         }
     }
 }
@@ -84,6 +87,15 @@ impl Log {
             bytes <= kept_bytes
         });
         last.map(|entry| entry.id.index)
+    }
+
+    /// Whether a read has just asked for the entries behind `after`, and found them dropped. True once for each read.
+    pub(super) fn take_missed_read(&self, after: Option<EntryId>) -> bool {
+        let is_missed = self.tail.missed.get() == Some(after.map_or(0, |id| id.index + 1));
+        if is_missed {
+            self.tail.missed.set(None);
+        }
+        is_missed
     }
 
     fn first_index(&self) -> u64 {
@@ -158,6 +170,7 @@ impl RaftLogReader<Types> for Log {
         // openraft may drop entries that a link it has just closed still reads. Later ones would be sent
         // as if they followed the entry before `start`; none are sent as a heartbeat.
         if start < self.first_index() {
+            self.tail.missed.set(Some(start));
             return Ok(Vec::new());
         }
         Ok(self.read(start, end, PIECE_BYTES))

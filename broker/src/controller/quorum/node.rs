@@ -85,6 +85,7 @@ impl Node {
             cluster_id: cluster_id.clone(),
             node: number,
             restart: Rc::clone(&restart),
+            log: log.clone(),
         };
         let stopped = |fatal: openraft::errors::Fatal<Types>| MetadataError::Stopped {
             cause: fatal.to_string(),
