@@ -256,7 +256,8 @@ fn recover_in_cluster(simulator: &mut Simulator) -> Recovered {
 #[test]
 fn a_broker_with_replicas_starts_without_its_checkpoint_and_suspects_its_partitions() {
     let start = start_checkpoint_path();
-    let harms: [(&dyn Fn(&mut Simulator), &str); 5] = [
+    type Damage<'a> = &'a dyn Fn(&mut Simulator);
+    let harms: [(Damage<'_>, &str); 5] = [
         (
             &|it| it.disk().flip_bit(&start, 4, 0).unwrap(),
             "it names format 7",
