@@ -106,7 +106,7 @@ impl Damage {
             false => 0,
         };
         let mut position = random.random_range(from..bytes.len());
-        if target != Target::Segment {
+        if !matches!(target, Target::Segment | Target::PartitionFolder) {
             // Writes are padded with zeros, which nobody reads.
             position += bytes[position..]
                 .iter()

@@ -61,10 +61,10 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
         about(replicas, awaits_logs, |found| {
             let awaited = distinct(found.iter().flat_map(|it| awaited(*it))).unwrap_or_default();
             (
-                "have no leader until the logs of their replicas are compared",
+                "have no leader",
                 format!(
-                    "start the brokers that they wait for, which may hold more than the others: {awaited}. If those are \
-                     gone for good, `corelog topic elect --unclean` gives up waiting, and first shows what may be lost"
+                    "the election waits for the logs of brokers that may hold more than the others: {awaited}. Start them. \
+                     If they are gone for good, `corelog topic elect --unclean` gives up waiting, and first shows what may be lost"
                 ),
             )
         }),
