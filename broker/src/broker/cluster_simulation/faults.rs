@@ -96,7 +96,7 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
     if cluster.plan.loses_a_disk && once_in(3) && cluster.model().metadata.can_lose_a_disk() {
         return lose_the_disk(cluster, node).await;
     }
-    match draw(0..if is_alone { 10 } else { 18 }) {
+    match draw(0..if is_alone { 10 } else { 19 }) {
         0..3 => take_down(cluster, &[node], Ending::PowerCut).await,
         3..6 => take_down(cluster, &[node], Ending::Kill).await,
         6 => cluster.ask_to_stop(node),
@@ -127,8 +127,27 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
             cluster.tell(node, "goes on");
             machine.resume();
         }
+        13 => die_ahead_of_the_followers(cluster, node).await,
         _ => harm_routes(cluster, node).await,
     }
+}
+
+/// What the node appends as a leader reaches nobody, and then it is killed: its log has to be cut.
+async fn die_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
+    let (world, here) = (&cluster.world, cluster.machine(node));
+    let others = || {
+        cluster
+            .nodes()
+            .filter(|it| *it != node)
+            .map(|it| cluster.machine(it))
+    };
+    cluster.tell(node, "cannot send to any node");
+    others().for_each(|there| world.cut_one_way(here, there));
+    pause(50..400).await;
+    cluster.end(node, Ending::Kill);
+    pause(1..600).await;
+    others().for_each(|there| world.heal(here, there));
+    cluster.start(node);
 }
 
 async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], ending: Ending) {
