@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::fmt;
 use std::path::Path;
 
+use crate::log::CheckpointDigest;
 use crate::metadata::{Incarnation, LastRun, RunEnd};
 use crate::runtime::Storage;
 
@@ -29,6 +30,8 @@ struct Run {
     /// [`Storage::boot`]
     boot: Option<u32>,
     has_stopped: bool,
+    /// Of the checkpoints that its stop has left.
+    checkpoints: Option<CheckpointDigest>,
 }
 
 impl LastRuns {
@@ -55,6 +58,7 @@ impl LastRuns {
             incarnation: own,
             boot: self.storage.boot(),
             has_stopped: false,
+            checkpoints: None,
         };
         self.runs
             .replace([this].into_iter().chain(earlier.clone()).collect());
@@ -69,15 +73,34 @@ impl LastRuns {
         self.write(text_of(&runs)).await;
     }
 
+    /// Before the replay: a stop counts as a power cut if the checkpoints that it left have been replaced.
+    pub(super) async fn verify_stop(&self) {
+        let found = CheckpointDigest::read(&self.storage).await;
+        let mut runs = self.read(false).await;
+        let is_undone = |run: &&mut Run| run.checkpoints.is_some_and(|it| it.contradicts(found));
+        let Some(run) = runs.iter_mut().find(is_undone) else {
+            return;
+        };
+        (run.boot, run.has_stopped, run.checkpoints) = (None, false, None);
+        tracing::error!(
+            "the checkpoints in `journal` are not those that the last stop wrote, so the newest records may be \
+             missing here: replicas copy what they lack from other brokers"
+        );
+        self.write(text_of(&runs)).await;
+    }
+
     pub(super) fn has_begun(&self) -> bool {
         !self.runs.borrow().is_empty()
     }
 
     /// All logs are flushed and closed.
     pub(super) async fn note_stop(&self) {
-        match self.runs.borrow_mut().first_mut() {
-            Some(this) => this.has_stopped = true,
-            None => return,
+        if !self.has_begun() {
+            return;
+        }
+        let checkpoints = CheckpointDigest::read(&self.storage).await;
+        if let Some(this) = self.runs.borrow_mut().first_mut() {
+            (this.has_stopped, this.checkpoints) = (true, Some(checkpoints));
         }
         let text = text_of(&self.runs.borrow());
         self.write(text).await;
@@ -123,6 +146,7 @@ impl Run {
             incarnation,
             boot,
             has_stopped: words.next()? == "stopped",
+            checkpoints: words.next().and_then(CheckpointDigest::parse),
         })
     }
 
@@ -147,7 +171,10 @@ impl fmt::Display for Run {
         } else {
             "running"
         };
-        writeln!(f, "{} {boot} {state}", self.incarnation)
+        let checkpoints = self
+            .checkpoints
+            .map_or(String::new(), |it| format!(" {it}"));
+        writeln!(f, "{} {boot} {state}{checkpoints}", self.incarnation)
     }
 }
 
@@ -163,6 +190,7 @@ mod tests {
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
         Simulator::new(0).run(async move {
             let registered = Some(Incarnation::new(registered));
+            runs.verify_stop().await;
             let earlier = runs.begin(Incarnation::new(own), registered, false).await;
             if stops {
                 runs.note_stop().await;
@@ -184,6 +212,30 @@ mod tests {
         assert_eq!(start(&disk, 3, 2, false), [(2, RunEnd::Killed)]);
         disk.power_cut();
         assert_eq!(start(&disk, 4, 3, false), [(3, RunEnd::PowerLost)]);
+    }
+
+    #[test]
+    fn a_stop_whose_checkpoints_have_gone_back_counts_as_a_power_cut() {
+        for (replaced, end) in [
+            (&["shard-0"][..], RunEnd::PowerLost),
+            // A later start has replayed, and ended before it was noted.
+            (&["shard-0", "start"][..], RunEnd::Stopped),
+        ] {
+            let disk = SimulatedDisk::new(0);
+            let put = |name: &&str, bytes: &[u8]| {
+                let path = format!("journal/{name}.checkpoint");
+                disk.put(Path::new(&path), bytes).unwrap();
+            };
+            ["start", "shard-0"].iter().for_each(|it| put(it, b"a"));
+            start(&disk, 1, 0, true);
+            let noted = String::from_utf8(disk.contents(Path::new(FILE)).unwrap()).unwrap();
+            assert_eq!(
+                noted,
+                "0000000000000001 00000001 stopped c1d04330:c1d04330\n"
+            );
+            replaced.iter().for_each(|it| put(it, b"b"));
+            assert_eq!(start(&disk, 2, 1, false), [(1, end)]);
+        }
     }
 
     #[test]

@@ -154,6 +154,9 @@ async fn begin(
     if has_disk_failed {
         last_runs.note_disk_failure().await;
     }
+    if !is_alone {
+        last_runs.verify_stop().await;
+    }
     let image = controller.image();
     let opened = image.offset;
     controller.publish(move |image| start.publisher.publish(image));

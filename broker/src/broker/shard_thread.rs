@@ -379,10 +379,15 @@ fn absence_in(known: &Known, id: TopicPartition) -> Option<Absence> {
 }
 
 fn recovery_rules(image: &MetadataImage, broker: BrokerId) -> RecoveryRules {
-    let mut partitions = image.topics().flat_map(|it| it.partitions.iter());
+    let partitions = image.topics().flat_map(|it| it.partitions.iter());
+    let mut held = partitions
+        .filter(|it| it.replicas.contains(&broker))
+        .peekable();
+    // A broker of a cluster that holds nothing has nothing to lose.
+    let is_spare = image.brokers.len() > 1 && held.peek().is_none();
     RecoveryRules {
         keeps_manifests: image.compares_logs(),
-        has_replicas: partitions.any(|it| it.replicas.len() > 1 && it.replicas.contains(&broker)),
+        has_replicas: is_spare || held.any(|it| it.replicas.len() > 1),
     }
 }
 

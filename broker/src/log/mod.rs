@@ -61,7 +61,7 @@ pub use paths::ShardFile;
 pub(crate) use producers::{Producer, Producers, Run};
 pub(crate) use quarantine::quarantine_in;
 pub use reading::{LogSlice, Portion, ReadBatches, Room};
-pub(crate) use recovery::{Absence, RecoveryRules, recover_with_rules};
+pub(crate) use recovery::{Absence, CheckpointDigest, RecoveryRules, recover_with_rules};
 pub use recovery::{KnownTopics, Recovered, Suspect, recover, recover_telling};
 pub(crate) use recovery::{LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts};
 pub use resources::{FlushPace, Lending, Loan, LogStats};

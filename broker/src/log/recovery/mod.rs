@@ -11,6 +11,7 @@
 //! served.
 
 pub(crate) mod adoption;
+mod checkpoint_digest;
 mod departed;
 mod doubt;
 mod last_run;
@@ -35,6 +36,7 @@ use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_mark;
 use super::{Generation, PartitionStart, RecoveryError, TopicPartition};
 use crate::runtime::{Progress, Storage};
+pub(crate) use checkpoint_digest::CheckpointDigest;
 pub(crate) use departed::Absence;
 use departed::finish_departures;
 use doubt::may_name;
