@@ -14,7 +14,6 @@ use crate::log::verify::journal::{self, JournalFolder, Known};
 
 /// `start.checkpoint` and the shards' of the same generation.
 pub(super) struct Checkpoints {
-    start: Checkpoint,
     files: Vec<(PathBuf, Vec<u8>, Checkpoint)>,
     journal: JournalFolder,
 }
@@ -34,11 +33,7 @@ impl Checkpoints {
             }
         }
         let journal = journal::read(&root.join(JOURNAL_FOLDER), journal_files);
-        Ok(Checkpoints {
-            start,
-            files,
-            journal,
-        })
+        Ok(Checkpoints { files, journal })
     }
 
     /// The journals hold groups that no checkpoint covers.
@@ -52,7 +47,7 @@ impl Checkpoints {
     }
 
     pub(super) fn suspicion(&self, id: TopicPartition) -> Option<&str> {
-        let mut suspects = self.start.suspects.iter();
+        let mut suspects = self.journal.start.iter().flat_map(|it| &it.suspects);
         let found = suspects.find(|suspect| suspect.topic_partition == id);
         found.map(|suspect| suspect.reason.as_str())
     }

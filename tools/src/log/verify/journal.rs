@@ -144,7 +144,7 @@ pub(super) fn check(
             Some((shard, ShardFile::Checkpoint)) => found.overlay(shard.get(), path),
             Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
             Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
-            None if name == START_CHECKPOINT => Ok(()),
+            None if name == START_CHECKPOINT || name == "disk.failed" => Ok(()),
             None if name.ends_with(".blocks") => found.blocks(path),
             None => {
                 let what = "no broker puts this file here";
@@ -158,6 +158,12 @@ pub(super) fn check(
     }
     for shard in found.shards.values_mut() {
         found.is_in_doubt |= shard.check(findings);
+    }
+    // A shard's checkpoint names a suspect partition only once that has been copied anew.
+    if let Some(start) = &mut found.start {
+        start
+            .suspects
+            .retain(|it| !found.overlaid.contains(&it.topic_partition));
     }
     found
 }

@@ -12,7 +12,8 @@ use super::journal::JournalFolder;
 use crate::log::place::PartitionFolder;
 
 /// No repair can make up metadata or records.
-const RESTORE_METADATA: &str = "a node of a cluster copies the metadata from the controller at its next start; a \
+const RESTORE_METADATA: &str = "a node of a cluster copies the metadata from the controller at its next start, after \
+                                `corelog cluster recover --join` if it has another folder's metadata; a \
                                 single broker needs `metadata` and `meta.properties` from a backup";
 const RESTORE_PARTITION: &str = "a partition with other replicas is copied from them after the next start; \
                                  otherwise restore its folder from a backup, or delete its topic";
