@@ -63,8 +63,8 @@ fn retention_bytes_keeps_the_newest_segments() {
     let mut connection = broker.connect();
     let topic = connection.create_topic(small_segments("sized").config("retention.bytes", "50000"));
     fill(&mut connection, topic, 300);
-    // 50,000 bytes stay, and at most a segment more.
-    until(|| connection.log_start(topic, 0) >= Offset::new(300 - 75));
+    // 50,000 bytes (47 records) stay, and less than a segment (19) more. With more left, the start still moves.
+    until(|| connection.log_start(topic, 0) > Offset::new(300 - 47 - 19));
     let start = connection.log_start(topic, 0);
     assert!(start <= Offset::new(300 - 45), "{start}");
     let read = connection.read_from_start(topic, 0);
