@@ -301,6 +301,35 @@ fn a_folder_that_lost_closed_segments_is_served_after_a_repair() {
     }
 }
 
+/// Each folder is sound by itself, and both name the same topic.
+#[test]
+fn swapped_folders_are_damage_that_no_repair_accepts() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    let mut broker = BrokerProcess::start(root);
+    broker.run(&["topic", "create", "events", "--partitions", "2"]);
+    for index in ["0", "0", "1", "1"] {
+        let mut producing =
+            Running::start(broker.corelog(&["produce", "events", "--partition", index]));
+        producing.feed(format!("{}\n", index.repeat(5000)).as_bytes());
+        assert_eq!(producing.finish().len(), 1);
+    }
+    broker.terminate();
+    let [first, second, spare] =
+        ["data/events-0", "data/events-1", "spare"].map(|it| root.join(it));
+    let swap = || {
+        for (from, to) in [(&first, &spare), (&second, &first), (&spare, &second)] {
+            fs::rename(from, to).unwrap();
+        }
+    };
+    swap();
+    assert_damage(root, "00000000000000000000.log", "batches of another log");
+    let output = log(&["repair", "--accept", "--apply"], &first);
+    assert!(!output.status.success(), "{output:?}");
+    swap();
+    assert_eq!(verify(root).0, 0);
+}
+
 /// Runs `check` while a file or folder is moved out of its data folder.
 fn without(path: &Path, check: impl FnOnce()) {
     let elsewhere = tempfile::tempdir().unwrap();

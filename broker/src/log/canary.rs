@@ -77,4 +77,6 @@ canaries! {
     ReadsNotChecked,
     /// Neither a start nor a read minds closed segments that are missing or too short.
     ManifestNotChecked,
+    /// A segment is served although its first batch is not the one that was written.
+    FirstCrcNotChecked,
 }

@@ -1,12 +1,15 @@
-//! A partition's closed segments against the manifest of its checkpoint, by the rules of a start
+//! A partition's segments against the manifest of its checkpoint, by the rules of a start
 //! (`broker/docs/journal.md`).
 
-use std::fs;
+use std::{fs, io};
 
 use corelog_broker::log::inspect::SegmentManifest;
 use corelog_protocol::Offset;
 
+use super::batch_stream::{Batch, BatchStream};
 use super::place::{PartitionFolder, SegmentFile};
+use super::sequential::SequentialFile;
+use super::small_file::FIRST_DIRTY;
 
 /// Offsets that no segment holds, up to the base offset of the next one.
 #[derive(Debug, Clone, Copy)]
@@ -50,6 +53,49 @@ pub(crate) fn lists(manifest: &SegmentManifest, segment: &SegmentFile) -> bool {
     manifest
         .segments
         .contains(&(segment.base_offset, segment.bytes))
+}
+
+/// What is wrong with a [foreign](foreign_segments) segment, and the remedy.
+pub(crate) const FOREIGN: &str = "it holds batches of another log: its first batch is intact, and not the one that \
+    was written there. Put the right file back, or move this one out of the folder";
+
+/// Those of `segments` that a read would refuse for their first batch. The active one begins at `active`.
+pub(crate) fn foreign_segments<'a>(
+    manifest: &SegmentManifest,
+    folder: &PartitionFolder,
+    segments: &'a [SegmentFile],
+    active: Offset,
+) -> Vec<&'a SegmentFile> {
+    let is_compacted = folder.path.join(FIRST_DIRTY).exists();
+    let is_foreign = |(segment, end): &(&SegmentFile, Offset)| {
+        let base = segment.base_offset;
+        let mut listed = manifest.segments.iter();
+        let is_merged = listed.any(|(other, _)| base < *other && other < end);
+        let is_rewritten =
+            is_compacted && base < active && (is_merged || !lists(manifest, segment));
+        let written = manifest.first_crcs.get(&base).filter(|_| !is_rewritten);
+        written.is_some_and(|written| {
+            matches!(first_batch(segment), Ok(Some(first)) if first.is_intact() && first.crc != *written)
+        })
+    };
+    let ends = segments.iter().skip(1).map(|it| it.base_offset);
+    let foreign = segments.iter().zip(ends.chain([active])).filter(is_foreign);
+    foreign.map(|(segment, _)| segment).collect()
+}
+
+fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
+    let mut file = SequentialFile::open(&segment.path, 0..segment.bytes)?;
+    let (mut stream, mut first) = (BatchStream::new(0, segment.bytes), None);
+    while let Some(piece) = file.next()? {
+        let fed = stream.feed(&piece, |batch| {
+            first.get_or_insert_with(|| batch.clone());
+        });
+        if fed.is_err() || first.is_some() {
+            break;
+        }
+        file.done(piece);
+    }
+    Ok(first)
 }
 
 /// Whether a repair has put something of this partition into the quarantine. Without a manifest, a start takes that

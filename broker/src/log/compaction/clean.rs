@@ -200,6 +200,11 @@ impl Job<'_> {
             self.fill(round, group, &mut output, scratch, turn).await?;
             let dropped = round.dropped_tombstones_end();
             self.compaction.announce_dropped(self.log, dropped).await?;
+            if let Some(size) = output.size() {
+                self.compaction
+                    .announce_rewrite(self.log, sources, size)
+                    .await?;
+            }
             output.finish().await
         };
         match finished.await {
@@ -285,6 +290,10 @@ impl Job<'_> {
         let (batch, rest) = read.map_err(|error| damaged(error.to_string()))?;
         let checked = self.log.state().check_header(batch.header(), *follows);
         checked.map_err(damaged)?;
+        if position == 0 {
+            let checked = segment.check_first_crc(batch.header().crc.get());
+            checked.map_err(damaged)?;
+        }
         *follows = batch.next_offset();
         Ok((batch, rest))
     }

@@ -23,6 +23,7 @@ const ALLOCATION_STEP: u64 = 16 << 20;
 pub(super) struct Cleaned {
     pub(super) path: PathBuf,
     pub(super) size: u64,
+    pub(super) first_crc: Option<u32>,
     pub(super) index: SegmentIndex,
     pub(super) checksums: Checksums,
 }
@@ -36,6 +37,7 @@ pub(super) struct Output<'a> {
     /// The most that it may come to.
     largest: u64,
     position: u64,
+    first_crc: Option<u32>,
     index: SegmentIndex,
     checksums: Checksums,
     file: Option<Writer<'a>>,
@@ -56,6 +58,7 @@ impl<'a> Output<'a> {
             path: cleaned_path(first.path()),
             largest,
             position: 0,
+            first_crc: None,
             index: SegmentIndex::new(first.base_offset(), index_interval_bytes),
             checksums: Checksums::new(0),
             file: None,
@@ -109,9 +112,15 @@ impl<'a> Output<'a> {
         if let Some(file) = &mut self.file {
             file.write(batch.bytes()).await?;
         }
+        self.first_crc.get_or_insert(batch.header().crc.get());
         self.position += size as u64;
         self.checksums.observe(self.position, batch.bytes());
         Ok(())
+    }
+
+    /// The length of the file; `None` when the source stays as it is.
+    pub(super) fn size(&self) -> Option<u64> {
+        self.file.as_ref().map(|_| self.position)
     }
 
     /// The finished file; `None` when the source stays as it is.
@@ -124,6 +133,7 @@ impl<'a> Output<'a> {
         Ok(Some(Cleaned {
             path: self.path.clone(),
             size: self.position,
+            first_crc: self.first_crc,
             index: self.index.clone(),
             checksums: self.checksums.clone(),
         }))

@@ -20,7 +20,6 @@
 
 mod clean;
 mod cleaned;
-mod dropped;
 mod key_hash;
 mod key_map;
 mod last_batches;
@@ -32,6 +31,7 @@ mod source;
 mod stop;
 mod swap;
 mod transactions;
+mod write_ahead;
 
 use std::cell::Cell;
 use std::rc::Rc;

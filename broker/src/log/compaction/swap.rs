@@ -142,6 +142,7 @@ fn replace_segments(
         cleaned.size,
         true,
     ));
+    segment.first_crc.set(cleaned.first_crc);
     segment.set_index(cleaned.index.clone());
     segment.checksums.replace(cleaned.checksums.clone());
     state.replace_segments(sources, &segment);

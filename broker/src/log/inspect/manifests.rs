@@ -20,6 +20,8 @@ pub struct SegmentManifest {
     pub gaps_end: Offset,
     /// No gap before the base offset of a segment ends behind this one.
     pub segment_gaps_end: Offset,
+    /// By base offset, the CRC of each segment's first batch, where that is known. The active segment is among them.
+    pub first_crcs: BTreeMap<Offset, u32>,
 }
 
 impl SegmentManifest {
@@ -29,10 +31,13 @@ impl SegmentManifest {
         let manifests = partitions.filter_map(|(id, start)| {
             let manifest = start.manifest?;
             let segments = manifest.segments.iter().map(|it| (it.base, it.bytes));
+            let crcs = manifest.segments.iter().map(|it| (it.base, it.first_crc));
+            let crcs = crcs.chain([(start.segment_base, manifest.active_first_crc)]);
             let manifest = SegmentManifest {
                 segments: segments.collect(),
                 gaps_end: manifest.gaps.end,
                 segment_gaps_end: manifest.gaps.between_segments_end,
+                first_crcs: crcs.filter_map(|(base, crc)| Some((base, crc?))).collect(),
             };
             Some((id, manifest))
         });

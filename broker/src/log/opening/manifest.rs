@@ -2,8 +2,10 @@
 //!
 //! Two things change closed segments between checkpoints. Retention removes those below the log start, which is
 //! durable before. Compaction replaces neighbours by one segment that has the name of the first and ends at the
-//! same offset as the last. So a segment that is not as listed proves itself by its last batch, and a
-//! compaction need not write anything ahead.
+//! same offset as the last. So a segment that is not as listed proves itself by its last batch.
+//!
+//! The segments get the CRCs of their first batches from the manifest, for the reads to check. One that compaction
+//! may have rewritten gets none; `compaction::write_ahead` sees to it that a start can tell.
 //!
 //! Without a manifest (a checkpoint of an older format, or a repair) the end of every closed segment is read.
 
@@ -37,7 +39,7 @@ fn closed(segments: &Segments, log_start: Offset) -> impl Iterator<Item = (&Segm
 }
 
 impl Opening<'_> {
-    /// Checks that `segments` are all that the log must have, and returns their manifest. Changes nothing.
+    /// Checks that `segments` are all that the log must have, and returns their manifest. Changes no file.
     pub(super) async fn check_segments(
         &self,
         segments: &Segments,
@@ -50,14 +52,18 @@ impl Opening<'_> {
                 gaps.allow_anywhere(start.next_offset);
                 gaps
             }
-            Some(manifest) => self.compare(segments, manifest, start).await?,
+            Some(manifest) => self.compare(segments, entries, manifest, start).await?,
             None => self.find_gaps(segments, entries, start).await?,
         };
         if self.is_compacted(entries) {
             // A compaction since the checkpoint may have left a segment as long as it was.
             gaps.allow_within_segments(start.segment_base);
         }
-        Ok(Manifest::of(segments, start.segment_base, gaps))
+        Ok(Manifest::of(
+            segments,
+            (start.segment_base, start.position),
+            gaps,
+        ))
     }
 
     fn is_compacted(&self, entries: &[DirEntry]) -> bool {
@@ -68,9 +74,12 @@ impl Opening<'_> {
     async fn compare(
         &self,
         segments: &Segments,
+        entries: &[DirEntry],
         manifest: &Manifest,
         start: &PartitionStart,
     ) -> Result<Gaps, LogError> {
+        let active = &segments[&start.segment_base];
+        active.first_crc.set(manifest.active_first_crc);
         let mut gaps = manifest.gaps;
         let ends = manifest.segments.iter().skip(1).map(|it| it.base);
         let listed = manifest
@@ -87,7 +96,12 @@ impl Opening<'_> {
             let (base, bytes) = (segment.base_offset(), segment.size());
             let [from, to] = [base, next].map(|at| listed.partition_point(|it| it.base < at));
             let listed = &listed[from..to];
-            if listed == [ListedSegment { base, bytes }] || (listed.is_empty() && bytes == 0) {
+            let own = listed.first().filter(|it| it.base == base);
+            let is_as_listed = listed.len() == 1 && own.is_some_and(|it| it.bytes == bytes);
+            if is_as_listed || !self.is_compacted(entries) {
+                segment.first_crc.set(own.and_then(|it| it.first_crc));
+            }
+            if is_as_listed || (listed.is_empty() && bytes == 0) {
                 continue;
             }
             let walked = self.walk_to_end(segment).await?;

@@ -1,4 +1,4 @@
-//! What a checkpoint says of a log's closed segments: which there are, and where offsets may be left out.
+//! What a checkpoint says of a log's segments: which there are, how they begin, and where offsets may be left out.
 //!
 //! A start compares the folder with it (`opening::manifest`), and a read compares the batches with its
 //! [`Gaps`]. The bytes are shown in `broker/docs/journal.md`.
@@ -11,18 +11,22 @@ use corelog_protocol::Offset;
 use crate::field_reader::FieldReader;
 use crate::log::segments::Segment;
 
-/// The closed segments of one log.
+/// The segments of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Oldest first.
+    /// The closed ones, oldest first.
     pub(crate) segments: Vec<ListedSegment>,
     pub(crate) gaps: Gaps,
+    /// [`Segment::first_crc`] of the active segment.
+    pub(crate) active_first_crc: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListedSegment {
     pub(crate) base: Offset,
     pub(crate) bytes: u64,
+    /// [`Segment::first_crc`]
+    pub(crate) first_crc: Option<u32>,
 }
 
 /// How far a log may leave offsets out: compaction, a repair and Kafka do, and a follower copies their gaps.
@@ -53,20 +57,32 @@ impl Gaps {
 const NONE: u32 = u32::MAX;
 
 impl Manifest {
-    /// Of those segments that lie before the one that begins at `active`.
-    pub(crate) fn of(segments: &BTreeMap<Offset, Rc<Segment>>, active: Offset, gaps: Gaps) -> Self {
+    /// Of a log that ends at `position` in the segment that begins at `active`.
+    pub(crate) fn of(
+        segments: &BTreeMap<Offset, Rc<Segment>>,
+        (active, position): (Offset, u64),
+        gaps: Gaps,
+    ) -> Self {
         let closed = segments.range(..active).map(|(&base, it)| ListedSegment {
             base,
             bytes: it.size(),
+            first_crc: it.first_crc.get(),
         });
+        let active = segments.get(&active).filter(|_| position > 0);
         Manifest {
             segments: closed.collect(),
             gaps,
+            active_first_crc: active.and_then(|it| it.first_crc.get()),
         }
     }
 
     pub(crate) fn put(manifest: Option<&Manifest>, bytes: &mut Vec<u8>) {
-        let Some(Manifest { segments, gaps }) = manifest else {
+        let Some(Manifest {
+            segments,
+            gaps,
+            active_first_crc,
+        }) = manifest
+        else {
             return bytes.extend_from_slice(&NONE.to_le_bytes());
         };
         let count = u32::try_from(segments.len()).expect("each segment is a file");
@@ -75,9 +91,11 @@ impl Manifest {
             let length = u32::try_from(segment.bytes).expect("a segment is smaller than 2 GiB");
             bytes.extend_from_slice(&segment.base.get().to_le_bytes());
             bytes.extend_from_slice(&length.to_le_bytes());
+            put_crc(segment.first_crc, bytes);
         }
         bytes.extend_from_slice(&gaps.end.get().to_le_bytes());
         bytes.extend_from_slice(&gaps.between_segments_end.get().to_le_bytes());
+        put_crc(*active_first_crc, bytes);
     }
 
     /// Reads what [`Manifest::put`] wrote. The outer `None` means that the bytes end too early.
@@ -89,12 +107,30 @@ impl Manifest {
         let mut segments = Vec::new();
         for _ in 0..count {
             let (base, bytes) = (fields.offset()?, fields.u32()?.into());
-            segments.push(ListedSegment { base, bytes });
+            let first_crc = take_crc(fields)?;
+            segments.push(ListedSegment {
+                base,
+                bytes,
+                first_crc,
+            });
         }
         let gaps = Gaps {
             end: fields.offset()?,
             between_segments_end: fields.offset()?,
         };
-        Some(Some(Manifest { segments, gaps }))
+        Some(Some(Manifest {
+            segments,
+            gaps,
+            active_first_crc: take_crc(fields)?,
+        }))
     }
+}
+
+/// 0 stands for an unknown CRC, so one segment in 2^32 goes unchecked.
+fn put_crc(crc: Option<u32>, bytes: &mut Vec<u8>) {
+    bytes.extend_from_slice(&crc.unwrap_or(0).to_le_bytes());
+}
+
+fn take_crc(fields: &mut FieldReader<'_>) -> Option<Option<u32>> {
+    fields.u32().map(|crc| (crc != 0).then_some(crc))
 }

@@ -2,8 +2,8 @@
 //!
 //! A batch's CRC leaves out its base offset, length, leader epoch and magic. A wrong length breaks the CRC. The
 //! epoch is compared with the log's list of epochs, and the base offset with the neighbours and with the
-//! [gaps](crate::log::partition::Gaps) that the log may have. Batches in the tail were checked when they were
-//! appended, and are not checked again.
+//! [gaps](crate::log::partition::Gaps) that the log may have. A segment's first batch must have the CRC that was
+//! written there. Batches in the tail were checked when they were appended, and are not checked again.
 
 use std::fmt::Display;
 
@@ -24,7 +24,7 @@ pub(super) struct Hop {
     pub(super) base_offset: i64,
     pub(super) last_offset: i64,
     leader_epoch: i32,
-    crc: u32,
+    pub(super) crc: u32,
 }
 
 impl Hop {

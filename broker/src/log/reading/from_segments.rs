@@ -354,6 +354,10 @@ fn sound_batches(
             Err(reason) if taken == 0 => return Err(span.corrupt(position, &reason)),
             Err(_) => break,
         }
+        if position == 0 && taken == 0 {
+            let checked = span.segment.check_first_crc(hop.crc);
+            checked.map_err(|reason| span.corrupt(0, &reason))?;
+        }
         if hop.last_offset >= bounds.until.min(span.next_segment).get() {
             break;
         }

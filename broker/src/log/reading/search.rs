@@ -6,6 +6,7 @@
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
+use futures_util::future::join;
 
 use super::checks::Hop;
 use super::span::Span;
@@ -41,6 +42,13 @@ impl PartitionLog {
             return Ok((span.end > 0).then_some(Place { position, follows }));
         }
         self.shard_segments.indexes.load(&span.segment).await;
+        // Every read would carry its size around.
+        let checked = Box::pin(span.check_first_batch(&self.resources));
+        let (checked, place) = join(checked, self.search(span, offset)).await;
+        checked.and(place)
+    }
+
+    async fn search(&self, span: &Span, offset: Offset) -> Result<Option<Place>, ReadError> {
         let mut below = offset;
         loop {
             let entry = span.segment.index.borrow().entry_below(below);

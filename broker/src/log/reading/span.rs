@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 
+use super::checks::{HOP_BYTES, Hop};
 use crate::log::ReadError;
 use crate::log::resources::Resources;
 use crate::log::segments::{FileInUse, Segment, Source, WalkFrom, walk};
@@ -62,6 +63,22 @@ impl Span {
             }
             _ => self.failed(error),
         })
+    }
+
+    /// For a read that begins later: fails if the segment's first batch is intact, and not the one that was written.
+    /// A first batch that is damaged or unreadable says nothing about the others.
+    pub(super) async fn check_first_batch(&self, resources: &Resources) -> Result<(), ReadError> {
+        if self.segment.first_crc.get().is_none() || self.end < HOP_BYTES as u64 {
+            return Ok(());
+        }
+        let header = self.file(resources).await?.read_at(0, HOP_BYTES).await;
+        if let Some(first) = header.ok().and_then(|header| Hop::read(&header))
+            && let Err(reason) = self.segment.check_first_crc(first.crc)
+            && self.verify_batch(resources, 0, first.size).await.is_ok()
+        {
+            return Err(self.corrupt(0, &reason));
+        }
+        Ok(())
     }
 
     /// Checks the CRC of the batch of `size` bytes at `position`, in bounded memory.

@@ -154,6 +154,7 @@ struct Found {
 
 struct Whole {
     bytes: u64,
+    first_crc: Option<u32>,
     index: SegmentIndex,
 }
 
@@ -199,6 +200,7 @@ impl Adoption<'_> {
             found.epochs.extend(walked.epochs);
             let whole = Whole {
                 bytes: walked.position,
+                first_crc: walked.first_crc,
                 index: walked.index,
             };
             found.segments.insert(base, whole);
@@ -366,6 +368,7 @@ impl Adoption<'_> {
         let closed = closed.map(|(&base, whole)| ListedSegment {
             base,
             bytes: whole.bytes,
+            first_crc: whole.first_crc,
         });
         let segments = closed.collect();
         Ok(PartitionStart {
@@ -386,7 +389,11 @@ impl Adoption<'_> {
                 end: found.transactions.end(),
                 lists: found.lists,
             },
-            manifest: Some(Manifest { segments, gaps }),
+            manifest: Some(Manifest {
+                segments,
+                gaps,
+                active_first_crc: found.segments[&active].first_crc,
+            }),
         })
     }
 

@@ -261,15 +261,10 @@ impl PartitionReplay {
         let block_crc = crc32c(&self.rest.bytes[self.rest.bytes.len() - begun..]);
         let mut segments = std::mem::take(&mut self.closed);
         let mut manifest = self.start.manifest;
-        if let Some(manifest) = &mut manifest {
-            let closed = segments.iter().map(|(&base, rest)| ListedSegment {
-                base,
-                bytes: rest.end(),
-            });
-            manifest.segments.extend(closed);
-            if !self.with_gaps.is_empty() {
-                manifest.gaps.allow_within_segments(self.next_offset);
-            }
+        if let Some(manifest) = &mut manifest
+            && !self.with_gaps.is_empty()
+        {
+            manifest.gaps.allow_within_segments(self.next_offset);
         }
         segments.insert(active, self.rest);
         let folder = self.folder;
@@ -302,6 +297,17 @@ impl PartitionReplay {
                 return Err(Stopped::Suspect(format!(
                     "{name} does not hold what was journaled: {reason}"
                 )));
+            }
+            if let Some(manifest) = &mut manifest {
+                let first_crc = manifest.active_first_crc.take().or(walked.first_crc);
+                match base == active {
+                    true => manifest.active_first_crc = first_crc,
+                    false => manifest.segments.push(ListedSegment {
+                        base,
+                        bytes: rest.end(),
+                        first_crc,
+                    }),
+                }
             }
             epochs.extend(walked.epochs);
             indexes.push((base, walked_to, walked.index));

@@ -34,6 +34,8 @@ pub(crate) struct Walked {
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     /// The last offset of the first batch.
     pub(crate) first_last_offset: Option<Offset>,
+    /// The CRC of the segment's first batch, if the walk began there.
+    pub(crate) first_crc: Option<u32>,
     /// An index of the walked part.
     pub(crate) index: SegmentIndex,
     /// Why the walk ended before the end it was given.
@@ -158,6 +160,7 @@ pub(crate) async fn walk_with(
         next_offset: from.next_offset,
         epochs: Vec::new(),
         first_last_offset: None,
+        first_crc: None,
         index: SegmentIndex::new(segment_base, index_interval_bytes),
         stopped: None,
     };
@@ -212,6 +215,9 @@ pub(crate) async fn walk_with(
             .index
             .observe(walked.position, size, last_offset, max_timestamp);
         walked.first_last_offset.get_or_insert(last_offset);
+        if walked.position == 0 {
+            walked.first_crc = Some(found);
+        }
         let is_control = Attributes::from_bits(header.attributes.get()).is_control();
         let marker = match is_control && size <= WINDOW_BYTES {
             true => BatchView::parse(window.get(walked.position, size).await?).ok(),

@@ -259,12 +259,15 @@ fn a_checkpoint_with_manifests_is_what_it_was() {
     let mut checkpoint = checkpoint_with(example_producers(), example_transactions());
     checkpoint.has_manifests = true;
     let mut listed = checkpoint.partitions[&id(0)].clone();
-    let segments = [(40, 5000), (70, 123)].map(|(base, bytes)| ListedSegment {
+    let segments = [(40, 5000, Some(0x0a0b_0c0d)), (70, 123, None)];
+    let segments = segments.map(|(base, bytes, first_crc)| ListedSegment {
         base: Offset::new(base),
         bytes,
+        first_crc,
     });
     listed.manifest = Some(Manifest {
         segments: segments.into(),
+        active_first_crc: Some(0x0102_0304),
         gaps: Gaps {
             end: Offset::new(100),
             between_segments_end: Offset::new(70),

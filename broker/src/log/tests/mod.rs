@@ -12,6 +12,7 @@ mod crowded;
 mod damaged_journals;
 mod damaged_reads;
 mod departures;
+mod foreign_segments;
 mod format_page;
 mod full_disk;
 mod left_out;

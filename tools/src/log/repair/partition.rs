@@ -17,6 +17,7 @@ use super::quarantine::{Act, Quarantine, reindex, replace, take_out};
 use super::transactions::{Endings, Follower, List};
 use super::{Left, Step, segments_of};
 use crate::log::headers::{self, Headers};
+use crate::log::manifest::{FOREIGN, foreign_segments};
 use crate::log::place::{PartitionFolder, SegmentFile};
 use crate::log::small_file::{
     LARGEST_TEXT, epochs_contradicted, leader_epochs, read_bounded, topic_id,
@@ -101,6 +102,16 @@ impl Repair<'_> {
                 return Ok(());
             }
         };
+        // A repair resets the manifest, and nothing would tell these from the log's own segments afterwards.
+        if let Some((listed, place)) = known.manifest.zip(place) {
+            let foreign = foreign_segments(listed, self.folder, &log.segments, place.segment_base);
+            for segment in &foreign {
+                self.leave(&segment.path, FOREIGN.to_owned());
+            }
+            if !foreign.is_empty() {
+                return Ok(());
+            }
+        }
         let mut standing = survey(log.segments.iter());
         let loss = first_loss(self.folder, known, &log.segments, &standing.segments);
         if let Some(loss) = loss.as_ref().filter(|_| !self.accept) {

@@ -184,6 +184,13 @@ impl PartitionCheck<'_> {
             let finding = Finding::damage(&path, what).at(held);
             self.findings.add(finding.mended_by(&self.accept()));
         }
+        if let Some(listed) = self.known.manifest {
+            for segment in manifest::foreign_segments(listed, folder, segments, place.segment_base)
+            {
+                let finding = Finding::damage(&segment.path, manifest::FOREIGN).at(0);
+                self.findings.add(finding);
+            }
+        }
         // An active segment without records may have no file.
         let first = segments
             .first()

@@ -217,8 +217,9 @@ impl LogState {
                 Reach::Everything => self.transactions.checkpointed_at(written.end_offset),
                 Reach::WholeBlocks => Checkpointed::default(),
             },
-            manifest: (reach == Reach::Everything)
-                .then(|| Manifest::of(&self.segments, segment.base_offset(), self.gaps)),
+            manifest: (reach == Reach::Everything).then(|| {
+                Manifest::of(&self.segments, (segment.base_offset(), position), self.gaps)
+            }),
         }
     }
 

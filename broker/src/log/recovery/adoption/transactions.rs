@@ -61,6 +61,7 @@ impl Adoption<'_> {
         found.epochs.extend(walked.epochs);
         let whole = Whole {
             bytes: length,
+            first_crc: walked.first_crc,
             index: walked.index,
         };
         found.segments.insert(base, whole);
