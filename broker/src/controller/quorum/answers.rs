@@ -3,6 +3,7 @@
 //! Invariant: openraft sees only what a member of this cluster has meant for this very node, and only what
 //! fits together: it takes anything else for a bug of its own, and panics.
 
+use std::cmp::Ordering;
 use std::rc::Rc;
 
 use openraft::raft::{
@@ -26,6 +27,15 @@ const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
 /// No log comes near it, and counting on from it cannot overflow.
 const COUNT_MAX: u64 = u64::MAX / 2;
+
+/// The quorum has lost committed entries, which this node has applied.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this node has committed metadata that the controller lacks: another voter's disk went back while this node was \
+     away. To give up those changes, stop this node, run `corelog cluster recover --join` on its data folder, which \
+     keeps its partitions, and start it again"
+)]
+struct Diverged;
 
 pub(super) struct Inbox {
     defaults: BrokerDefaults,
@@ -88,6 +98,8 @@ impl Node {
         }
         self.check_may_follow().await?;
         let mut arriving = self.inbox.arriving.lock().await;
+        let ids = call.entries.iter().map(|it| it.id);
+        self.check_history(call.vote, ids.chain(call.after))?;
         let has_entries = !call.entries.is_empty();
         let request = AppendEntriesRequest {
             vote: call.vote.into(),
@@ -175,6 +187,7 @@ impl Node {
             *state.image.cluster_id == *self.cluster_id,
             "another cluster's snapshot",
         )?;
+        self.check_history(piece.vote, state.id.into_iter())?;
         let snapshot = types::snapshot(Rc::new(state));
         let installed = self.raft.install_full_snapshot(piece.vote.into(), snapshot);
         let installed = installed.await.map_err(|_| Refusal::Stopped)?;
@@ -188,6 +201,27 @@ impl Node {
         // If this node cannot take over, the voters elect a leader when they miss the old one.
         let taken = self.raft.handle_transfer_leader(request).await;
         taken.map(drop).map_err(|_| Refusal::Stopped)
+    }
+
+    /// Takes this node out of the quorum if the leader's log has `ids` in the place of entries that are committed here.
+    /// openraft does not compare those, and would apply the next entries to another image than the leader's.
+    fn check_history(&self, leader: Vote, mut ids: impl Iterator<Item = EntryId>) -> Answer<()> {
+        // A deposed leader may have any entries.
+        let committed = self.machine.shown().id.filter(|it| it.term < leader.term);
+        if let Some(committed) = committed
+            && leader.term >= self.log.vote().term
+            && ids.any(|id| match id.index.cmp(&committed.index) {
+                Ordering::Less => id > committed,
+                Ordering::Equal => id != committed,
+                Ordering::Greater => false,
+            })
+        {
+            self.disk.fail(&Diverged);
+            return Err(Refusal::Stopped);
+        }
+        self.disk
+            .failure()
+            .map_or(Ok(()), |_| Err(Refusal::Stopped))
     }
 
     async fn check_may_follow(&self) -> Answer<()> {

@@ -10,11 +10,12 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use openraft::raft::VoteRequest;
 
 use super::calls::{AskVote, Envelope, Refusal, Voted};
@@ -27,6 +28,8 @@ use crate::runtime::{self, Instant};
 
 /// Before the voters that have not answered are asked again.
 const PAUSE: Duration = Duration::from_millis(50);
+
+type Answers = BTreeMap<NodeNumber, Voted>;
 
 /// How far this node has come with finding out what it may have forgotten.
 pub(super) struct Restart {
@@ -78,10 +81,8 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
     if restart.phase.get() == Phase::Over {
         return;
     }
-    if let Some(furthest) = node.ask_voters(&peers).await {
-        restart.phase.set(Phase::Behind(furthest));
-        node.stirred.notify_waiters();
-        let caught_up = node.until(|| (node.last() >= Some(furthest)).then_some(()));
+    if let Some(answers) = node.ask_voters(&peers).await {
+        let caught_up = node.catch_up_with(&peers, answers);
         if runtime::timeout(restart.timeout, caught_up).await.is_err() {
             tracing::warn!(
                 "another voter had more of the metadata at this start, and no controller has sent it within \
@@ -107,11 +108,34 @@ impl Node {
             && members::is_voter(&self.newest_members(), self.number)
     }
 
-    /// The end of the longest log among the other voters; `None` if too few have answered in time.
+    /// Returns when this node's log reaches as far as those of the voters that have answered.
+    ///
+    /// Those that are ahead are asked again, since the disk that goes back may be theirs. Else this node would wait for an
+    /// entry that nobody has, and others could time out and elect without what this one holds.
+    async fn catch_up_with(&self, peers: &Peers, mut answers: Answers) {
+        while let Some(end) = furthest(&answers).filter(|end| Some(*end) > self.last()) {
+            if self.restart.phase.replace(Phase::Behind(end)) != Phase::Behind(end) {
+                self.stirred.notify_waiters();
+            }
+            let ahead = answers.iter().filter(|(_, it)| it.last == Some(end));
+            let ahead: Nodes = ahead.map(|(voter, _)| *voter).collect();
+            let asked = async {
+                runtime::sleep(HEARTBEAT).await;
+                self.ask_each(peers, &self.newest_members(), ahead).await
+            };
+            let caught_up = self.until(|| (self.last() >= Some(end)).then_some(()));
+            if let Either::Right((newer, _)) = select(pin!(caught_up), pin!(asked)).await {
+                // What they have appended since was not committed with a promise that this node has forgotten.
+                answers.extend(newer.into_iter().filter(|(_, it)| it.last < Some(end)));
+            }
+        }
+    }
+
+    /// What the other voters hold; `None` if too few have answered in time.
     ///
     /// A learner asks nobody and elects nobody: it may have been a voter in entries that it has forgotten.
-    async fn ask_voters(&self, peers: &Peers) -> Option<EntryId> {
-        let mut answers = BTreeMap::<NodeNumber, Voted>::new();
+    async fn ask_voters(&self, peers: &Peers) -> Option<Answers> {
+        let mut answers = Answers::new();
         let mut waits_since: Option<Instant> = None;
         loop {
             let members = self.newest_members();
@@ -121,17 +145,13 @@ impl Node {
                 let others = voters.filter(|it| is_voter && *it != self.number);
                 others.filter(|it| !answers.contains_key(it)).collect()
             };
-            let asked = absent(&answers).into_iter().map(async |voter| {
-                let broker = members.nodes[&voter].broker;
-                Some((voter, self.ask_voter(peers, broker, voter).await?))
-            });
-            answers.extend(join_all(asked).await.into_iter().flatten());
+            answers.extend(self.ask_each(peers, &members, absent(&answers)).await);
             let absent = absent(&answers);
-            let furthest = answers.values().filter_map(|it| it.last).max();
+            let furthest = furthest(&answers);
             let term = answers.values().map(|it| it.vote.term).max();
             let has_term = self.abstain_through(term.unwrap_or(0), furthest).await;
             if is_voter && has_term && !could_decide(&members, &absent, self.number) {
-                return furthest;
+                return Some(answers);
             }
             // While too few voters run to elect anybody, nobody waits for this one.
             if !is_voter || have_majority(&members, &absent) {
@@ -143,6 +163,14 @@ impl Node {
             }
             runtime::sleep(PAUSE).await;
         }
+    }
+
+    async fn ask_each(&self, peers: &Peers, members: &Members, voters: Nodes) -> Answers {
+        let asked = voters.into_iter().map(async |voter| {
+            let broker = members.nodes.get(&voter)?.broker;
+            Some((voter, self.ask_voter(peers, broker, voter).await?))
+        });
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// If the broker has another copy of the metadata by now, or none, that is the answer.
@@ -189,6 +217,11 @@ impl Node {
         let voted = self.raft.vote(request).await;
         voted.is_ok_and(|it| Vote::from(it.vote).term >= term)
     }
+}
+
+/// The end of the longest log.
+fn furthest(answers: &Answers) -> Option<EntryId> {
+    answers.values().filter_map(|it| it.last).max()
 }
 
 /// Whether `own` and the `absent` voters could have elected or committed without any voter that has answered.

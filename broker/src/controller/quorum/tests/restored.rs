@@ -94,6 +94,86 @@ fn voters_that_lack_a_committed_entry_wait_for_the_one_that_has_it() {
     });
 }
 
+/// A sound voter starts, and hears of an uncommitted entry, which the leader's disk then loses with committed ones.
+/// Only that voter can lead now, and must do so before the other two give up waiting for it.
+#[test]
+fn a_voter_does_not_wait_for_an_entry_that_its_only_holder_has_lost() {
+    for seed in seeds(2) {
+        World::run(seed, async |world| {
+            let cluster = Cluster::formed(&world, 3).await;
+            let [leader, sound, behind] = cast(&cluster).await;
+            let node = cluster.quorum(leader).unwrap().node();
+            let backup = cluster
+                .machine(leader)
+                .disk()
+                .copy_folder("".as_ref())
+                .unwrap();
+            cluster.machine(behind).kill();
+            cluster.create(leader, 1).await.unwrap().unwrap();
+            cluster.machine(sound).kill();
+            cluster.create(leader, 1).await.unwrap().unwrap_err();
+            let lost = cluster.quorum(leader).unwrap().last_index();
+            cluster.machine(leader).kill();
+            cluster.start_all();
+            let has_heard = async || {
+                cluster
+                    .quorum(sound)
+                    .filter(|it| it.last_index() == lost)
+                    .map(drop)
+            };
+            cluster.until("the answers", has_heard).await;
+
+            cluster.machine(leader).kill();
+            cluster.machine(leader).disk().restore(&backup).unwrap();
+            cluster.model.borrow_mut().promised.remove(&node);
+            cluster.start(leader);
+            let may_lead = async || {
+                cluster
+                    .quorum(sound)
+                    .filter(|it| it.node.restart.forgotten_index() == 0)
+                    .map(drop)
+            };
+            let started = world.age();
+            cluster.until("the end of the wait", may_lead).await;
+            assert!(world.age() - started < RESTART_TIMEOUT / 2, "seed {seed}");
+            cluster.leader().await;
+            cluster.settle().await;
+            cluster.check_topics();
+        });
+    }
+}
+
+/// The only voter that still has a committed entry stays away until the others have elected without it.
+#[test]
+fn a_voter_whose_committed_entries_the_quorum_has_lost_stops_and_names_the_remedy() {
+    World::run(3, async |world| {
+        let cluster = Cluster::formed(&world, 3).await;
+        let [leader, restored, behind] = cast(&cluster).await;
+        let restore = cluster.back_up(restored).await;
+        cluster.machine(behind).kill();
+        cluster.create(leader, 1).await.unwrap().unwrap();
+        sleep(Duration::from_millis(100)).await;
+        let committed = cluster.quorum(leader).unwrap().committed();
+        cluster.machine(leader).kill();
+        restore();
+        cluster.model.borrow_mut().committed.clear();
+        cluster.start(restored);
+        cluster.start(behind);
+        let (next, _) = cluster.leader().await;
+        cluster.create(next, 2).await.unwrap().unwrap();
+
+        cluster.start(leader);
+        let loss = async || cluster.model.borrow().loss.clone();
+        let loss = cluster.until("the refusal", loss).await;
+        assert!(loss.contains("corelog cluster recover --join"), "{loss}");
+        assert!(
+            cluster
+                .quorum(leader)
+                .is_none_or(|it| it.committed() == committed)
+        );
+    });
+}
+
 /// A leader is cut off and deposed. One of those who elected the next forgets that, and reaches only the old one.
 #[test]
 fn a_voter_that_has_forgotten_an_election_does_not_follow_the_deposed_leader() {
