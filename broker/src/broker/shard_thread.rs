@@ -261,7 +261,7 @@ async fn begin_broker(
     progress: &Progress,
 ) -> Result<(Arc<Found>, Begun), ShardError> {
     let native = first.native.into_listener().map_err(ShardError::Storage)?;
-    let entrance = Entrance::open(native, first.door, options);
+    let entrance = Entrance::open(native, first.door, options, progress.clone());
     let known = first.known.await;
     let known = known.map_err(|_| ShardError::FirstShardFailed)?;
     let image = Arc::clone(&known.image);

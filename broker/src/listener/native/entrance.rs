@@ -3,26 +3,31 @@
 //! Nodes are let in from the first moment of the accepting thread to its last, whatever the limit of connections: a
 //! broker needs its quorum to start and to stop. Clients are let in between. While the broker serves and has room, a
 //! connection goes straight to the listener, which hands on a node's when it has read the first frame. At other times
-//! the first frame is read here.
+//! the first frame is read here. While the start waits for other nodes, clients are told for what.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::{Encoder, ErrorResponse, FrameHeader, FrameLimits};
 
 use super::server::Server;
 use crate::listener::options::{ListenerOptions, refused_politely};
 use crate::listener::server::{ACCEPT_PAUSE, Origin};
 use crate::log_limit::LogLimit;
 use crate::peer::{Door, WaitingRoom};
-use crate::runtime::{self, AcceptedSocket, Event, Listener, Task};
+use crate::runtime::{self, AcceptedSocket, Event, Listener, Progress, Task};
 use crate::shard::ConnectionLimit;
 
 /// Clients that wait for the end of the start, at most: as many as the kernel would have kept unaccepted.
 const WAITING_FOR_THE_START: usize = 1024;
 /// How long a connection for which there is no room has to show that it is a node's.
 const PATIENCE: Duration = Duration::from_millis(500);
+
+/// How long a client waits for a start that waits for other nodes. Less than the clients' connection setup timeout.
+const START_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Accepts until it is dropped.
 pub(crate) struct Entrance {
@@ -35,6 +40,7 @@ struct Porch {
     room: WaitingRoom,
     max_connections: usize,
     clients: OnceCell<Clients>,
+    start: Progress,
     serving: Event,
 }
 
@@ -46,12 +52,18 @@ struct Clients {
 
 impl Entrance {
     /// Lets nodes through `door` from now on. Clients wait for `NativeListener::admit`.
-    pub(crate) fn open(listener: Listener, door: Door, options: &ListenerOptions) -> Self {
+    pub(crate) fn open(
+        listener: Listener,
+        door: Door,
+        options: &ListenerOptions,
+        start: Progress,
+    ) -> Self {
         let porch = Rc::new(Porch {
             door,
             room: WaitingRoom::default(),
             max_connections: options.max_connections,
             clients: OnceCell::new(),
+            start,
             serving: Event::new(),
         });
         Self {
@@ -102,16 +114,29 @@ impl Porch {
                 let place = self.room.enter(places);
                 let wait = async move {
                     let client = porch.door.sort(socket, porch.serving.wait()).await;
-                    if client.is_some() {
-                        porch.serving.wait().await;
+                    if let Some((socket, bytes_read)) = client {
+                        porch.serve_after_start(socket, bytes_read).await;
                     }
-                    porch.serve(client);
                 };
                 runtime::spawn(place.during(wait)).detach();
             }
         }
         // Who has lost its place goes before the next one comes.
         runtime::yield_now().await;
+    }
+
+    async fn serve_after_start(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
+        while runtime::timeout(START_TIMEOUT, self.serving.wait())
+            .await
+            .is_err()
+        {
+            if self.start.is_waiting() {
+                let message = format!("the broker is still starting: {}", self.start);
+                refuse(socket, bytes_read, message).await;
+                return;
+            }
+        }
+        self.serve(Some((socket, bytes_read)));
     }
 
     fn serve(&self, client: Option<(AcceptedSocket, BytesMut)>) {
@@ -135,4 +160,27 @@ impl Clients {
             server.serve(socket, bytes_read, permit, Origin::Accepted, refusal);
         }
     }
+}
+
+/// Answers the request that `bytes` begin with by a retriable error. `None` if the client is gone, or not a native one.
+async fn refuse(socket: AcceptedSocket, mut bytes: BytesMut, message: String) -> Option<()> {
+    let limits = FrameLimits::default();
+    let request = FrameHeader::decode(bytes.first_chunk()?, &limits).ok()?;
+    let code = ErrorCode::LeaderNotAvailable;
+    let (error, mut frame) = (ErrorResponse { code, message }, BytesMut::new());
+    let encoded =
+        Encoder::new(limits).error_frame(request.api, request.correlation_id, &error, &mut frame);
+    encoded.ok()?;
+    let mut socket = socket.into_connection().ok()?;
+    let answered = async {
+        socket.write_all(&frame).await.ok()?;
+        // A socket that is closed with unread bytes is reset, and the answer may be lost.
+        loop {
+            bytes.clear();
+            if socket.read_buf(&mut bytes).await.ok()? == 0 {
+                return Some(());
+            }
+        }
+    };
+    runtime::timeout(PATIENCE, answered).await.ok()?
 }

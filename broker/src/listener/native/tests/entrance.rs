@@ -13,7 +13,7 @@ use super::rig::{Broker, address};
 use crate::config::BrokerConfig;
 use crate::listener::{Entrance, ListenerOptions};
 use crate::peer::{self, Call, Peers, Request};
-use crate::runtime::{Connection, Listener, Simulator, Storage, spawn, timeout};
+use crate::runtime::{Connection, Listener, Progress, Simulator, Storage, spawn, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -76,7 +76,8 @@ fn nodes_are_served_throughout_and_clients_while_there_is_room() {
             ..ListenerOptions::default()
         };
         let (door, mut seats) = peer::door(1);
-        let entrance = Entrance::open(Listener::bind(address()).unwrap(), door, &options);
+        let (listener, start) = (Listener::bind(address()).unwrap(), Progress::default());
+        let entrance = Entrance::open(listener, door, &options, start.clone());
         let _metadata_thread = spawn(async move {
             let peers = Peers::new(&BrokerConfig::default());
             while let Some(incoming) = seats.metadata.next().await {
@@ -85,6 +86,11 @@ fn nodes_are_served_throughout_and_clients_while_there_is_room() {
             }
         });
 
+        start.wait("waiting for a controller".to_owned());
+        let refused = answer_to(&mut client().await).await;
+        assert!(refused.unwrap().is_retriable());
+
+        start.begin("reading the journals", 0);
         let mut early = client().await;
         assert!(timeout(60 * SECOND, answer_to(&mut early)).await.is_err());
         assert_a_node_is_served("at the start").await;

@@ -50,7 +50,7 @@ impl Broker {
     /// Recovers what the disk holds, where nothing may be suspect, and serves it.
     pub(super) async fn start(storage: Storage) -> Self {
         let (socket, options) = (Listener::bind(address()).unwrap(), native_options());
-        let entrance = Entrance::open(socket, peer::door(1).0, &options);
+        let entrance = Entrance::open(socket, peer::door(1).0, &options, Progress::default());
         Self::start_behind(storage, entrance, options).await
     }
 
