@@ -1,12 +1,13 @@
 //! A member of a cluster writes a damaged or missing `meta.properties` anew: its metadata names the same ids, under a
-//! checksum.
+//! checksum. If the metadata is lost too, the folder draws a new directory id. The controller then takes it for a
+//! replaced disk, and admits it only if other brokers hold all that is committed.
 
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
 use super::properties::{self, FORMAT_VERSION, Properties, Unusable};
-use super::{DataDirError, META, failed, read_bounded, replace, sync};
+use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
 use crate::config::BrokerConfig;
 use crate::controller::{SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
 use crate::runtime::unix_millis;
@@ -16,9 +17,12 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
     if config.cluster_nodes.len() < 2 {
         return Ok(());
     }
-    let Some(owner) = owner_of_metadata(folder).filter(|it| it.broker == config.broker_id) else {
-        return Ok(());
+    let Some(owner) = owner_of_metadata(folder) else {
+        return draw_properties(folder, config);
     };
+    if owner.broker != config.broker_id {
+        return Ok(());
+    }
     let right = Properties {
         format: FORMAT_VERSION,
         cluster_id: String::new(),
@@ -37,10 +41,7 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
         Some(Ok(_) | Err(Unusable::NewerFormat { .. })) => return Ok(()),
     };
     if let Some(text) = text {
-        let kept = folder.join(format!("quarantine/{META}.{}.replaced", unix_millis()));
-        fs::create_dir_all(&kept).map_err(failed("create", &kept))?;
-        replace(&kept, META, text.as_bytes())?;
-        sync(&folder.join("quarantine"))?;
+        quarantine(folder, &text)?;
     }
     let text = properties::with_adopted(&right.to_text(), &owner.cluster_id);
     replace(folder, META, text.as_bytes())?;
@@ -49,6 +50,35 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
         path.display()
     );
     Ok(())
+}
+
+/// For a folder whose snapshot is unusable. Its journal shows that a broker has run in it, and keeps the metadata
+/// thread from founding a cluster.
+fn draw_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
+    if !kept(folder)?.contains(&("journal", true)) {
+        return Ok(());
+    }
+    let path = folder.join(META);
+    if let Some(text) = read_bounded(&path)? {
+        match Properties::parse(&text) {
+            Err(Unusable::Damaged(_)) => quarantine(folder, &text)?,
+            Ok(_) | Err(Unusable::NewerFormat { .. }) => return Ok(()),
+        }
+    }
+    replace(folder, META, Properties::draw(config).to_text().as_bytes())?;
+    tracing::error!(
+        "`{}` and the metadata are both missing or damaged: this folder joins the cluster as a replaced disk, with \
+         a new `directory.id`",
+        path.display()
+    );
+    Ok(())
+}
+
+fn quarantine(folder: &Path, text: &str) -> Result<(), DataDirError> {
+    let kept = folder.join(format!("quarantine/{META}.{}.replaced", unix_millis()));
+    fs::create_dir_all(&kept).map_err(failed("create", &kept))?;
+    replace(&kept, META, text.as_bytes())?;
+    sync(&folder.join("quarantine"))
 }
 
 /// Directory ids are random, so two that differ in one character at most are the same folder's.

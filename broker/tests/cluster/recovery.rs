@@ -5,9 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use corelog_broker::metadata_copy::MetadataCopy;
+use corelog_client::Admin;
 
 use super::Cluster;
-use super::users::{ALL, Operator, Traffic, says};
+use super::users::{ALL, Operator, Traffic, config, eventually, says};
 
 fn copy_of(cluster: &Cluster, id: i32) -> MetadataCopy {
     MetadataCopy::open(&cluster.data_dir(id)).unwrap()
@@ -132,4 +133,39 @@ async fn all_die_and_one_comes_back_with_damaged_metadata_and_no_properties() {
     operator.sees(&ALL, &ALL).await;
     traffic.flows_without(&[]).await;
     traffic.is_whole_without(&cluster, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_without_metadata_and_properties_rejoins_as_a_replaced_disk() {
+    let mut cluster = Cluster::replicated(3, "");
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&ALL, &ALL).await;
+    let mut traffic = Traffic::begin(&cluster, "orders", 3).await;
+    operator.sees_all_in_sync().await;
+    cluster.kill(1);
+    fs::remove_file(cluster.data_dir(1).join("meta.properties")).unwrap();
+    fs::remove_dir_all(cluster.data_dir(1).join("metadata")).unwrap();
+    cluster.run(&[1]);
+    operator.sees(&ALL, &ALL).await;
+    operator.sees_all_in_sync().await;
+    traffic.flows_without(&[]).await;
+    traffic.is_whole_without(&cluster, &[]).await;
+}
+
+/// No broker gets through its start, so none could describe the cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_are_told_the_remedy_when_most_voters_have_lost_their_metadata() {
+    let mut cluster = Cluster::start(3, "");
+    Operator::of(&cluster).await.sees(&ALL, &ALL).await;
+    ALL.into_iter().for_each(|id| cluster.kill(id));
+    for id in [1, 2] {
+        fs::remove_dir_all(cluster.data_dir(id).join("metadata")).unwrap();
+    }
+    ALL.into_iter().for_each(|id| cluster.spawn(id, &[]));
+    let config = config(&cluster).set("default.api.timeout.ms", "1000");
+    eventually("the remedy", async || {
+        let refused = Admin::new(&config).await.err().unwrap();
+        refused.to_string().contains("corelog cluster recover")
+    })
+    .await;
 }
