@@ -39,8 +39,6 @@ canaries! {
     NewLeaderNotQuiet,
     /// The lead is offered to a successor wherever its log ends.
     SuccessorNotAwaited,
-    /// A follower cuts records that may have been committed, and keeps no copy of them.
-    CutWithoutQuarantine,
     /// A leader tells where the log ends on its lease alone.
     EndNotConfirmed,
 }

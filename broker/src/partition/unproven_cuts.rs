@@ -6,7 +6,6 @@
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
-use super::canary::{Canary, is_planted};
 use super::follower::Mending;
 use super::leader_epochs::LeaderEpochs;
 use super::request::Refusal;
@@ -31,7 +30,7 @@ impl Shared {
     pub(super) async fn quarantine_before(&self, mending: Mending) -> Result<(), Refusal> {
         let unproven_before = self.unproven_before.get();
         let from = self.with_leader_epochs(|log| first_unproven(mending, log, unproven_before?));
-        let Some(from) = from.filter(|_| !is_planted(Canary::CutWithoutQuarantine)) else {
+        let Some(from) = from else {
             return Ok(());
         };
         let (tenure, end) = (self.replica.borrow().tenure(), self.log.log_end_offset());
