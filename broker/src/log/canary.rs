@@ -79,4 +79,6 @@ canaries! {
     ManifestNotChecked,
     /// A segment is served although its first batch is not the one that was written.
     FirstCrcNotChecked,
+    /// A read that fails with EIO does not count as damage.
+    MediaErrorIgnored,
 }

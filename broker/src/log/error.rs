@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use corelog_protocol::Offset;
 
 use super::TopicPartition;
+use super::canary::{Canary, is_planted};
 use super::paths::JOURNAL_FOLDER;
-use crate::runtime::{is_full, is_short_of_files};
+use crate::runtime::{is_full, is_media_error, is_short_of_files};
 
 /// Why a log directory stopped accepting writes. It stays stopped until the broker is restarted:
 /// after a failed write or sync nobody knows what the disk holds, and a second sync that succeeds
@@ -104,6 +105,11 @@ impl LogError {
     pub(crate) fn may_pass(&self) -> bool {
         let passes = |source: &io::Error| is_full(source) || is_short_of_files(source);
         matches!(self, LogError::Io { source, .. } if passes(source))
+    }
+
+    /// The disk cannot read a file of the partition.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, LogError::Io { operation: "read" | "list", source, .. } if is_media_error(source))
     }
 
     /// A folder or a file was removed while it was being looked at.
@@ -211,6 +217,19 @@ pub enum ReadError {
         /// The error of the operating system.
         source: io::Error,
     },
+}
+
+impl ReadError {
+    /// The disk has lost these bytes, whether it returns others or an error.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            ReadError::OutOfRange { .. } => false,
+            ReadError::Corrupt { .. } => true,
+            ReadError::Io { source, .. } => {
+                is_media_error(source) && !is_planted(Canary::MediaErrorIgnored)
+            }
+        }
+    }
 }
 
 /// The start could not establish what the logs hold.

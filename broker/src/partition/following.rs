@@ -10,12 +10,11 @@ use super::delete_records::refuse_rearrangement;
 use super::follower::{Follower, Mending};
 use super::leader_epochs::LeaderEpochs;
 use super::mailbox::QueuedStep;
-use super::reading::refuse_read;
 use super::replica::Tenure;
 use super::replication::{Position, Reached, Share, Step, Verdict};
 use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
-use crate::log::{AppendError, Berth, ReadError, RearrangeError};
+use crate::log::{AppendError, Berth, RearrangeError};
 use crate::runtime::oneshot;
 
 /// Where the log stands behind a step.
@@ -136,7 +135,9 @@ impl Shared {
         }
         self.advance();
         mended.map_err(|error| match &error {
-            RearrangeError::Read(read @ ReadError::Corrupt { .. }) => refuse_read(read),
+            RearrangeError::Read(read) if read.is_damage() => {
+                Refusal::new(ErrorCode::CorruptMessage, read.to_string())
+            }
             _ => refuse_rearrangement(&error),
         })
     }

@@ -98,7 +98,7 @@ use corelog_protocol::{
 use crate::config::TopicConfig;
 use crate::log::{Berth, LogFailure, PartitionLog, Producer, Producers, RetentionRules, ShardLog};
 use crate::metrics::{Counter, PartitionFigures, Sent, ShardMetrics};
-use crate::runtime::{Event, Task, now, oneshot, spawn, unix_millis};
+use crate::runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
 use certainty::Certainty;
 use leader_epochs::LeaderEpochs;
 use mailbox::{Mailbox, QueuedProduce};
@@ -145,6 +145,8 @@ struct Shared {
     has_refused_to_cut: Cell<bool>,
     /// See [`Partition::set_unproven_before`].
     unproven_before: Cell<Option<LeaderEpoch>>,
+    /// When a failed read was last logged.
+    read_error_logged: Cell<Option<Instant>>,
     finished: Event,
     traffic: Traffic,
     metrics: Rc<ShardMetrics>,
@@ -212,6 +214,7 @@ impl Partition {
             appends_ended: Cell::new(false),
             has_refused_to_cut: Cell::new(false),
             unproven_before: Cell::new(None),
+            read_error_logged: Cell::new(None),
             finished: Event::new(),
             traffic: Traffic::default(),
             metrics,

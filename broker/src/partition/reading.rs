@@ -1,6 +1,8 @@
 //! What readers ask of a partition. They take no place in its line: the replica says how far they may
 //! read, and they read the log themselves.
 
+use std::time::Duration;
+
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 
@@ -13,6 +15,9 @@ use super::request::{
 use super::{Partition, Shared, next_offset, waiting_fetch};
 use crate::log::{Portion, ReadBatches, ReadError};
 use crate::runtime::now;
+
+/// A partition's failed reads are logged once in this time: consumers retry without a pause.
+const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Who may answer a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,7 +184,7 @@ impl Shared {
         &self,
         searched: Result<Option<(Timestamp, Offset)>, ReadError>,
     ) -> Result<ListedOffset, Refusal> {
-        let found = searched.map_err(|error| refuse_read(&error));
+        let found = searched.map_err(|error| self.log_and_refuse(&error));
         let found = found.inspect_err(|refusal| self.note_if_damaged(refusal))?;
         let Some((timestamp, offset)) = found else {
             return Ok(ListedOffset::default());
@@ -220,8 +225,20 @@ impl Shared {
                 let replica = self.replica.borrow();
                 Err((replica.not_leading()).unwrap_or_else(|| replica.out_of_range(from)))
             }
-            Err(error) => Err(refuse_read(&error)),
+            Err(error) => Err(self.log_and_refuse(&error)),
         }
+    }
+
+    /// Kafka's protocol gives a consumer only the error code, so the cause goes to the broker's log.
+    fn log_and_refuse(&self, error: &ReadError) -> Refusal {
+        let logged = self.read_error_logged.get();
+        let is_due = logged.is_none_or(|at| at.elapsed() >= READ_ERROR_INTERVAL);
+        if is_due && !matches!(error, ReadError::OutOfRange { .. }) && !self.closing.get() {
+            self.read_error_logged.set(Some(now()));
+            let partition = self.log.folder().file_name().unwrap_or_default();
+            tracing::error!(partition = %partition.display(), "a consumer's read has failed: {error}");
+        }
+        refuse_read(error)
     }
 }
 

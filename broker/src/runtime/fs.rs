@@ -285,6 +285,14 @@ pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
     matches!(system_code(error), Some(libc::EMFILE | libc::ENFILE))
 }
 
+/// The device cannot read a sector, or the file system has found its own checksum or structure wrong.
+pub(crate) fn is_media_error(error: &io::Error) -> bool {
+    matches!(
+        system_code(error),
+        Some(libc::EIO | libc::ENODATA | libc::EILSEQ | libc::EBADMSG | libc::EUCLEAN)
+    )
+}
+
 /// An error with its operation and its path. It keeps the system's code, since not every one has a kind.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]

@@ -46,7 +46,7 @@ pub use fs::{
     Behind, CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part,
     PartRead, SmallFile, Storage,
 };
-pub(crate) use fs::{first_reserve, holder_of_reserve, is_full, is_short_of_files};
+pub(crate) use fs::{first_reserve, holder_of_reserve, is_full, is_media_error, is_short_of_files};
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{AcceptedSocket, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf};
 pub use probe::{

@@ -353,6 +353,9 @@ impl ShardState {
             LogError::Suspect { .. } => {
                 self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
             }
+            _ if error.is_unreadable() && owned.state().replicas.len() > 1 => {
+                self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
+            }
             // Another shard has not removed the folder of the topic's predecessor yet.
             LogError::ForeignFolder { found: owner, .. }
                 if owner

@@ -6,7 +6,7 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 use super::Compaction;
 use super::stop::Stop;
 use crate::log::segments::{FileInUse, Segment};
-use crate::runtime::{Charge, ReadBuffer, Task, spawn};
+use crate::runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
 /// Whole batches that lie behind each other.
 pub(super) struct Run {
@@ -90,7 +90,10 @@ impl<'a> Source<'a> {
         read: std::io::Result<ReadBuffer>,
         expected: usize,
     ) -> Result<ReadBuffer, Stop> {
-        let buffer = read.map_err(|error| self.uncleanable(error))?;
+        let buffer = read.map_err(|error| match is_media_error(&error) {
+            true => self.damaged(error),
+            false => self.uncleanable(error),
+        })?;
         if buffer.len() < expected {
             return Err(self.damaged(format!("the file ends {} bytes behind", buffer.len())));
         }

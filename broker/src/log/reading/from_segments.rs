@@ -49,6 +49,11 @@ impl PartitionLog {
                 Err(ReadError::Corrupt { .. }) if self.state().cuts() != at.cuts => {
                     span = self.span_of(bounds.from);
                 }
+                // The reader may retry, and gets these records from the next leader.
+                Err(error @ ReadError::Io { .. }) if error.is_damage() => {
+                    self.note_damage(error.to_string());
+                    return Err(error);
+                }
                 found => return found,
             }
         }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::PartitionIndex;
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, CRC_COVERS_FROM};
 
 use super::super::chance::pause;
 use super::super::clients::client::FOR_EVER;
@@ -15,6 +16,7 @@ use super::super::cluster::Cluster;
 use super::super::lies::{BadDisk, Reach};
 use super::super::plan::{Node, id_of};
 use super::stage::{Stage, within};
+use crate::runtime::sim::{Fault, Operation};
 use crate::runtime::timeout;
 
 const FOLDER: &str = "data/scene-0";
@@ -80,14 +82,60 @@ pub(super) async fn segments_are_lost(cluster: &Rc<Cluster>) {
 
 /// A bit of a record flips in a closed segment of the leader. A consumer gets the record as it was written.
 pub(super) async fn a_bit_flips_on_the_leader(cluster: &Rc<Cluster>) {
+    read_from_damaged_leader(cluster, |leader, segment| {
+        // In the value of the first record.
+        BadDisk::new(cluster, leader, Reach::Everything).flip(segment, 80);
+    })
+    .await;
+}
+
+/// The leader's first segment begins with an intact batch of the right offset, length and epoch that was never
+/// appended to this partition, as after a misplaced write.
+pub(super) async fn a_foreign_batch_lands_on_the_leader(cluster: &Rc<Cluster>) {
+    read_from_damaged_leader(cluster, |leader, segment| {
+        let disk = cluster.machine(leader).disk();
+        let bytes = disk.contents(segment).unwrap();
+        let (view, _) = BatchView::parse(&bytes).unwrap();
+        let (mut batch, mut scratch) = (view.bytes().to_vec(), Vec::new());
+        let record = view.records(&mut scratch, 1 << 20).unwrap().next();
+        let value = record.unwrap().unwrap().value.unwrap();
+        let mut windows = batch[BATCH_HEADER_BYTES..].windows(value.len());
+        let at = BATCH_HEADER_BYTES + windows.position(|it| it == value).unwrap();
+        batch[at + 3] ^= 1;
+        let crc = crc32c::crc32c(&batch[CRC_COVERS_FROM..]);
+        batch[CRC_COVERS_FROM - 4..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
+        disk.overwrite(segment, 0, &batch).unwrap();
+        cluster.model().lied(leader);
+    })
+    .await;
+}
+
+/// Every read of a closed segment of the leader fails with EIO, until the file is replaced.
+pub(super) async fn a_sector_of_the_leader_is_unreadable(cluster: &Rc<Cluster>) {
+    read_from_damaged_leader(cluster, |leader, segment| {
+        let mut bad = Some(segment.to_owned());
+        cluster
+            .machine(leader)
+            .disk()
+            .set_fault_hook(move |operation, path| {
+                let is_bad = bad.as_deref() == Some(path);
+                bad.take_if(|_| is_bad && operation == Operation::Write);
+                (is_bad && operation == Operation::Read).then_some(Fault::Device)
+            });
+        cluster.model().lied(leader);
+    })
+    .await;
+}
+
+/// `damage` gets the stopped leader and its first segment, which is closed. That broker then leads again.
+async fn read_from_damaged_leader(cluster: &Rc<Cluster>, damage: impl FnOnce(Node, &Path)) {
     let mut stage = Stage::set(cluster, "sync").await;
     let all @ [leader, ..] = stage.cast();
     while segments(cluster, leader).len() < 2 {
         stage.write(4).await;
     }
     stage.stop(leader).await;
-    // In the value of the first record.
-    BadDisk::new(cluster, leader, Reach::Everything).flip(&segments(cluster, leader)[0], 80);
+    damage(leader, &segments(cluster, leader)[0]);
     stage.start(leader).await;
     stage.until_in_sync(&all).await;
     stage.give_lead_back(leader).await;

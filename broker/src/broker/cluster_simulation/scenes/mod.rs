@@ -106,6 +106,10 @@ scenes! {
         log::ManifestNotChecked => "an incomplete replica is in sync";
     lying_disks::a_bit_flips_on_the_leader, apart:
         log::ReadsNotChecked => "a damaged batch is served";
+    lying_disks::a_foreign_batch_lands_on_the_leader, apart:
+        log::FirstCrcNotChecked => "nobody";
+    lying_disks::a_sector_of_the_leader_is_unreadable, apart:
+        log::MediaErrorIgnored => "in vain for all records";
     lying_disks::the_metadata_goes_back, apart:
         controller::OldMetadataTrusted => "lacks committed records";
 }
