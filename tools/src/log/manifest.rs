@@ -9,7 +9,6 @@ use corelog_protocol::Offset;
 use super::batch_stream::{Batch, BatchStream};
 use super::place::{PartitionFolder, SegmentFile};
 use super::sequential::SequentialFile;
-use super::small_file::FIRST_DIRTY;
 
 /// Offsets that no segment holds, up to the base offset of the next one.
 #[derive(Debug, Clone, Copy)]
@@ -59,28 +58,19 @@ pub(crate) fn lists(manifest: &SegmentManifest, segment: &SegmentFile) -> bool {
 pub(crate) const FOREIGN: &str = "it holds batches of another log: its first batch is intact, and not the one that \
     was written there. Put the right file back, or move this one out of the folder";
 
-/// Those of `segments` that a read would refuse for their first batch. The active one begins at `active`.
+/// Those of `segments` that a read would refuse for their first batch.
 pub(crate) fn foreign_segments<'a>(
     manifest: &SegmentManifest,
-    folder: &PartitionFolder,
     segments: &'a [SegmentFile],
-    active: Offset,
 ) -> Vec<&'a SegmentFile> {
-    let is_compacted = folder.path.join(FIRST_DIRTY).exists();
-    let is_foreign = |(segment, end): &(&SegmentFile, Offset)| {
-        let base = segment.base_offset;
-        let mut listed = manifest.segments.iter();
-        let is_merged = listed.any(|(other, _)| base < *other && other < end);
-        let is_rewritten =
-            is_compacted && base < active && (is_merged || !lists(manifest, segment));
-        let written = manifest.first_crcs.get(&base).filter(|_| !is_rewritten);
-        written.is_some_and(|written| {
-            matches!(first_batch(segment), Ok(Some(first)) if first.is_intact() && first.crc != *written)
-        })
+    let is_foreign = |segment: &&SegmentFile| {
+        let Some(listed) = manifest.first_crcs.get(&segment.base_offset) else {
+            return false;
+        };
+        let first = first_batch(segment).ok().flatten();
+        first.is_some_and(|it| it.is_intact() && !listed.contains(&it.crc))
     };
-    let ends = segments.iter().skip(1).map(|it| it.base_offset);
-    let foreign = segments.iter().zip(ends.chain([active])).filter(is_foreign);
-    foreign.map(|(segment, _)| segment).collect()
+    segments.iter().filter(is_foreign).collect()
 }
 
 fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {

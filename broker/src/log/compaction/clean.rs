@@ -20,7 +20,7 @@ use crate::log::canary::{Canary, is_planted};
 use crate::log::options::CompactionConfig;
 use crate::log::partition::{PartitionLog, first_dirty};
 use crate::log::producers::Run;
-use crate::log::segments::Segment;
+use crate::log::segments::{FirstCrc, Segment};
 use crate::runtime::{Charge, unix_millis, yield_now};
 
 /// Bytes of records gone over before the other tasks of the core run.
@@ -198,13 +198,13 @@ impl Job<'_> {
         let mut output = Output::new(self.compaction, self.log, &sources[0], largest, interval);
         let finished = async {
             self.fill(round, group, &mut output, scratch, turn).await?;
-            let dropped = round.dropped_tombstones_end();
-            self.compaction.announce_dropped(self.log, dropped).await?;
-            if let Some(size) = output.size() {
+            if let Some(crc) = output.first_crc() {
                 self.compaction
-                    .announce_rewrite(self.log, sources, size)
+                    .announce_first_crc(self.log, &sources[0], crc)
                     .await?;
             }
+            let dropped = round.dropped_tombstones_end();
+            self.compaction.announce_dropped(self.log, dropped).await?;
             output.finish().await
         };
         match finished.await {
@@ -290,9 +290,13 @@ impl Job<'_> {
         let (batch, rest) = read.map_err(|error| damaged(error.to_string()))?;
         let checked = self.log.state().check_header(batch.header(), *follows);
         checked.map_err(damaged)?;
-        if position == 0 {
-            let checked = segment.check_first_crc(batch.header().crc.get());
-            checked.map_err(damaged)?;
+        if position == 0
+            && let Some(known) = segment.first_crc.get()
+        {
+            let found = batch.header().crc.get();
+            known.check(found).map_err(damaged)?;
+            // After a crash in the last compaction, only the file tells which of the two it has.
+            segment.first_crc.set(Some(FirstCrc::of(found)));
         }
         *follows = batch.next_offset();
         Ok((batch, rest))

@@ -118,9 +118,9 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// The length of the file; `None` when the source stays as it is.
-    pub(super) fn size(&self) -> Option<u64> {
-        self.file.as_ref().map(|_| self.position)
+    /// The CRC of the first batch that stays.
+    pub(super) fn first_crc(&self) -> Option<u32> {
+        self.first_crc
     }
 
     /// The finished file; `None` when the source stays as it is.

@@ -30,7 +30,7 @@ use super::stop::Stop;
 use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::PartitionLog;
 use crate::log::segments::{
-    COMPANIONS, Segment, Source, WalkFrom, base_offset_of, log_file_name, walk,
+    COMPANIONS, FirstCrc, Segment, Source, WalkFrom, base_offset_of, log_file_name, walk,
 };
 use crate::log::{LogConfig, LogError, LogFailure, TopicPartition, transactions};
 use crate::runtime::{BLOCK, DirEntry, OpenMode, Storage};
@@ -142,7 +142,7 @@ fn replace_segments(
         cleaned.size,
         true,
     ));
-    segment.first_crc.set(cleaned.first_crc);
+    segment.first_crc.set(cleaned.first_crc.map(FirstCrc::of));
     segment.set_index(cleaned.index.clone());
     segment.checksums.replace(cleaned.checksums.clone());
     state.replace_segments(sources, &segment);

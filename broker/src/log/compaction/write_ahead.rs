@@ -1,7 +1,6 @@
 //! What must be durable before a cleaned segment replaces its sources.
 
 use std::pin::pin;
-use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::Offset;
@@ -9,8 +8,8 @@ use corelog_protocol::Offset;
 use super::Compaction;
 use super::stop::Stop;
 use crate::log::canary::{Canary, is_planted};
-use crate::log::partition::{PartitionLog, first_dirty};
-use crate::log::segments::Segment;
+use crate::log::partition::PartitionLog;
+use crate::log::segments::{FirstCrc, Segment};
 use crate::runtime::timeout;
 
 /// How often the wait for the checkpoint looks whether it is to end.
@@ -34,30 +33,21 @@ impl Compaction {
         self.checkpoint(log).await
     }
 
-    /// Keeps a start from expecting the old first batch in the `size` bytes that replace `sources`.
-    ///
-    /// A start takes a segment for rewritten if its folder has a `cleaner-offset-checkpoint`, and the segment has
-    /// another length than the manifest says or replaces several. Nearly every rewrite shrinks or merges. Before any
-    /// other, a checkpoint drops the CRC of the first batch.
-    pub(super) async fn announce_rewrite(
+    /// Waits for a checkpoint by which `first` may also begin with a batch of the `cleaned` CRC, if that is news.
+    pub(super) async fn announce_first_crc(
         &self,
         log: &PartitionLog,
-        sources: &[Rc<Segment>],
-        size: u64,
+        first: &Segment,
+        cleaned: u32,
     ) -> Result<(), Stop> {
-        let nobody_cuts = log.rearranging.acquire(1).await;
-        if !log.state().still_has(sources) {
-            return Err(Stop::Ended);
-        }
-        let created = first_dirty::create_if_missing(&self.resources.storage, log.folder()).await;
-        created.map_err(|error| Stop::failed("write", log.folder(), &error))?;
-        let (first, others) = (&sources[0], &sources[1..]);
-        if size < first.size() || others.iter().any(|it| it.size() > 0) {
+        let Some(known) = first.first_crc.get().filter(|it| it.written != cleaned) else {
+            return Ok(());
+        };
+        first.first_crc.set(Some(FirstCrc { cleaned, ..known }));
+        log.state_mut().include_in_checkpoint();
+        if !self.resources.checkpoints.keep_manifests.get() {
             return Ok(());
         }
-        first.first_crc.set(None);
-        log.state_mut().include_in_checkpoint();
-        drop(nobody_cuts);
         self.checkpoint(log).await
     }
 

@@ -21,7 +21,8 @@ pub struct SegmentManifest {
     /// No gap before the base offset of a segment ends behind this one.
     pub segment_gaps_end: Offset,
     /// By base offset, the CRC of each segment's first batch, where that is known. The active segment is among them.
-    pub first_crcs: BTreeMap<Offset, u32>,
+    /// The two differ if compaction was about to replace the segment, and the file may have either.
+    pub first_crcs: BTreeMap<Offset, [u32; 2]>,
 }
 
 impl SegmentManifest {
@@ -37,7 +38,9 @@ impl SegmentManifest {
                 segments: segments.collect(),
                 gaps_end: manifest.gaps.end,
                 segment_gaps_end: manifest.gaps.between_segments_end,
-                first_crcs: crcs.filter_map(|(base, crc)| Some((base, crc?))).collect(),
+                first_crcs: crcs
+                    .filter_map(|(base, crc)| Some((base, [crc?.written, crc?.cleaned])))
+                    .collect(),
             };
             Some((id, manifest))
         });

@@ -4,8 +4,7 @@
 //! durable before. Compaction replaces neighbours by one segment that has the name of the first and ends at the
 //! same offset as the last. So a segment that is not as listed proves itself by its last batch.
 //!
-//! The segments get the CRCs of their first batches from the manifest, for the reads to check. One that compaction
-//! may have rewritten gets none; `compaction::write_ahead` sees to it that a start can tell.
+//! The segments get the CRCs of their first batches from the manifest, for the reads to check.
 //!
 //! Without a manifest (a checkpoint of an older format, or a repair) the end of every closed segment is read.
 
@@ -52,7 +51,7 @@ impl Opening<'_> {
                 gaps.allow_anywhere(start.next_offset);
                 gaps
             }
-            Some(manifest) => self.compare(segments, entries, manifest, start).await?,
+            Some(manifest) => self.compare(segments, manifest, start).await?,
             None => self.find_gaps(segments, entries, start).await?,
         };
         if self.is_compacted(entries) {
@@ -74,7 +73,6 @@ impl Opening<'_> {
     async fn compare(
         &self,
         segments: &Segments,
-        entries: &[DirEntry],
         manifest: &Manifest,
         start: &PartitionStart,
     ) -> Result<Gaps, LogError> {
@@ -98,9 +96,7 @@ impl Opening<'_> {
             let listed = &listed[from..to];
             let own = listed.first().filter(|it| it.base == base);
             let is_as_listed = listed.len() == 1 && own.is_some_and(|it| it.bytes == bytes);
-            if is_as_listed || !self.is_compacted(entries) {
-                segment.first_crc.set(own.and_then(|it| it.first_crc));
-            }
+            segment.first_crc.set(own.and_then(|it| it.first_crc));
             if is_as_listed || (listed.is_empty() && bytes == 0) {
                 continue;
             }

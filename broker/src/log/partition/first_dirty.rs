@@ -63,14 +63,6 @@ pub(crate) async fn write(
         .await
 }
 
-/// Marks the folder durably as that of a compacted log, with everything dirty, unless it has the file.
-pub(crate) async fn create_if_missing(storage: &Storage, folder: &Path) -> io::Result<()> {
-    match storage.exists(&path(folder)).await? {
-        true => Ok(()),
-        false => write(storage, folder, Offset::ZERO, false).await,
-    }
-}
-
 /// Removes it, durably: then everything is compacted once more.
 pub(crate) async fn forget(storage: &Storage, folder: &Path) -> io::Result<()> {
     match storage.remove_file(&path(folder)).await {

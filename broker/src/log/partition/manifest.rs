@@ -9,7 +9,7 @@ use std::rc::Rc;
 use corelog_protocol::Offset;
 
 use crate::field_reader::FieldReader;
-use crate::log::segments::Segment;
+use crate::log::segments::{FirstCrc, Segment};
 
 /// The segments of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,16 +17,14 @@ pub(crate) struct Manifest {
     /// The closed ones, oldest first.
     pub(crate) segments: Vec<ListedSegment>,
     pub(crate) gaps: Gaps,
-    /// [`Segment::first_crc`] of the active segment.
-    pub(crate) active_first_crc: Option<u32>,
+    pub(crate) active_first_crc: Option<FirstCrc>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListedSegment {
     pub(crate) base: Offset,
     pub(crate) bytes: u64,
-    /// [`Segment::first_crc`]
-    pub(crate) first_crc: Option<u32>,
+    pub(crate) first_crc: Option<FirstCrc>,
 }
 
 /// How far a log may leave offsets out: compaction, a repair and Kafka do, and a follower copies their gaps.
@@ -91,11 +89,11 @@ impl Manifest {
             let length = u32::try_from(segment.bytes).expect("a segment is smaller than 2 GiB");
             bytes.extend_from_slice(&segment.base.get().to_le_bytes());
             bytes.extend_from_slice(&length.to_le_bytes());
-            put_crc(segment.first_crc, bytes);
+            FirstCrc::put(segment.first_crc, bytes);
         }
         bytes.extend_from_slice(&gaps.end.get().to_le_bytes());
         bytes.extend_from_slice(&gaps.between_segments_end.get().to_le_bytes());
-        put_crc(*active_first_crc, bytes);
+        FirstCrc::put(*active_first_crc, bytes);
     }
 
     /// Reads what [`Manifest::put`] wrote. The outer `None` means that the bytes end too early.
@@ -107,7 +105,7 @@ impl Manifest {
         let mut segments = Vec::new();
         for _ in 0..count {
             let (base, bytes) = (fields.offset()?, fields.u32()?.into());
-            let first_crc = take_crc(fields)?;
+            let first_crc = FirstCrc::take(fields)?;
             segments.push(ListedSegment {
                 base,
                 bytes,
@@ -121,16 +119,7 @@ impl Manifest {
         Some(Some(Manifest {
             segments,
             gaps,
-            active_first_crc: take_crc(fields)?,
+            active_first_crc: FirstCrc::take(fields)?,
         }))
     }
-}
-
-/// 0 stands for an unknown CRC, so one segment in 2^32 goes unchecked.
-fn put_crc(crc: Option<u32>, bytes: &mut Vec<u8>) {
-    bytes.extend_from_slice(&crc.unwrap_or(0).to_le_bytes());
-}
-
-fn take_crc(fields: &mut FieldReader<'_>) -> Option<Option<u32>> {
-    fields.u32().map(|crc| (crc != 0).then_some(crc))
 }

@@ -24,8 +24,8 @@ use crate::log::partition::{Gaps, ListedSegment, Manifest};
 use crate::log::producers::Producers;
 use crate::log::resources::Resources;
 use crate::log::segments::{
-    LARGEST_SEGMENT, SegmentIndex, Source, WalkFrom, Walked, base_offset_of, checksums, find_batch,
-    log_file_name, walk_with,
+    FirstCrc, LARGEST_SEGMENT, SegmentIndex, Source, WalkFrom, Walked, base_offset_of, checksums,
+    find_batch, log_file_name, walk_with,
 };
 use crate::log::transactions::{Checkpointed, EXTENSION as LIST_EXTENSION, Scan, Summary};
 use crate::log::{LogConfig, LogError, PartitionStart, TopicPartition};
@@ -154,7 +154,7 @@ struct Found {
 
 struct Whole {
     bytes: u64,
-    first_crc: Option<u32>,
+    first_crc: Option<FirstCrc>,
     index: SegmentIndex,
 }
 

@@ -15,6 +15,7 @@ use corelog_protocol::{LeaderEpoch, Offset};
 use crc32c::crc32c_append;
 use zerocopy::FromBytes;
 
+use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
 use crate::runtime::File;
 
@@ -35,7 +36,7 @@ pub(crate) struct Walked {
     /// The last offset of the first batch.
     pub(crate) first_last_offset: Option<Offset>,
     /// The CRC of the segment's first batch, if the walk began there.
-    pub(crate) first_crc: Option<u32>,
+    pub(crate) first_crc: Option<FirstCrc>,
     /// An index of the walked part.
     pub(crate) index: SegmentIndex,
     /// Why the walk ended before the end it was given.
@@ -216,7 +217,7 @@ pub(crate) async fn walk_with(
             .observe(walked.position, size, last_offset, max_timestamp);
         walked.first_last_offset.get_or_insert(last_offset);
         if walked.position == 0 {
-            walked.first_crc = Some(found);
+            walked.first_crc = Some(FirstCrc::of(found));
         }
         let is_control = Attributes::from_bits(header.attributes.get()).is_control();
         let marker = match is_control && size <= WINDOW_BYTES {

@@ -5,6 +5,7 @@
 
 mod batch_scan;
 pub(crate) mod checksums;
+mod first_crc;
 mod index;
 mod loaded_indexes;
 mod open_files;
@@ -16,6 +17,7 @@ use std::rc::Rc;
 
 pub(crate) use batch_scan::{Source, WalkFrom, Walked, find_batch, walk, walk_with};
 pub(crate) use checksums::Checksums;
+pub(crate) use first_crc::FirstCrc;
 pub(crate) use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 pub(crate) use loaded_indexes::LoadedIndexes;
 pub(crate) use open_files::{FileInUse, OpenFiles};

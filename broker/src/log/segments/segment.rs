@@ -16,9 +16,9 @@ use zerocopy::FromBytes;
 
 use super::batch_scan::{Source, WalkFrom, walk, walk_with};
 use super::checksums::{self, Checksums};
+use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
 use super::open_files::{FileInUse, OpenFiles, SegmentFile};
-use crate::log::canary::{Canary, is_planted};
 use crate::log::transactions;
 use crate::runtime::{
     BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64,
@@ -98,9 +98,8 @@ pub(crate) struct Segment {
     jitter: u32,
     /// The largest timestamp of its first batch, once someone looked.
     first_timestamp: Cell<Option<i64>>,
-    /// The CRC of its first batch as that was written, if known. A batch does not name its partition, so only
-    /// this tells the file from another partition's segment of the same offsets.
-    pub(crate) first_crc: Cell<Option<u32>>,
+    /// `None` if it was found on disk without a manifest.
+    pub(crate) first_crc: Cell<Option<FirstCrc>>,
     /// No more appends.
     sealed: Cell<bool>,
     /// It left its log: no file is opened or created under its name any more.
@@ -256,21 +255,14 @@ impl Segment {
         self.size.set(end);
         if position == 0 {
             let header = BatchHeader::ref_from_prefix(header).ok();
-            self.first_crc.set(header.map(|(it, _)| it.crc.get()));
+            self.first_crc
+                .set(header.map(|(it, _)| FirstCrc::of(it.crc.get())));
         }
     }
 
     /// Checks the CRC of the intact batch at the start of the file against the one that was written there.
     pub(crate) fn check_first_crc(&self, found: u32) -> Result<(), String> {
-        match self.first_crc.get() {
-            Some(written) if written != found && !is_planted(Canary::FirstCrcNotChecked) => {
-                Err(format!(
-                    "the file holds batches of another log: its first has CRC {found:#010x}, and {written:#010x} \
-                     was written"
-                ))
-            }
-            _ => Ok(()),
-        }
+        self.first_crc.get().map_or(Ok(()), |it| it.check(found))
     }
 
     /// The open file; opens it when it is not, and creates it unless the segment is closed. Of a

@@ -36,7 +36,7 @@ async fn append(rig: &Rig, batches: usize, timestamp: i64) {
             let batch = keyed_batch(
                 &[vec![index as u8; 3000]],
                 Some(&key),
-                timestamp + end.get(),
+                timestamp + 2 * end.get() + index as i64,
             );
             log.append(&batch, end, EPOCH, None).await.unwrap();
         }
@@ -144,6 +144,24 @@ fn compaction_refuses_a_foreign_segment_and_what_it_writes_is_checked_too() {
         compact(rig).await;
         compact(rig).await;
         assert!(rig.logs[&0].take_damage().unwrap().contains("another log"));
+        assert_eq!(refused(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+fn a_segment_that_was_compacted_just_before_a_kill_is_checked() {
+    let mut simulator = Simulator::new(6);
+    run(&mut simulator, true, async |rig, _| {
+        append(rig, 6, 0).await;
+        rig.shard.checkpoint_now().await.unwrap();
+        let only = |index: usize| move |id| (id == rig.logs[&index].id()).then_some(Offset::new(6));
+        for index in [1, 0] {
+            assert!(rig.shard.compact_next(only(index)).await.unwrap());
+        }
+    });
+    run(&mut simulator, false, async |rig, disk| {
+        assert!(refused(&rig.logs[&0]).await.is_empty());
+        misplace(&disk, 0);
         assert_eq!(refused(&rig.logs[&0]).await, [0, 1, 2, 3, 4]);
     });
 }

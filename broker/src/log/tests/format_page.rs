@@ -19,6 +19,7 @@ use crate::log::producers::{
     PRODUCER_BYTES, REMEMBERED_RUNS, RUN_BYTES, example_producers,
     example_producers_in_transactions,
 };
+use crate::log::segments::FirstCrc;
 use crate::log::segments::checksums::{self, Checksums};
 use crate::log::segments::{
     LARGEST_SEGMENT, OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES, log_file_name,
@@ -259,7 +260,11 @@ fn a_checkpoint_with_manifests_is_what_it_was() {
     let mut checkpoint = checkpoint_with(example_producers(), example_transactions());
     checkpoint.has_manifests = true;
     let mut listed = checkpoint.partitions[&id(0)].clone();
-    let segments = [(40, 5000, Some(0x0a0b_0c0d)), (70, 123, None)];
+    let first_crc = FirstCrc {
+        written: 0x0a0b_0c0d,
+        cleaned: 0x0506_0708,
+    };
+    let segments = [(40, 5000, Some(first_crc)), (70, 123, None)];
     let segments = segments.map(|(base, bytes, first_crc)| ListedSegment {
         base: Offset::new(base),
         bytes,
@@ -267,7 +272,7 @@ fn a_checkpoint_with_manifests_is_what_it_was() {
     });
     listed.manifest = Some(Manifest {
         segments: segments.into(),
-        active_first_crc: Some(0x0102_0304),
+        active_first_crc: Some(FirstCrc::of(0x0102_0304)),
         gaps: Gaps {
             end: Offset::new(100),
             between_segments_end: Offset::new(70),

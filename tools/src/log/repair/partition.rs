@@ -103,8 +103,8 @@ impl Repair<'_> {
             }
         };
         // A repair resets the manifest, and nothing would tell these from the log's own segments afterwards.
-        if let Some((listed, place)) = known.manifest.zip(place) {
-            let foreign = foreign_segments(listed, self.folder, &log.segments, place.segment_base);
+        if let Some(listed) = known.manifest {
+            let foreign = foreign_segments(listed, &log.segments);
             for segment in &foreign {
                 self.leave(&segment.path, FOREIGN.to_owned());
             }

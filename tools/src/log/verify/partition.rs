@@ -185,8 +185,7 @@ impl PartitionCheck<'_> {
             self.findings.add(finding.mended_by(&self.accept()));
         }
         if let Some(listed) = self.known.manifest {
-            for segment in manifest::foreign_segments(listed, folder, segments, place.segment_base)
-            {
+            for segment in manifest::foreign_segments(listed, segments) {
                 let finding = Finding::damage(&segment.path, manifest::FOREIGN).at(0);
                 self.findings.add(finding);
             }

@@ -1,0 +1,48 @@
+//! The CRC of a segment's first batch. A batch does not name its partition, so only this tells a segment from another
+//! partition's of the same offsets. The manifest keeps it.
+
+use crate::field_reader::FieldReader;
+use crate::log::canary::{Canary, is_planted};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FirstCrc {
+    pub(crate) written: u32,
+    /// Of the cleaned segment that compaction is about to put in its place; else the same. A crash leaves either file.
+    pub(crate) cleaned: u32,
+}
+
+impl FirstCrc {
+    pub(crate) fn of(crc: u32) -> Self {
+        Self {
+            written: crc,
+            cleaned: crc,
+        }
+    }
+
+    /// Checks the CRC of the intact batch at the start of the file.
+    pub(crate) fn check(self, found: u32) -> Result<(), String> {
+        if [self.written, self.cleaned].contains(&found) || is_planted(Canary::FirstCrcNotChecked) {
+            return Ok(());
+        }
+        Err(format!(
+            "the file holds batches of another log: its first has CRC {found:#010x}, and {:#010x} was written",
+            self.written
+        ))
+    }
+
+    /// Zeros stand for an unknown CRC, so one segment in 2^32 goes unchecked.
+    pub(crate) fn put(crc: Option<Self>, bytes: &mut Vec<u8>) {
+        let Self { written, cleaned } = crc.unwrap_or(Self::of(0));
+        bytes.extend_from_slice(&written.to_le_bytes());
+        bytes.extend_from_slice(&cleaned.to_le_bytes());
+    }
+
+    /// Reads what [`FirstCrc::put`] wrote. The outer `None` means that the bytes end too early.
+    pub(crate) fn take(fields: &mut FieldReader<'_>) -> Option<Option<Self>> {
+        let crc = Self {
+            written: fields.u32()?,
+            cleaned: fields.u32()?,
+        };
+        Some((crc != Self::of(0)).then_some(crc))
+    }
+}
