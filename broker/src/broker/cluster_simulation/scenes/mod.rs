@@ -89,7 +89,7 @@ scenes! {
     quorum::members_change_while_links_break, apart:
         controller::VoterBeforeCatchUp => "the next leader";
     quorum::an_empty_voter_elects_nobody, apart:
-        controller::NumberUsedAgain => "panicked";
+        controller::NumberUsedAgain => "lacks a committed entry";
     disks::an_empty_disk_under_an_old_name, apart:
         controller::EmptyDiskStaysInSets => "lacks committed records";
     disks::one_power_cut_and_two_pauses, together:
