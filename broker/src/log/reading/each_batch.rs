@@ -31,7 +31,10 @@ impl PartitionLog {
             if at >= until.min(self.log_end_offset()) {
                 return Ok(());
             }
-            let bytes = self.read_pieces(at, until, &PORTION).await?.to_bytes();
+            let bytes = match self.read_pieces(at, until, &PORTION).await {
+                Err(ReadError::OutOfRange { .. }) => continue,
+                read => read?.to_bytes(),
+            };
             if bytes.is_empty() {
                 return Ok(()); // compaction left a gap up to the end
             }

@@ -8,7 +8,7 @@ use corelog_protocol::record::BATCH_HEADER_BYTES;
 use super::checks::{HOP_BYTES, Hop};
 use super::search::{Place, SEARCH_BYTES};
 use super::span::Span;
-use super::{Bounds, tail_position};
+use super::{Bounds, check_in_range, tail_position};
 use crate::log::ReadError;
 use crate::log::partition::{LogState, PartitionLog};
 use crate::log::segments::{Pieces, ReadAhead, Segment};
@@ -70,6 +70,10 @@ impl PartitionLog {
         let has_room =
             |length: usize| bounds.is_first || self.resources.memory.reads.charge(length).is_ok();
         let base = span.segment.base_offset();
+        if bounds.from < base {
+            // The log start may have moved during the read, and what it has passed is no gap to step over.
+            check_in_range(&self.state(), bounds.from)?;
+        }
         let checked = self.state().check_gap_before_segment(bounds.from, base);
         checked.map_err(|reason| span.corrupt(0, &reason))?;
         let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {

@@ -201,17 +201,7 @@ impl PartitionLog {
         until: Offset,
         portion: &Portion,
     ) -> Result<ReadBatches, ReadError> {
-        {
-            let state = self.state();
-            if from < state.log_start() || from > state.log_end() {
-                let (log_start, log_end) = (state.log_start(), state.log_end());
-                return Err(ReadError::OutOfRange {
-                    asked: from,
-                    log_start,
-                    log_end,
-                });
-            }
-        }
+        check_in_range(&self.state(), from)?;
         let mut read = ReadBatches::default();
         let mut bounds = Bounds {
             from,
@@ -266,6 +256,18 @@ impl PartitionLog {
         }
         read.next_offset = bounds.from;
         Ok(read)
+    }
+}
+
+fn check_in_range(state: &LogState, asked: Offset) -> Result<(), ReadError> {
+    let (log_start, log_end) = (state.log_start(), state.log_end());
+    match (log_start..=log_end).contains(&asked) {
+        true => Ok(()),
+        false => Err(ReadError::OutOfRange {
+            asked,
+            log_start,
+            log_end,
+        }),
     }
 }
 

@@ -132,6 +132,22 @@ fn a_damaged_index_costs_no_record_and_is_no_damage_of_the_log() {
     });
 }
 
+/// The story: a read of the first segment went on in the third, and its consumer skipped records without an error.
+#[test]
+fn a_read_does_not_step_over_segments_that_are_deleted_meanwhile() {
+    with_log(async |log, _, written| {
+        log.forget_read_aheads();
+        let [second, third] = [1, 2].map(|it| log.segments()[it].base_offset);
+        let mut read = std::pin::pin!(log.read(Offset::ZERO, log.log_end_offset(), 1 << 20));
+        assert!(futures_util::poll!(&mut read).is_pending());
+        log.advance_log_start(third).await.unwrap();
+        log.retire_below_log_start();
+        let read = read.await.unwrap();
+        assert_eq!(read.next_offset, second);
+        assert!(written.starts_with(&read.to_bytes()));
+    });
+}
+
 /// The story: after a restart with less memory, a fetch made each replica in turn give itself up.
 #[test]
 fn a_batch_larger_than_the_memory_is_damage_only_if_its_crc_is_wrong() {
