@@ -215,6 +215,16 @@ mod tests {
     }
 
     #[test]
+    fn a_stop_whose_checkpoints_are_gone_counts_as_a_power_cut() {
+        let disk = SimulatedDisk::new(0);
+        disk.put(Path::new("journal/start.checkpoint"), b"a")
+            .unwrap();
+        start(&disk, 1, 0, true);
+        disk.lose(Path::new("journal")).unwrap();
+        assert_eq!(start(&disk, 2, 1, false), [(1, RunEnd::PowerLost)]);
+    }
+
+    #[test]
     fn a_stop_whose_checkpoints_have_gone_back_counts_as_a_power_cut() {
         for (replaced, end) in [
             (&["shard-0"][..], RunEnd::PowerLost),

@@ -269,7 +269,7 @@ async fn begin_broker(
     let topics = known_topics(&image, config.broker_id);
     let began = now();
     let absence = |id| absence_in(&known, id);
-    let rules = recovery_rules(&image, config.broker_id);
+    let rules = recovery_rules(&image, config);
     let recovered = recover_with_rules(storage, &topics, &absence, progress, rules).await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
@@ -378,13 +378,14 @@ fn absence_in(known: &Known, id: TopicPartition) -> Option<Absence> {
     })
 }
 
-fn recovery_rules(image: &MetadataImage, broker: BrokerId) -> RecoveryRules {
+fn recovery_rules(image: &MetadataImage, config: &BrokerConfig) -> RecoveryRules {
     let partitions = image.topics().flat_map(|it| it.partitions.iter());
     let mut held = partitions
-        .filter(|it| it.replicas.contains(&broker))
+        .filter(|it| it.replicas.contains(&config.broker_id))
         .peekable();
     // A broker of a cluster that holds nothing has nothing to lose.
-    let is_spare = image.brokers.len() > 1 && held.peek().is_none();
+    let has_others = image.brokers.len() > 1 || config.cluster_nodes.len() > 1;
+    let is_spare = has_others && held.peek().is_none();
     RecoveryRules {
         keeps_manifests: image.compares_logs(),
         has_replicas: is_spare || held.any(|it| it.replicas.len() > 1),

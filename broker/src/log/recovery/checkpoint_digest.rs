@@ -40,9 +40,9 @@ impl CheckpointDigest {
         }
     }
 
-    /// Whether both are of the same run, and a shard's checkpoint differs.
+    /// Whether `other` has no `start.checkpoint`, or is of the same run and a shard's checkpoint differs.
     pub(crate) fn contradicts(self, other: Self) -> bool {
-        self.start == other.start && self.shards != other.shards
+        self != other && [self.start, 0].contains(&other.start)
     }
 
     /// The inverse of [`fmt::Display`].
