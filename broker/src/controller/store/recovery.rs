@@ -140,6 +140,8 @@ fn after_leap(image: &MetadataImage) -> Result<MetadataImage, MetadataError> {
             let leader_epoch = partition.leader_epoch.get().saturating_add(EPOCH_LEAP);
             partition.leader_epoch = LeaderEpoch::new(leader_epoch);
             partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_LEAP);
+            // The logs may have grown since this copy of the metadata.
+            partition.log_ends.clear();
         }
     }
     let next = ProducerId::new(image.next_producer_id.get() + i64::from(LEAP));
