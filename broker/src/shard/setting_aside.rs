@@ -8,14 +8,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex};
 
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::state::ShardState;
 use crate::controller::{Command, ControllerError, Outcome};
 use crate::log::{Aside, TopicPartition};
-use crate::metadata::{MetadataImage, shard_of};
+use crate::metadata::{MetadataImage, PartitionImage, shard_of};
 use crate::partition::Refusal;
 use crate::replication::Harm;
 use crate::runtime::timeout;
@@ -146,6 +146,38 @@ impl ShardState {
         }
     }
 
+    /// For a replica that `new` has moved off this broker. True if its folder is in quarantine now.
+    pub(super) async fn quarantine_if_last_copy(
+        &self,
+        new: &MetadataImage,
+        id: TopicPartition,
+        folder: &str,
+    ) -> bool {
+        let (old, me) = (self.image(), self.broker_id);
+        let states = [&*old, new].map(|it| it.partition(id.topic_id, id.partition));
+        let [Some((_, before)), Some((_, after))] = states else {
+            return false;
+        };
+        // A broker that was cut off may have missed an unclean election, and the end of its recovery.
+        let was_away = new.brokers.get(&me).is_some_and(|it| it.fenced)
+            && after.leader_epoch > before.leader_epoch;
+        if !was_away && !may_be_last_copy(me, before, after) {
+            return false;
+        }
+        let found =
+            "this replica was moved away, and may hold acknowledged records that its leader lacks";
+        let kept = self.log.set_aside(id, folder, Aside::Diverged).await;
+        match &kept {
+            Ok(path) => {
+                tracing::error!(partition = folder, path = %path.display(), "{found}: its files are in quarantine")
+            }
+            Err(error) => {
+                tracing::error!(partition = folder, %error, "{found}: its files cannot go to quarantine")
+            }
+        }
+        kept.is_ok()
+    }
+
     /// Removes the damaged copies of this shard that nobody needs any more. True if there are others.
     async fn remove_old_copies(&self) -> bool {
         let mut has_others = false;
@@ -174,5 +206,55 @@ impl ShardState {
         let is_replaced = state.in_sync_replicas.contains(&self.broker_id)
             || !state.replicas.contains(&self.broker_id);
         (shard_of(topic.id, index, self.shards) == self.id).then_some(is_replaced)
+    }
+}
+
+/// Whether a leader was elected that may lack committed records, and this broker's replica has not been in its ISR.
+fn may_be_last_copy(broker: BrokerId, before: &PartitionImage, after: &PartitionImage) -> bool {
+    let unproven_since = |it: &PartitionImage| it.recovering_since.max(it.compared_since);
+    before.leader.is_none()
+        || unproven_since(after) > unproven_since(before)
+        || unproven_since(before).is_some() && !before.in_sync_replicas.contains(&broker)
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::LeaderEpoch;
+
+    use super::*;
+
+    #[test]
+    fn a_replica_that_is_moved_away_is_kept_only_if_an_election_may_have_passed_it_over() {
+        let [moved, other] = [1, 2].map(BrokerId::new);
+        let (both, left) = (
+            PartitionImage::on(&[other, moved]),
+            PartitionImage::on(&[other]),
+        );
+        let behind = PartitionImage {
+            in_sync_replicas: left.replicas.clone(),
+            ..both.clone()
+        };
+        let offline = PartitionImage {
+            leader: None,
+            ..behind.clone()
+        };
+        let unclean = |it: &PartitionImage| PartitionImage {
+            recovering_since: Some(LeaderEpoch::new(1)),
+            ..it.clone()
+        };
+        for (before, after, is_kept) in [
+            (&both, &left, false),
+            (&behind, &left, false),
+            (&unclean(&both), &unclean(&left), false),
+            (&offline, &left, true),
+            (&both, &unclean(&left), true),
+            (&unclean(&behind), &left, true),
+        ] {
+            assert_eq!(
+                may_be_last_copy(moved, before, after),
+                is_kept,
+                "{before:?}"
+            );
+        }
     }
 }

@@ -419,8 +419,12 @@ impl ShardState {
         };
         self.end_coordinator(id).await;
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
-            (Some(topic), _) => {
+            (Some(topic), slot) => {
                 let folder = topic.partition_folder(id.partition);
+                let is_empty = matches!(&slot, Slot::Open(it) if it.log_end_offset().get() == 0);
+                if !is_empty && self.quarantine_if_last_copy(new, id, &folder).await {
+                    return;
+                }
                 self.log.give_up_partition(id, &folder).await
             }
             (None, Slot::Open(_)) => self.log.delete_partition(id).await,
