@@ -141,6 +141,11 @@ impl Partition {
         of_leader.or(self.shared.log.take_damage())
     }
 
+    /// A read has met a corrupt batch since the log was opened.
+    pub(crate) fn has_read_corruption(&self) -> bool {
+        self.shared.has_read_corruption.get()
+    }
+
     pub(crate) fn log_end_offset(&self) -> Offset {
         self.shared.log.log_end_offset()
     }
@@ -281,6 +286,7 @@ impl Shared {
         if refusal.code != ErrorCode::CorruptMessage {
             return;
         }
+        self.has_read_corruption.set(true);
         let reason = refusal.message.to_string();
         match self.replica.borrow_mut().in_sync_mut() {
             Some(in_sync) => in_sync.damage = Some(reason),

@@ -147,6 +147,7 @@ struct Shared {
     unproven_before: Cell<Option<LeaderEpoch>>,
     /// When a failed read was last logged.
     read_error_logged: Cell<Option<Instant>>,
+    has_read_corruption: Cell<bool>,
     finished: Event,
     traffic: Traffic,
     metrics: Rc<ShardMetrics>,
@@ -215,6 +216,7 @@ impl Partition {
             has_refused_to_cut: Cell::new(false),
             unproven_before: Cell::new(None),
             read_error_logged: Cell::new(None),
+            has_read_corruption: Cell::new(false),
             finished: Event::new(),
             traffic: Traffic::default(),
             metrics,

@@ -64,7 +64,8 @@ impl ShardState {
                 id,
                 OwnReplica {
                     log: Some(log),
-                    is_damaged,
+                    // A partition's only replica is never noted for copying.
+                    is_damaged: is_damaged || partition.has_read_corruption(),
                 },
             );
         }

@@ -146,12 +146,16 @@ fn about<'a>(
 fn replace_damaged(found: &[Partition<'_>]) -> String {
     let damaged = distinct(found.iter().flat_map(|it| it.damaged)).unwrap_or_default();
     let repair = "stop such a broker and see `corelog log repair --help`";
+    let first = match found.iter().any(|it| it.state.leader.is_some()) {
+        true => "once the broker of a damaged leader is stopped, ",
+        false => "",
+    };
     let remedy = match found
         .iter()
         .any(|it| it.state.replicas.len() > it.damaged.len())
     {
         true => format!(
-            "`corelog topic elect --unclean` lets the longest other log lead, and first shows what may be lost; or {repair}"
+            "{first}`corelog topic elect --unclean` lets the longest other log lead, and first shows what may be lost; or {repair}"
         ),
         false => repair.to_owned(),
     };
