@@ -45,9 +45,6 @@ impl Compaction {
         };
         first.first_crc.set(Some(FirstCrc { cleaned, ..known }));
         log.state_mut().include_in_checkpoint();
-        if !self.resources.checkpoints.keep_manifests.get() {
-            return Ok(());
-        }
         self.checkpoint(log).await
     }
 
