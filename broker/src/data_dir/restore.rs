@@ -10,6 +10,7 @@ use super::properties::{self, FORMAT_VERSION, Properties, Unusable};
 use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
 use crate::config::BrokerConfig;
 use crate::controller::{SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
+use crate::metadata::DirectoryId;
 use crate::runtime::unix_millis;
 
 /// Does nothing where the file is sound, or the metadata may be another folder's.
@@ -89,7 +90,12 @@ fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool 
     let is_other_cluster = !found.cluster_id.is_empty() && found.cluster_id != cluster_id;
     match differences {
         0 => found.node_id != right.node_id || is_other_cluster,
-        differences => differences == 1,
+        // A character that has become a line break leaves no id at all.
+        differences => {
+            differences == 1
+                || found.directory() == DirectoryId::UNKNOWN
+                    && right.directory() != DirectoryId::UNKNOWN
+        }
     }
 }
 

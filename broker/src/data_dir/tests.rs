@@ -332,6 +332,13 @@ fn a_member_of_a_cluster_outlives_damage_to_its_properties() {
         fs::write(&path, flipped).unwrap();
         assert_opens(&format!("byte {position}"));
     }
+    let (text, id) = (String::from_utf8(sound).unwrap(), directory.to_string());
+    fs::write(
+        &path,
+        text.replace(&id, &format!("{}\n{}", &id[..2], &id[3..])),
+    )
+    .unwrap();
+    assert_opens("a line break in the id");
     fs::remove_file(&path).unwrap();
     assert_opens("missing");
     assert!(folder.path().join("quarantine").exists());
