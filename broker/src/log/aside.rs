@@ -47,8 +47,8 @@ impl ShardLog {
         let created = storage.create_dir_all(Path::new(ASIDE_FOLDER)).await;
         created.map_err(LogError::io("create", Path::new(ASIDE_FOLDER)))?;
         if self.logs().get(id).is_some() {
-            // What the tail holds belongs to the copy.
-            self.checkpoint_now().await?;
+            // What the tail holds belongs to the copy, and is missing there only if the disk is full.
+            self.checkpoint_if_room().await?;
         }
         if let Some(log) = self.logs().put_to_rest(id) {
             let resources = self.resources();

@@ -175,19 +175,25 @@ impl ShardLog {
         }
         // It may hold bytes that go straight to the partition's segments.
         resources.commits.flush_through(last_group).await?;
-        let mut checkpoint = pin!(resources.checkpoints.anew());
-        loop {
-            match timeout(LOOK_FOR_ROOM, checkpoint.as_mut()).await {
-                Ok(written) => break written?,
-                Err(_) if resources.disk_room.missing_for_checkpoint().is_some() => break,
-                Err(_) => {}
-            }
-        }
+        self.checkpoint_if_room().await?;
         if let Some(log) = &log {
             log.compaction.ended().await;
             drop(resources.checkpoints.turn().await);
         }
         Ok(log)
+    }
+
+    /// Waits for a checkpoint, unless the disk is too full for one: the caller may hold up the deletion that makes room.
+    pub(super) async fn checkpoint_if_room(&self) -> Result<(), LogFailure> {
+        let resources = self.resources();
+        let mut checkpoint = pin!(resources.checkpoints.anew());
+        loop {
+            match timeout(LOOK_FOR_ROOM, checkpoint.as_mut()).await {
+                Ok(written) => return written,
+                Err(_) if resources.disk_room.missing_for_checkpoint().is_some() => return Ok(()),
+                Err(_) => {}
+            }
+        }
     }
 
     /// Compacts the log that needs it most, of those for which `readable` gives an offset: everything

@@ -146,7 +146,7 @@ impl ShardState {
         }
     }
 
-    /// For a replica that `new` has moved off this broker. True if its folder is in quarantine now.
+    /// For a replica that `new` has moved off this broker. True if its files must not be deleted.
     pub(super) async fn quarantine_if_last_copy(
         &self,
         new: &MetadataImage,
@@ -158,24 +158,24 @@ impl ShardState {
         let [Some((_, before)), Some((_, after))] = states else {
             return false;
         };
-        // A broker that was cut off may have missed an unclean election, and the end of its recovery.
+        // A broker that was cut off may have missed an unclean election, and the end of its recovery. The move
+        // itself takes one epoch.
         let was_away = new.brokers.get(&me).is_some_and(|it| it.fenced)
-            && after.leader_epoch > before.leader_epoch;
+            && after.leader_epoch.get() - before.leader_epoch.get() > 1;
         if !was_away && !may_be_last_copy(me, before, after) {
             return false;
         }
         let found =
             "this replica was moved away, and may hold acknowledged records that its leader lacks";
-        let kept = self.log.set_aside(id, folder, Aside::Diverged).await;
-        match &kept {
+        match self.log.set_aside(id, folder, Aside::Diverged).await {
             Ok(path) => {
                 tracing::error!(partition = folder, path = %path.display(), "{found}: its files are in quarantine")
             }
             Err(error) => {
-                tracing::error!(partition = folder, %error, "{found}: its files cannot go to quarantine")
+                tracing::error!(partition = folder, %error, "{found}: its files stay until the next start")
             }
         }
-        kept.is_ok()
+        true
     }
 
     /// Removes the damaged copies of this shard that nobody needs any more. True if there are others.
