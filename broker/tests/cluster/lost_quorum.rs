@@ -84,6 +84,11 @@ async fn a_cluster_whose_other_voters_are_gone_for_good_is_recovered_from_the_la
         cluster.kill(id);
         cluster.wipe(id);
     }
+    // Broker 3 may have taken over between the kills. While its lease lasts, it refuses an empty disk for good.
+    eventually("no controller", async || {
+        operator.status().await.controller.is_none()
+    })
+    .await;
     lost.into_iter().for_each(|id| cluster.spawn(id, &[]));
     for id in lost {
         says(&cluster, id, "see `corelog cluster recover --help`").await;
