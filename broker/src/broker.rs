@@ -61,7 +61,7 @@ use corelog_protocol::ShardId;
 
 use crate::config::{BrokerConfig, ConfigError, ListenAddress};
 use crate::control::{AskShards, Control};
-use crate::data_dir::{DataDir, DataDirError, Ports};
+use crate::data_dir::{DataDir, DataDirError, Ports, read_properties};
 use crate::listener::kafka::Nodes;
 use crate::metadata::Incarnation;
 use crate::metrics::{ClusterSnapshot, Lags, ShardFigures, ShardSnapshot};
@@ -242,6 +242,24 @@ impl Broker {
 
     pub fn addresses(&self) -> Addresses {
         self.addresses
+    }
+
+    /// Resolves, with the reason, when this node of a cluster cannot write because files in its data folder have
+    /// disappeared. Stop it and start it again: the start copies what is missing from the other nodes.
+    ///
+    /// Never resolves if `meta.properties` is gone too: the disk may be unmounted, and a start would fill the one
+    /// below it. Only the future of the first call resolves.
+    pub fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
+        let running = self.running.as_mut().expect("it runs until it is dropped");
+        let folder = running.data_dir.path().to_owned();
+        let needed = running.threads.restart_needed();
+        async move {
+            let reason = needed.await;
+            match read_properties(&folder) {
+                Ok(Some(_)) => reason,
+                Ok(None) | Err(_) => std::future::pending().await,
+            }
+        }
     }
 
     /// Stops cleanly. The broker has stopped also when this fails.

@@ -1,4 +1,5 @@
-//! The broker's process: reads the configuration, starts the broker, waits for a signal, stops it.
+//! The broker's process: reads the configuration, starts the broker, waits for a signal, stops it. It restarts
+//! a node of a cluster that has lost files.
 //!
 //! Standard output carries only where the broker listens, once it does; everything else goes to
 //! standard error. Exit codes: 0 after a clean stop, 1 when the broker could not start or stop, 2 when
@@ -7,16 +8,18 @@
 mod arguments;
 
 use std::io::{self, Write};
+use std::pin::pin;
 use std::process::ExitCode;
-use std::sync::mpsc;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use corelog_broker::broker::Broker;
+use corelog_broker::broker::{Addresses, Broker};
 use corelog_broker::config::BrokerConfig;
 use corelog_broker::logging;
+use futures_util::future::{Either, select};
 use mimalloc::MiMalloc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
 
 use crate::arguments::Arguments;
 
@@ -51,12 +54,33 @@ fn run(config: BrokerConfig) -> Result<()> {
     logging::start();
 
     // Before the start, so that a signal that arrives during it is not lost.
-    let stop = listen_for_signals()?;
-    let Some(broker) = Broker::start_unless(config, || stop.try_recv().is_ok())? else {
-        tracing::info!("stopped before the cluster was there");
-        return Ok(());
-    };
-    let addresses = broker.addresses();
+    let mut stop = listen_for_signals()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    loop {
+        let Some(mut broker) = Broker::start_unless(config.clone(), || !stop.is_empty())? else {
+            tracing::info!("stopped before the cluster was there");
+            return Ok(());
+        };
+        print_addresses(broker.addresses());
+        match runtime.block_on(select(pin!(stop.recv()), pin!(broker.restart_needed()))) {
+            Either::Left((name, _)) => {
+                let name = name.context("the signal thread is gone")?;
+                tracing::info!(signal = name, "stopping");
+                broker.stop()?;
+                tracing::info!("stopped");
+                return Ok(());
+            }
+            Either::Right((reason, _)) => {
+                tracing::error!("restarting, to copy lost files from the other nodes: {reason}");
+                if let Err(error) = broker.stop() {
+                    tracing::warn!("{error}");
+                }
+            }
+        }
+    }
+}
+
+fn print_addresses(addresses: Addresses) {
     let kafka = addresses.kafka.map(|kafka| format!("kafka {kafka}\n"));
     // A reader that is gone is no reason to stop.
     let _ = writeln!(
@@ -66,17 +90,12 @@ fn run(config: BrokerConfig) -> Result<()> {
         kafka.unwrap_or_default(),
         addresses.http
     );
-    let name = stop.recv().context("the signal thread is gone")?;
-    tracing::info!(signal = name, "stopping");
-    broker.stop()?;
-    tracing::info!("stopped");
-    Ok(())
 }
 
 /// The first SIGTERM or SIGINT comes out of the channel; the second ends the process at once, for
 /// those who cannot wait. Then the next start replays the journal, as after a crash.
 fn listen_for_signals() -> Result<mpsc::Receiver<&'static str>> {
-    let (arrived, signals) = mpsc::channel();
+    let (arrived, signals) = mpsc::channel(1);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()?;
@@ -91,7 +110,7 @@ fn listen_for_signals() -> Result<mpsc::Receiver<&'static str>> {
         runtime.block_on(async {
             let first = next_signal(&mut terminate, &mut interrupt).await;
             // Nobody listens any more when the broker could not start.
-            let _ = arrived.send(first);
+            let _ = arrived.try_send(first);
             next_signal(&mut terminate, &mut interrupt).await;
             eprintln!("corelog-broker: second signal, ending without a clean stop");
             std::process::exit(FAILED.into());

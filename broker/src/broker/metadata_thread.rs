@@ -38,6 +38,8 @@ pub(super) struct MetadataSetup {
     /// From each shard before the last step of the stop, if it has flushed all that its logs held.
     pub(super) logs_flushed: Vec<remote::ReplyReceiver<()>>,
     pub(super) started: remote::ReplySender<Result<(), StartError>>,
+    /// See [`super::Broker::restart_needed`].
+    pub(super) restart: remote::ReplySender<String>,
 }
 
 /// What its start uses up.
@@ -71,6 +73,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
         go_on,
         logs_flushed,
         started,
+        restart,
     } = setup;
     let accepting = sockets.into_iter().map(|socket| {
         let door = door.clone();
@@ -103,6 +106,11 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
                     }
                     Some((runs, _)) => note_run_once_joined(&node, &runs).await,
                     None => {}
+                }
+                if let Some(controller) = node.controller().filter(|_| serves)
+                    && let Some(reason) = controller.lost_files().await
+                {
+                    let _ = restart.send(reason);
                 }
             }
         }

@@ -69,6 +69,8 @@ pub(super) struct Conductor {
     ready: Vec<ShardId>,
     start: Option<Start>,
     has_served: bool,
+    /// One for each thread.
+    restarts: Vec<remote::ReplyReceiver<String>>,
 }
 
 struct Start {
@@ -138,6 +140,12 @@ impl Parts {
         let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
         let seated = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
         let mut logs_flushed = Vec::new();
+        let mut restarts = Vec::new();
+        let mut restart = || {
+            let (restart, is_needed) = remote::channel();
+            restarts.push(is_needed);
+            restart
+        };
         let setups = seated.map(|(((mesh, arrivals), role), id)| {
             let (started, start) = remote::channel();
             let (flushed, is_flushed) = remote::channel();
@@ -157,6 +165,7 @@ impl Parts {
                 role,
                 started,
                 flushed,
+                restart: restart(),
             };
             (setup, start)
         });
@@ -188,6 +197,7 @@ impl Parts {
                 go_on: goes_on,
                 logs_flushed,
                 started,
+                restart: restart(),
             },
             shards: setups,
             conductor: Conductor {
@@ -195,6 +205,7 @@ impl Parts {
                 metadata_seat: metadata_seat(shards),
                 ready: Vec::new(),
                 has_served: false,
+                restarts,
                 start: Some(Start {
                     shards: starts,
                     metadata: metadata_start,
@@ -209,6 +220,20 @@ impl Parts {
 impl Conductor {
     pub(super) fn mesh(&self) -> MeshSender<ShardMessage> {
         self.mesh.clone()
+    }
+
+    /// Resolves, with the reason, when a thread has lost files that a start would copy from other nodes. Only the
+    /// first call's future does.
+    pub(super) fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
+        let mut threads: FuturesUnordered<_> = self.restarts.drain(..).collect();
+        async move {
+            while let Some(told) = threads.next().await {
+                if let Ok(reason) = told {
+                    return reason;
+                }
+            }
+            std::future::pending().await
+        }
     }
 
     /// True when the node serves, false when `give_up` came first. Whatever comes out, [`Conductor::stop`] ends

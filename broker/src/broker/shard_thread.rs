@@ -58,6 +58,8 @@ pub(super) struct ShardSetup {
     pub(super) started: remote::ReplySender<Result<(), ShardError>>,
     /// Tells the metadata thread that the stop has flushed all that the logs held.
     pub(super) flushed: remote::ReplySender<()>,
+    /// See [`super::Broker::restart_needed`].
+    pub(super) restart: remote::ReplySender<String>,
 }
 
 /// A start that reads the journals for longer says how to shorten that.
@@ -125,6 +127,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
         role,
         started,
         flushed,
+        restart,
     } = setup;
     let mut options = ListenerOptions::from(&*config);
     files.bound(&mut options);
@@ -215,6 +218,12 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     });
     shard.raise_leader_epochs();
     let _ = started.send(Ok(()));
+    let lost_files = shard.lost_files();
+    let _watching = spawn(async move {
+        if let Some(reason) = lost_files.await {
+            let _ = restart.send(reason);
+        }
+    });
 
     let mut flushed = Some(flushed);
     while let Some(StopRequest { phase, done }) = stops.recv().await {

@@ -91,6 +91,10 @@ impl Threads {
         wait(self.conductor.start(give_up), START_REPORT_INTERVAL, report)
     }
 
+    pub(super) fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
+        self.conductor.restart_needed()
+    }
+
     /// Returns what went wrong, when all threads have ended.
     pub(super) fn stop(self) -> Vec<String> {
         let step = Cell::new(StopPhase::Leaders);

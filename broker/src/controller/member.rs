@@ -385,6 +385,14 @@ impl Controller {
         }
     }
 
+    /// Resolves when the metadata cannot be written any more: with the error, if files of it have disappeared and a
+    /// start would copy them from other nodes.
+    pub(crate) async fn lost_files(&self) -> Option<String> {
+        let error = self.quorum.failed().await;
+        let can_rejoin = self.own.config.cluster_nodes.len() > 1;
+        (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
+    }
+
     /// From here on nobody waits for an election.
     pub(crate) fn begin_stop(&self) {
         self.is_stopping.set(true);

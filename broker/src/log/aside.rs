@@ -25,6 +25,15 @@ impl Aside {
     }
 }
 
+/// What is done with the folder of a replica that was set aside as damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DamagedCopy {
+    Wait,
+    Remove,
+    /// It is renamed to `.diverged`, which only an operator removes.
+    Keep,
+}
+
 impl ShardLog {
     /// Moves the folder of a partition, opened or not, out of the way, and returns where it is now. The partition is
     /// empty from then on, and can be opened as a new one.
@@ -44,8 +53,11 @@ impl ShardLog {
             Path::new(ASIDE_FOLDER).join(name),
         );
         let storage = &self.resources().storage;
-        let created = storage.create_dir_all(Path::new(ASIDE_FOLDER)).await;
-        created.map_err(LogError::io("create", Path::new(ASIDE_FOLDER)))?;
+        // The damage may be that all of `data` is gone.
+        for parent in [ASIDE_FOLDER, DATA_FOLDER].map(Path::new) {
+            let created = storage.create_dir_all(parent).await;
+            created.map_err(LogError::io("create", parent))?;
+        }
         if self.logs().get(id).is_some() {
             // What the tail holds belongs to the copy, and is missing there only if the disk is full.
             self.checkpoint_if_room().await?;
@@ -67,10 +79,10 @@ impl ShardLog {
         Ok(to)
     }
 
-    /// Removes the damaged copies for whose partition's folder `is_needless` holds.
-    pub(crate) async fn remove_damaged(
+    /// `decide` is given the name of the partition's folder of each damaged copy.
+    pub(crate) async fn dispose_of_damaged(
         &self,
-        mut is_needless: impl FnMut(&str) -> bool,
+        mut decide: impl FnMut(&str) -> DamagedCopy,
     ) -> Result<(), LogError> {
         let Some(_under_way) = self.begin_deletion()? else {
             return Ok(());
@@ -82,9 +94,24 @@ impl ShardLog {
         };
         for entry in entries {
             let stamped = entry.name.strip_suffix(Aside::Damaged.ending());
-            let folder = stamped.and_then(|it| it.rsplit_once('.'));
-            if entry.is_dir && folder.is_some_and(|(folder, _)| is_needless(folder)) {
-                folder::remove_folder(storage, &aside.join(&entry.name), None).await?;
+            let parts = stamped.and_then(|it| it.rsplit_once('.'));
+            let Some((folder, time)) = parts.filter(|_| entry.is_dir) else {
+                continue;
+            };
+            let path = aside.join(&entry.name);
+            match decide(folder) {
+                DamagedCopy::Wait => {}
+                DamagedCopy::Remove => folder::remove_folder(storage, &path, None).await?,
+                DamagedCopy::Keep => {
+                    let kept = aside.join(format!("{folder}.{time}{}", Aside::Diverged.ending()));
+                    self.move_folder(&path, &kept).await?;
+                    tracing::error!(
+                        partition = folder,
+                        path = %kept.display(),
+                        "after an unclean election, a damaged replica may hold acknowledged records that its leader \
+                         lacks: its files stay in quarantine"
+                    );
+                }
             }
         }
         Ok(())

@@ -10,6 +10,8 @@ use super::canary::{Canary, is_planted};
 use super::paths::JOURNAL_FOLDER;
 use crate::runtime::{is_full, is_media_error, is_short_of_files};
 
+const MISSING_FILE: &str = "No such file or directory (os error 2)";
+
 /// Why a log directory stopped accepting writes. It stays stopped until the broker is restarted:
 /// after a failed write or sync nobody knows what the disk holds, and a second sync that succeeds
 /// proves nothing about the pages the first one lost.
@@ -29,8 +31,16 @@ impl LogFailure {
         LogFailure {
             operation,
             path: path.to_owned(),
-            reason: error.to_string(),
+            reason: match error.kind() {
+                io::ErrorKind::NotFound => MISSING_FILE.to_owned(),
+                _ => error.to_string(),
+            },
         }
+    }
+
+    /// A file or a folder has disappeared. The disk itself has reported no error.
+    pub(crate) fn is_missing_file(&self) -> bool {
+        self.reason == MISSING_FILE
     }
 
     /// Somebody waited for something when the logs were closed.

@@ -46,7 +46,7 @@ mod tests;
 mod transactions;
 mod truncation;
 
-pub(crate) use aside::Aside;
+pub(crate) use aside::{Aside, DamagedCopy};
 pub(crate) use compaction::Pace;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, NewPartition, View};

@@ -219,8 +219,7 @@ impl ShardLog {
     }
 
     /// Resolves when the log directory has stopped.
-    #[cfg(test)]
-    pub(super) async fn failed(&self) -> LogFailure {
+    pub(crate) async fn failed(&self) -> LogFailure {
         let end = &self.resources().end;
         end.comes().await;
         end.failure().unwrap_or_else(LogFailure::closed)

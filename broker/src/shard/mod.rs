@@ -17,6 +17,7 @@ mod cluster;
 mod compaction;
 mod connection_limit;
 mod coordinator;
+mod damaged_copies;
 mod figures;
 mod foreign_epochs;
 mod forwarder;
@@ -145,6 +146,17 @@ impl Shard {
     /// Also after a stop that found no room on the disk, which is no error, and may lose what was only in memory.
     pub(crate) fn has_log_failed(&self) -> bool {
         self.0.log.failure().is_some()
+    }
+
+    /// Resolves when the logs have ended: with the error, if files of them have disappeared and there are other brokers
+    /// to copy from. A single broker had better keep serving what it still has open.
+    pub(crate) fn lost_files(&self) -> impl Future<Output = Option<String>> + use<> {
+        let shard = Rc::clone(&self.0);
+        async move {
+            let failure = shard.log.failed().await;
+            let can_rejoin = shard.image().brokers.len() > 1;
+            (failure.is_missing_file() && can_rejoin).then(|| failure.to_string())
+        }
     }
 
     /// Nothing of this shard starts a task any more: its executor is about to end.

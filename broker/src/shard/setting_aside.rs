@@ -8,17 +8,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex};
+use corelog_protocol::{BrokerId, ErrorCode};
 
+use super::damaged_copies;
 use super::ownership::OwnedPartition;
 use super::partitions::Slot;
 use super::state::ShardState;
 use crate::controller::{Command, ControllerError, Outcome};
 use crate::log::{Aside, TopicPartition};
-use crate::metadata::{MetadataImage, PartitionImage, shard_of};
+use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Refusal;
 use crate::replication::Harm;
-use crate::runtime::timeout;
+use crate::runtime::{Event, spawn, timeout};
 
 /// Before the second look at what is left to do; twice as long before each that follows, and this at most.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -27,21 +28,28 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// Runs until the shard closes.
 pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
     shard.registered().await;
+    let has_copies = Rc::new(Event::new());
     // The last run may have left some.
-    let mut has_old_copies = shard.image().brokers.len() > 1;
+    if shard.image().brokers.len() > 1 {
+        has_copies.set();
+    }
+    spawn(damaged_copies::watch(
+        Rc::clone(&shard),
+        Rc::clone(&has_copies),
+    ))
+    .detach();
     let mut pause = PAUSE;
     while !shard.log.is_closing() {
         let found = shard.damaged.found();
         let ids = shard.damaged.ids();
         if !ids.is_empty() {
             match shard.report_damaged(&ids).await {
-                Ok(released) => has_old_copies |= shard.copy_anew(released).await,
+                Ok(released) => shard.copy_anew(released, &has_copies).await,
                 Err(ControllerError::Stopping) => return,
                 Err(error) => tracing::warn!(%error, "damaged replicas stay as they are for now"),
             }
         }
-        has_old_copies = has_old_copies && shard.remove_old_copies().await;
-        if !has_old_copies && shard.damaged.ids().is_empty() {
+        if shard.damaged.ids().is_empty() {
             found.await;
             pause = PAUSE;
         } else if timeout(pause, found).await.is_err() {
@@ -77,9 +85,7 @@ impl ShardState {
         Ok(released.map(|(id, _)| *id).collect())
     }
 
-    /// True if an old copy is to go later.
-    async fn copy_anew(self: &Rc<Self>, released: Vec<TopicPartition>) -> bool {
-        let mut has_old_copies = false;
+    async fn copy_anew(self: &Rc<Self>, released: Vec<TopicPartition>, has_copies: &Event) {
         for id in released {
             let _turn = self.changing.acquire(1).await;
             let image = self.image();
@@ -98,13 +104,12 @@ impl ShardState {
                 Some(_) => Harm::Diverged,
                 None => harm,
             };
-            has_old_copies |= harm == Harm::Damaged;
             if self.set_aside(&owned, harm).await {
+                has_copies.set();
                 self.open(&image, vec![(None, owned)]).await;
                 self.look_after_postponed();
             }
         }
-        has_old_copies
     }
 
     /// Nobody counts on the replica here, and another one leads.
@@ -176,36 +181,6 @@ impl ShardState {
             }
         }
         true
-    }
-
-    /// Removes the damaged copies of this shard that nobody needs any more. True if there are others.
-    async fn remove_old_copies(&self) -> bool {
-        let mut has_others = false;
-        let is_needless = |folder: &str| {
-            let is_needless = self.is_needless(&self.image(), folder);
-            has_others |= is_needless == Some(false);
-            is_needless == Some(true)
-        };
-        match self.log.remove_damaged(is_needless).await {
-            Ok(()) => has_others,
-            Err(error) => {
-                tracing::warn!(%error, "a replica that was set aside stays until the next start");
-                false
-            }
-        }
-    }
-
-    /// Of the damaged copy of the partition that has this folder. `None` if it is another shard's.
-    fn is_needless(&self, image: &MetadataImage, folder: &str) -> Option<bool> {
-        let (name, index) = folder.rsplit_once('-')?;
-        let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;
-        let topic = image.topic(name);
-        let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
-            return (self.id.get() == 0).then_some(true);
-        };
-        let is_replaced = state.in_sync_replicas.contains(&self.broker_id)
-            || !state.replicas.contains(&self.broker_id);
-        (shard_of(topic.id, index, self.shards) == self.id).then_some(is_replaced)
     }
 }
 

@@ -6,7 +6,7 @@ use corelog_client::Producer;
 
 use super::Cluster;
 use super::coordinators::{PARTITIONS, SETTINGS, committed, member_of, open, read};
-use super::users::{ALL, Operator, Traffic, all_but, config, eventually};
+use super::users::{ALL, Operator, Traffic, all_but, config, eventually, says};
 
 /// Every broker is killed once, so the controller and each coordinator are among the victims.
 #[tokio::test(flavor = "multi_thread")]
@@ -85,4 +85,34 @@ async fn a_damaged_replica_and_an_empty_disk_are_filled_from_the_others() {
         let [first, others @ ..] = ALL.map(|id| fs::read(segment(&cluster, id, index)).unwrap());
         assert!(others.iter().all(|it| *it == first), "partition {index}");
     }
+}
+
+/// The story: somebody removes the partitions of a broker that runs. Its next write to a segment fails, which is final
+/// for that run.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_whose_partitions_disappear_restarts_itself_and_copies_them() {
+    let mut cluster = Cluster::replicated(3, "");
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&ALL, &ALL).await;
+    let mut traffic = Traffic::begin(&cluster, "orders", 3).await;
+    operator.create("ledger", PARTITIONS).await;
+    let last = cluster.data_dir(2).join("data/ledger-0/partition.metadata");
+    eventually("the broker has the new topic", async || last.exists()).await;
+    let elsewhere = cluster.folder().join("removed");
+    fs::rename(cluster.data_dir(2).join("data"), elsewhere).unwrap();
+
+    let producer = config(&cluster).set("transactional.id", "writer");
+    let producer = Producer::new(&producer).await.unwrap();
+    open(&producer, "first").await;
+    producer.commit().await.unwrap();
+    says(&cluster, 2, "restarting, to copy lost files").await;
+    let segment = cluster
+        .data_dir(2)
+        .join("data/orders-0/00000000000000000000.log");
+    eventually("the partitions are back", async || segment.exists()).await;
+    operator.sees_all_in_sync().await;
+    cluster.stop(1);
+    traffic.flows_without(&[]).await;
+    traffic.is_whole_without(&cluster, &[]).await;
+    cluster.stop(2);
 }

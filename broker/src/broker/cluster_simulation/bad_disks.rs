@@ -40,8 +40,13 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
     tasks.push(spawn(change_metadata(Rc::clone(cluster))));
 
     let mut disks = choose_disks(cluster);
-    for _ in 0..pick(&[1, 1, 2, 2, 3]) {
+    for _ in 0..cluster.plan.rounds {
         round(cluster, &mut disks).await;
+    }
+    if cluster.plan.rounds == 0 {
+        pause(1..300).await;
+        disks[0].lose_any();
+        pause(1..pick(&[30, 600])).await;
     }
     pause(1..300).await;
     drop(tasks);
@@ -49,7 +54,7 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
         cluster.machine(disk.node).disk().clear_faults();
     }
     // Else the last reads may come from memory, and damage from while it ran is never met.
-    if once_in(2) {
+    if cluster.plan.rounds > 0 && once_in(2) {
         let nodes: Vec<Node> = disks.iter().map(|it| it.node).collect();
         take_down(cluster, &nodes).await;
         start(cluster, nodes).await;
@@ -107,10 +112,9 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
         pause(20..pick(&[100, 600])).await;
     }
 
-    let mut needs_restart = false;
     for disk in disks.iter() {
         match draw(0..4) {
-            0 => needs_restart |= disk.lie_while_running(),
+            0 => disk.lie_while_running(),
             1 => drop(timeout(Duration::from_millis(200), disk.lose_a_write().wait()).await),
             _ => {}
         }
@@ -119,7 +123,7 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
 
     let has_lied = cluster.model().bad_disks.has_lied(bad[0]);
     let dying: Vec<Node> = match draw(0..6) {
-        0 if has_lied && !needs_restart => Vec::new(),
+        0 if has_lied => Vec::new(),
         0..3 => cluster.nodes().filter(|it| bad.contains(it)).collect(),
         _ => {
             cluster.model().count("deaths of all brokers");

@@ -8,7 +8,7 @@
 //! | shorten a file | to any length |
 //! | lose a write | the write succeeds and the file grows, but the old bytes stay |
 //! | misplace a write | the write is lost, and its bytes replace others, in the same file or another |
-//! | lose a file or a folder | a broker that runs is restarted afterwards, since a failed write is final |
+//! | lose a file or a folder | of any kind |
 //!
 //! | while its broker is down | |
 //! |---|---|
@@ -85,19 +85,22 @@ impl BadDisk {
         self.copies.push((self.cluster.world.age(), copy));
     }
 
-    /// One lie about what the disk holds. True if the broker may have failed writes from now on.
-    pub(super) fn lie_while_running(&self) -> bool {
+    /// One lie about what the disk holds.
+    pub(super) fn lie_while_running(&self) {
         let Some(file) = self.any_file() else {
-            return false;
+            return;
         };
-        let lie = draw(0..10);
-        match lie {
+        match draw(0..10) {
             0..5 => self.flip_any_bit(&file),
             5..7 => self.shorten(&file),
             7..9 => self.lose(&file),
             _ => self.lose(&self.any_folder()),
         }
-        lie >= 7
+    }
+
+    pub(super) fn lose_any(&self) {
+        let file = self.any_file().filter(|_| once_in(3));
+        self.lose(&file.unwrap_or_else(|| self.any_folder()));
     }
 
     pub(super) fn lie_while_down(&mut self) {
@@ -107,7 +110,7 @@ impl BadDisk {
             2..5 if has_whole_reach => self.go_back(Path::new("")),
             5 if has_whole_reach => self.come_back_empty(),
             6..9 => self.go_back(&self.any_folder()),
-            _ => drop(self.lie_while_running()),
+            _ => self.lie_while_running(),
         }
     }
 

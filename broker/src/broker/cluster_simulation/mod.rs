@@ -124,6 +124,12 @@ fn one_bad_disk_loses_nothing() {
 }
 
 #[test]
+fn a_broker_that_loses_files_while_it_runs_heals_by_itself() {
+    let expected = ["lost files", "lost folders"];
+    run_seeds(3, Plan::files_lost_while_running, 1, &expected);
+}
+
+#[test]
 fn what_several_bad_disks_lose_is_reported() {
     let expected = [OF_BAD_DISKS, &["losses reported"]].concat();
     run_seeds(2, Plan::several_bad_disks, 1, &expected);

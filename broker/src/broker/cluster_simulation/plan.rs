@@ -43,6 +43,8 @@ pub(super) struct Plan {
     pub(super) loses_a_disk: bool,
     /// So many nodes have a disk that [lies](super::lies). With any, the story is that of [`super::bad_disks`].
     pub(super) bad_disks: usize,
+    /// Of that story. With none, a broker loses files while it runs, and nobody restarts it.
+    pub(super) rounds: usize,
     /// How long faults go on.
     pub(super) length: Duration,
     has_secret: bool,
@@ -69,6 +71,7 @@ impl Plan {
             has_early_faults: once_in(5),
             loses_a_disk: once_in(3),
             bad_disks: 0,
+            rounds: 0,
             length: Duration::from_millis(draw(1_500..4_000)),
             // A broker without a list knows its peers by nothing else.
             has_secret: grows || once_in(2),
@@ -126,11 +129,19 @@ impl Plan {
         Self {
             nodes: pick(&[3, 3, 3, 4]),
             bad_disks: 1,
+            rounds: pick(&[1, 1, 2, 2, 3]),
             restart_ms: 10_000,
             // For reads from followers.
             has_racks: true,
             returns_leaders: once_in(2),
             ..Self::together()
+        }
+    }
+
+    pub(super) fn files_lost_while_running() -> Self {
+        Self {
+            rounds: 0,
+            ..Self::one_bad_disk()
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
+
+use futures_util::future::{Either, select};
 
 use super::super::node::Parts;
 use super::super::resources::Files;
@@ -24,7 +27,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Runs until `stop` is set, or the start fails. To be run on the machine.
+    /// Runs until `stop` is set, the start fails, or the node asks for a restart. To be run on the machine.
     pub(super) async fn run(self, has_started: impl FnOnce(), stop: &Event) -> Result<(), String> {
         let machine = self.machine;
         let parts = Parts {
@@ -51,12 +54,18 @@ impl Process {
             machine.spawn_thread(shard_thread::run(shard, storage()));
         }
         let started = node.conductor.start(stop.wait()).await;
+        let mut restart = None;
         if let Ok(true) = started {
             has_started();
-            stop.wait().await;
+            let restart_needed = node.conductor.restart_needed();
+            if let Either::Right((reason, _)) =
+                select(pin!(stop.wait()), pin!(restart_needed)).await
+            {
+                restart = Some(format!("it restarts itself: {reason}"));
+            }
         }
         let errors = node.conductor.stop(drop).await;
         started.map_err(|error| error.to_string())?;
-        errors.into_iter().next().map_or(Ok(()), Err)
+        restart.or(errors.into_iter().next()).map_or(Ok(()), Err)
     }
 }

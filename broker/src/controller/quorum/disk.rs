@@ -27,6 +27,8 @@ pub(super) struct Disk {
     waits_for_room: Cell<bool>,
     is_closing: Cell<bool>,
     failure: RefCell<Option<String>>,
+    /// The failure is a file or a folder that has disappeared.
+    pub(super) has_lost_files: Cell<bool>,
     stirred: Rc<Notify>,
 }
 
@@ -45,6 +47,7 @@ impl Disk {
             waits_for_room: Cell::new(false),
             is_closing: Cell::new(false),
             failure: RefCell::new(None),
+            has_lost_files: Cell::new(false),
             stirred,
         }
     }
@@ -130,6 +133,12 @@ impl Disk {
     }
 
     pub(super) fn check<T>(&self, result: Result<T, MetadataError>) -> io::Result<T> {
+        if let Err(MetadataError::Io(error)) = &result
+            && self.failure.borrow().is_none()
+        {
+            self.has_lost_files
+                .set(error.kind() == io::ErrorKind::NotFound);
+        }
         result
             .inspect_err(|error| self.fail(error))
             .map_err(io::Error::other)

@@ -238,6 +238,11 @@ impl Quorum {
         self.node.until(|| self.node.disk.failure()).await
     }
 
+    /// It has [failed](Self::failed) because a file or a folder has disappeared.
+    pub(crate) fn has_lost_files(&self) -> bool {
+        self.node.disk.has_lost_files.get()
+    }
+
     /// A leader hands over first, so calls should be answered until this returns.
     pub(crate) async fn close(&self) -> Result<(), MetadataError> {
         let node = &self.node;

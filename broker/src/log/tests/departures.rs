@@ -12,7 +12,8 @@ use corelog_protocol::record::split_batches;
 use super::model::Model;
 use super::rig::{EPOCH, Rig, batch, known, partition, small_options, start, storage, synced};
 use crate::log::{
-    Absence, Aside, LogConfig, PartitionLog, Recovered, RecoveryRules, recover, recover_with_rules,
+    Absence, Aside, DamagedCopy, LogConfig, PartitionLog, Recovered, RecoveryRules, recover,
+    recover_with_rules,
 };
 use crate::runtime::{Progress, Simulator, Storage};
 
@@ -249,9 +250,15 @@ fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
             let opened =
                 (rig.shard).open_partition(partition(1), FOLDER, LogConfig::default(), None);
             acknowledge(&opened.await.unwrap(), vec![3; 10]).await;
-            rig.shard.remove_damaged(|_| false).await.unwrap();
+            rig.shard
+                .dispose_of_damaged(|_| DamagedCopy::Wait)
+                .await
+                .unwrap();
             assert!(files.contents(&segment).is_some());
-            rig.shard.remove_damaged(|it| it == FOLDER).await.unwrap();
+            rig.shard
+                .dispose_of_damaged(|_| DamagedCopy::Remove)
+                .await
+                .unwrap();
             assert_eq!(files.contents(&segment).is_some(), why == Aside::Diverged);
         });
         drop(rig);
@@ -277,4 +284,21 @@ fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
     assert!(!has_files_in(&simulator, "data/topic-1"));
     assert!(has_files_in(&simulator, "quarantine/topic-1."));
     assert!(has_files_in(&simulator, "journal/set-aside-"));
+}
+
+#[test]
+fn a_damaged_copy_that_is_kept_waits_for_an_operator() {
+    let (mut simulator, _, rig) = running(1);
+    simulator.run(async {
+        let set_aside = rig.shard.set_aside(partition(1), FOLDER, Aside::Damaged);
+        set_aside.await.unwrap();
+        for decision in [DamagedCopy::Keep, DamagedCopy::Remove] {
+            let disposed = rig.shard.dispose_of_damaged(|folder| {
+                assert_eq!(folder, FOLDER);
+                decision
+            });
+            disposed.await.unwrap();
+            assert_eq!(rig.shard.quarantined().await.unwrap().len(), 1);
+        }
+    });
 }

@@ -1,0 +1,89 @@
+//! The `.damaged` folders in `quarantine`. One is removed when the replica's new copy is in sync. If an unclean
+//! election comes first, it may hold the last copy of committed records, and is kept for the operator.
+
+use std::rc::Rc;
+
+use corelog_protocol::{BrokerId, PartitionIndex};
+
+use super::state::ShardState;
+use crate::log::DamagedCopy;
+use crate::metadata::{MetadataImage, PartitionImage, shard_of};
+use crate::runtime::Event;
+
+/// Runs until the shard closes. While there are such folders it looks at every image: the mark of an unclean election
+/// lasts only until all replicas are in sync.
+pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
+    while !shard.log.is_closing() {
+        has_copies.wait().await;
+        has_copies.clear();
+        let (before, changed) = (shard.image(), shard.image_changed.notified());
+        let mut waits = false;
+        let disposed = shard.log.dispose_of_damaged(|folder| {
+            // The folder may be newer than the image from before the listing.
+            let decision = match decide(&shard, &before, folder) {
+                Some(DamagedCopy::Keep) => Some(DamagedCopy::Keep),
+                _ => decide(&shard, &shard.image(), folder),
+            };
+            waits |= decision == Some(DamagedCopy::Wait);
+            decision.unwrap_or(DamagedCopy::Wait)
+        });
+        match disposed.await {
+            Ok(()) if waits => {
+                changed.await;
+                has_copies.set();
+            }
+            Ok(()) => {}
+            Err(error) => {
+                tracing::warn!(%error, "a replica that was set aside stays until the next start");
+            }
+        }
+    }
+}
+
+/// For the partition that has this folder. `None` if it is another shard's.
+fn decide(shard: &ShardState, image: &MetadataImage, folder: &str) -> Option<DamagedCopy> {
+    let (name, index) = folder.rsplit_once('-')?;
+    let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;
+    let topic = image.topic(name);
+    let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
+        return (shard.id.get() == 0).then_some(DamagedCopy::Remove);
+    };
+    (shard_of(topic.id, index, shard.shards) == shard.id).then(|| by_state(state, shard.broker_id))
+}
+
+fn by_state(state: &PartitionImage, broker: BrokerId) -> DamagedCopy {
+    if state.recovering_since.is_some() {
+        DamagedCopy::Keep
+    } else if state.in_sync_replicas.contains(&broker) || !state.replicas.contains(&broker) {
+        DamagedCopy::Remove
+    } else {
+        DamagedCopy::Wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::LeaderEpoch;
+
+    use super::*;
+
+    #[test]
+    fn a_damaged_copy_is_removed_once_replaced_unless_an_unclean_election_came_first() {
+        let [own, other] = [1, 2].map(BrokerId::new);
+        let in_sync = PartitionImage::on(&[other, own]);
+        let moved = PartitionImage::on(&[other]);
+        let behind = PartitionImage {
+            in_sync_replicas: moved.replicas.clone(),
+            ..in_sync.clone()
+        };
+        for (mut state, expected) in [
+            (behind, DamagedCopy::Wait),
+            (in_sync, DamagedCopy::Remove),
+            (moved, DamagedCopy::Remove),
+        ] {
+            assert_eq!(by_state(&state, own), expected);
+            state.recovering_since = Some(LeaderEpoch::new(1));
+            assert_eq!(by_state(&state, own), DamagedCopy::Keep);
+        }
+    }
+}
