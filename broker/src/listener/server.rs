@@ -316,7 +316,7 @@ pub(super) async fn sweep<C: Served>(server: Rc<Server<C>>) {
         runtime::sleep(server.timeouts.interval).await;
         server.tick.set(server.tick.get() + 1);
         let connections: Vec<_> = server.connections.borrow().values().cloned().collect();
-        let pressed = server.router.lending().is_awaited();
+        let pressed = server.router.is_lent_memory_awaited();
         for connection in connections {
             connection.sweep(pressed);
         }

@@ -3,6 +3,10 @@
 use crate::canary::canaries;
 
 canaries! {
+    /// An idle log keeps its last chunk in the shard's pool.
+    IdleChunkKept,
+    /// An append keeps a part of its memory while it waits for the rest.
+    MemoryTakenInParts,
     /// Groups are acknowledged as flushed without a flush.
     FlushRemoved,
     /// The journal is recycled although the segments were not synced.

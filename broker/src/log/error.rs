@@ -82,7 +82,7 @@ pub enum LogError {
         /// What the file system has left.
         free_bytes: u64,
     },
-    /// The memory holds no more logs.
+    /// Never returned: an idle log takes nothing of `shard.memory.bytes`.
     #[error(
         "there is no memory for another partition with records beside {open} that are open on this core: raise shard.memory.bytes, or delete topics, and restart the broker"
     )]

@@ -32,8 +32,6 @@ use super::{LogConfig, LogError, ShardLog, TopicPartition};
 use crate::runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
 use unknown_transactions::{Learning, may_hold_foreign_transactions};
 
-/// Memory that appends and reads have however many logs are open, or a quarter of all where that is less.
-const KEPT_FOR_WORK: usize = 8 << 20;
 /// New partitions whose folders share their syncs. What else of the shard's waits for its blocking thread
 /// waits no longer than for so many.
 const CREATED_TOGETHER: usize = 1000;
@@ -601,23 +599,9 @@ impl Opening<'_> {
                 active.path().display()
             )));
         }
-        let buffer = self.begun_block_buffer().await?;
+        let buffer = AppendBuffer::unpooled(begun);
         tail.restore(Chunk::new(buffer, active.clone(), block, 0), &bytes);
         Ok(tail)
-    }
-
-    /// Memory for the block that a log ends in. It is held for as long as the log is open, so some memory
-    /// is kept from such blocks: appends and reads would wait for it for ever.
-    async fn begun_block_buffer(&self) -> Result<AppendBuffer, LogError> {
-        let memory = &self.shard.resources().memory;
-        let tails = &memory.tails;
-        let most = tails.budget() - (tails.budget() / 4).min(KEPT_FOR_WORK);
-        let open = self.shard.logs().len();
-        // What tails hold beside such blocks is given back when somebody waits for it.
-        if tails.in_share() + BLOCK > most && (open + 1) * BLOCK > most {
-            return Err(LogError::TooManyLogs { open });
-        }
-        Ok(memory.append_buffer(BLOCK).await?)
     }
 }
 

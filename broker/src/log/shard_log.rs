@@ -15,7 +15,7 @@ use super::partition::{OpenLogs, PartitionLog, folder, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{Lending, LogStats, Resources, UnderWay, failure_mark};
 use super::segments::Segments;
-use super::{Generation, LogError, LogFailure, LogOptions, TopicPartition};
+use super::{Generation, LogError, LogFailure, LogOptions, Room, TopicPartition};
 use crate::metrics::HistogramSnapshot;
 use crate::runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
 
@@ -236,14 +236,47 @@ impl ShardLog {
         self.resources().memory.tails.budget() / 4
     }
 
+    /// The most bytes that one append can ever get memory for.
+    pub(crate) fn largest_batches(&self) -> usize {
+        self.resources().memory.largest_batches()
+    }
+
+    /// What readers hold keeps other readers waiting, or an append.
+    pub(crate) fn is_lent_memory_awaited(&self) -> bool {
+        let Resources {
+            lending, memory, ..
+        } = &**self.resources();
+        // A loan of the whole bound may stand for more.
+        let held = match lending.lent() {
+            lent if lent == lending.limit() => memory.reads.budget(),
+            lent => lent,
+        };
+        lending.is_awaited() || memory.blocks_a_waiter(held + memory.compaction.in_share())
+    }
+
+    /// While appends wait for memory, the disk or the journal: a number that changes when any of them gets on.
+    pub(crate) fn append_progress(&self) -> Option<u64> {
+        let Resources {
+            commits, progress, ..
+        } = &**self.resources();
+        let is_pending =
+            progress.has_pending() || commits.has_work() || commits.formed() > commits.placed();
+        is_pending.then(|| commits.placed())
+    }
+
     /// What readers hold of this shard's memory.
     pub fn lending(&self) -> &Lending {
         &self.resources().lending
     }
 
-    /// Room for bytes that were copied for a reader. `None` once the log directory has stopped.
-    pub(crate) async fn charge(&self, bytes: usize) -> Option<Charge> {
-        self.resources().memory.charge_read(bytes).await
+    /// Room for bytes that were copied for a reader. `None` once the log directory has stopped, or if the reader
+    /// does not wait: then its loan alone bounds the copy.
+    pub(crate) async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
+        let memory = &self.resources().memory;
+        match room {
+            Room::Awaited => memory.charge_read(bytes).await,
+            Room::IfFree => memory.reads.charge(bytes).ok(),
+        }
     }
 
     /// Has checkpoints list the closed segments from now on, in a format that brokers below

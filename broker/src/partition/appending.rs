@@ -1,10 +1,12 @@
 //! The way of one produce, or one marker, from the head of the mailbox into a leader's log.
 
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
+use futures_util::FutureExt;
 
 use super::append_rules::Writer;
 use super::batches::Batches;
@@ -90,15 +92,38 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
     }
     let bytes = batches.len() as u64;
     let base_offset = shared.log.log_end_offset();
-    let appended = match (batches, checked.append_time) {
-        (Batches::Berthed(berth), None) => shared.log.append_berth(berth, leader_epoch).await,
-        (batches, time) => {
-            let append = shared.log.append(&batches, base_offset, leader_epoch, time);
-            append.await.map(drop)
+    let mut appending = pin!(async {
+        match (batches, checked.append_time) {
+            (Batches::Berthed(berth), None) => shared.log.append_berth(berth, leader_epoch).await,
+            (batches, time) => {
+                let append = shared.log.append(&batches, base_offset, leader_epoch, time);
+                append.await.map(drop)
+            }
+        }
+    });
+    // A coordinator that is refused reads its log anew, and must not miss what is appended afterwards.
+    let has_deadline = matches!(writer, Writer::Client) && command.acks != Acks::None;
+    let in_time = match appending.as_mut().now_or_never() {
+        Some(appended) => Ok(appended),
+        None if has_deadline => {
+            timeout(command.deadline.duration_since(now()), &mut appending).await
+        }
+        None => Ok(appending.as_mut().await),
+    };
+    let (appended, reply) = match in_time {
+        Ok(appended) => (appended, Some(reply)),
+        Err(Elapsed) => {
+            shared.refuse(reply, still_appending());
+            (appending.await, None)
+        }
+    };
+    let refuse = |reply: Option<ProduceReply>, refusal| {
+        if let Some(reply) = reply {
+            shared.refuse(reply, refusal);
         }
     };
     if let Some(refusal) = shared.deposed_since(tenure) {
-        return shared.refuse(reply, refusal);
+        return refuse(reply, refusal);
     }
     let end_offset = shared.log.log_end_offset();
     let produced = (end_offset > base_offset).then(|| Produced {
@@ -136,11 +161,15 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
                 shared.replica.borrow_mut().appended_in_part(part);
                 shared.advance();
             }
-            return shared.refuse(reply, refuse_append(&error));
+            return refuse(reply, refuse_append(&error));
         }
     };
     metrics.produce_bytes.add(bytes);
     shared.traffic.produce_bytes.add(bytes);
+    let Some(reply) = reply else {
+        shared.replica.borrow_mut().appended_in_part(appended);
+        return shared.advance();
+    };
     let mut answers = PartitionAnswers::default();
     shared.replica.borrow_mut().appended(
         appended,
@@ -279,6 +308,14 @@ pub(super) fn not_appended_in_time() -> Refusal {
         ErrorCode::RequestTimedOut,
         "the records were not appended: those before them, or the coordinator of their \
          transaction, took until the deadline",
+    )
+}
+
+fn still_appending() -> Refusal {
+    Refusal::new(
+        ErrorCode::RequestTimedOut,
+        "the records have waited for the disk or for memory (shard.memory.bytes) until the deadline, and may still \
+         be appended",
     )
 }
 

@@ -105,10 +105,23 @@ impl BufferPool {
         self.make_aligned(self.permit_wait(len).await)
     }
 
+    /// A buffer of the size of a charge of this pool.
+    pub(crate) fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
+        self.make_aligned(charge.0)
+    }
+
     /// An empty buffer of `capacity` bytes, a multiple of [`BLOCK`]. Its memory is not cleared first,
     /// since only what was appended can be read.
     pub fn append_buffer(&self, capacity: usize) -> Result<AppendBuffer, OutOfBudget> {
         Ok(self.make_append(self.permit(capacity)?))
+    }
+
+    /// As [`BufferPool::append_buffer`], out of a charge of this pool, which shrinks by as much.
+    pub(crate) fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
+        self.make_append(Held {
+            permit: charge.0.permit.split_off(capacity / BLOCK),
+            in_share: Rc::clone(&charge.0.in_share),
+        })
     }
 
     /// Counts `bytes`, rounded up to blocks, that live elsewhere: what a read returns, frames received.
@@ -122,6 +135,11 @@ impl BufferPool {
     /// When `bytes` is more than the whole budget.
     pub async fn charge_wait(&self, bytes: usize) -> Charge {
         self.make_charge(self.permit_wait(bytes.next_multiple_of(BLOCK)).await)
+    }
+
+    /// Somebody waits in line for the budget.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.pool.blocks.has_line()
     }
 
     /// Completes when something was next given back to the budget.
@@ -181,8 +199,7 @@ impl BufferPool {
     fn lease(&self, memory: Memory, held: Held) -> Lease {
         Lease {
             memory: Some(memory),
-            pool: Rc::clone(&self.pool),
-            held,
+            charged: Some((Rc::clone(&self.pool), held)),
         }
     }
 }
@@ -258,8 +275,8 @@ impl Pool {
 struct Lease {
     /// `None` only while it is being dropped.
     memory: Option<Memory>,
-    pool: Rc<Pool>,
-    held: Held,
+    /// `None` for [`AppendBuffer::unpooled`].
+    charged: Option<(Rc<Pool>, Held)>,
 }
 
 impl Lease {
@@ -278,14 +295,14 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let Some(memory) = self.memory.take() else {
+        let (Some(memory), Some((pool, held))) = (self.memory.take(), &mut self.charged) else {
             return;
         };
         // Memory that an abandoned write still uses is freed when that write completes.
-        self.held.shrink_to(0);
+        held.shrink_to(0);
         if memory.is_unshared() {
-            self.pool.keep(memory);
-            self.pool.make_room();
+            pool.keep(memory);
+            pool.make_room();
         }
     }
 }
@@ -355,6 +372,18 @@ impl Drop for Filled {
 pub struct AppendBuffer(Rc<Filled>);
 
 impl AppendBuffer {
+    /// At most one block, outside every budget, so that nobody waits for it. The caller bounds how many there are.
+    pub(crate) fn unpooled(capacity: usize) -> Self {
+        assert!(capacity <= BLOCK, "larger buffers come from a pool");
+        Self(Rc::new(Filled {
+            len: Cell::new(0),
+            lease: Lease {
+                memory: Some(Memory::on_heap(capacity)),
+                charged: None,
+            },
+        }))
+    }
+
     pub fn capacity(&self) -> usize {
         self.0.lease.memory().len()
     }

@@ -33,7 +33,7 @@ enum Block {
     Heap(#[expect(dead_code, reason = "held to be freed")] HeapBlock),
 }
 
-/// Aligned memory of the allocator.
+/// Memory of the allocator, aligned unless it is less than a block.
 #[derive(Debug)]
 pub(super) struct HeapBlock {
     start: NonNull<u8>,
@@ -42,7 +42,8 @@ pub(super) struct HeapBlock {
 
 impl HeapBlock {
     pub(super) fn new(len: usize) -> Self {
-        let layout = Layout::from_size_align(len, BLOCK).expect("a buffer's size is bounded");
+        let align = if len < BLOCK { 1 } else { BLOCK };
+        let layout = Layout::from_size_align(len, align).expect("a buffer's size is bounded");
         assert!(len > 0, "an allocation has a size");
         // SAFETY: the layout's size is not zero.
         let start = unsafe { alloc(layout) };
@@ -103,6 +104,17 @@ impl Memory {
         Self {
             block,
             start,
+            len,
+            initialised: 0,
+        }
+    }
+
+    /// Never the engine's, so that it may have any length.
+    pub(super) fn on_heap(len: usize) -> Self {
+        let heap = HeapBlock::new(len);
+        Self {
+            start: heap.start,
+            block: Block::Heap(heap),
             len,
             initialised: 0,
         }

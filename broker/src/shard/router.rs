@@ -66,6 +66,11 @@ impl Router {
         &self.shard.metrics
     }
 
+    /// Others wait for the memory that this shard's readers hold.
+    pub(crate) fn is_lent_memory_awaited(&self) -> bool {
+        self.shard.log.is_lent_memory_awaited()
+    }
+
     /// What this shard's readers hold of its memory.
     pub(crate) fn lending(&self) -> &Lending {
         self.shard.log.lending()
@@ -146,7 +151,7 @@ impl Router {
             if let Some(loan) = log.lending().fit(loan, bytes) {
                 let charge = match bytes {
                     0 => None,
-                    bytes => log.charge(bytes).await,
+                    bytes => log.charge(bytes, command.room).await,
                 };
                 let counted = |bytes| FetchedData::Forwarded(CopiedData::new(bytes, loan, charge));
                 return outcome.map(|fetched| fetched.map(counted));

@@ -322,7 +322,11 @@ impl Job<'_> {
         let compaction = self.compaction;
         let resources = &compaction.resources;
         resources.count(|stats| stats.compaction_read_bytes += bytes as u64);
-        let is_over = || compaction.is_over(self.log) || self.log.state().cuts() != self.cuts;
+        let is_over = || {
+            compaction.is_over(self.log)
+                || self.log.state().cuts() != self.cuts
+                || (resources.memory).blocks_a_waiter(resources.memory.compaction.in_share())
+        };
         compaction.spend(bytes as u64, is_over).await;
         match is_over() {
             true => Err(Stop::Ended),

@@ -317,13 +317,8 @@ impl<'a> Writer<'a> {
 
 async fn memory(compaction: &Compaction, bytes: usize) -> Result<AlignedBuffer, Stop> {
     let memory = &compaction.resources.memory;
-    loop {
-        if let Ok(buffer) = memory.compaction.aligned(bytes) {
-            return Ok(buffer);
-        }
-        let room = memory.charge_compaction(bytes).await;
-        drop(room.ok_or(Stop::Ended)?);
-    }
+    let charge = memory.charge_compaction(bytes).await;
+    Ok(memory.compaction.aligned_from(charge.ok_or(Stop::Ended)?))
 }
 
 /// The base offset in a name such as `00000000000000000042.log.swap`.

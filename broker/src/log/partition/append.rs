@@ -7,10 +7,12 @@ use corelog_protocol::record::{BatchView, patch_log_append_time};
 use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
 
 use super::state::{Appended, Placing};
+use super::tail::Plan;
 use super::{Berth, PartitionLog};
+use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::Segment;
 use crate::log::{AppendError, LogFailure};
-use crate::runtime::{AppendBuffer, BLOCK, now, unix_millis};
+use crate::runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
 
 /// Where an append landed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,11 +105,14 @@ impl PartitionLog {
             let segment = self.active_segment();
             self.remove_unbegun(&segment).await?;
             self.reserve(&segment, bytes).await?;
-            let small = self.resources.memory.append_buffer(BLOCK).await?;
+            self.resources.check()?;
             if self.state().is_deleted() {
                 return Err(AppendError::Deleted);
             }
             if self.state().tail().fits(&berth) {
+                // The berth is memory already, so the block for its end is not waited for.
+                let small = self.resources.memory.tails.append_buffer(BLOCK);
+                let small = small.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
                 let appended = self.state_mut().adopt(berth, small, placing, unix_millis);
                 self.resources.count(|stats| stats.berths_adopted += 1);
                 self.hand_to_journal(&appended, bytes);
@@ -173,6 +178,11 @@ impl PartitionLog {
         let (run, roll) = self
             .state()
             .run_for_one_segment(batches, placing, unix_millis())?;
+        let limit = self.resources.memory.largest_batches();
+        if run > limit {
+            let (bytes, limit) = (run, limit as u64);
+            return Err(AppendError::TooLarge { bytes, limit });
+        }
         // Nothing is closed before its successor has room: a full disk must leave the log as it was.
         let segment = match roll {
             true => self.state().successor(),
@@ -222,6 +232,7 @@ impl PartitionLog {
         let end = segment.size() + bytes as u64;
         let limit = self.state().config().segment_bytes;
         let limit = limit.next_multiple_of(BLOCK as u64);
+        let _pending = self.resources.progress.pending();
         let reserved = match segment.has_reserved(end) || disk_room.may_grow().await {
             true => segment.reserve(&self.resources.storage, end, limit).await,
             false => Err(io::ErrorKind::StorageFull.into()),
@@ -245,19 +256,45 @@ impl PartitionLog {
         Err(failure.into())
     }
 
-    /// Waits until the memory budget has room for `bytes` more of the active segment.
+    /// Takes memory for `bytes` more of the active segment, all in one step.
     async fn take_memory(&self, bytes: usize) -> Result<(), AppendError> {
-        let plan = self.state_mut().plan_memory(bytes);
-        let mut buffers: Vec<AppendBuffer> = Vec::with_capacity(plan.sizes.len());
-        for size in plan.sizes {
-            buffers.push(self.resources.memory.append_buffer(size).await?);
-        }
+        self.resources.check()?;
+        let tails = &self.resources.memory.tails;
+        let mut plan = self.state_mut().plan_memory(bytes);
+        let at_once = plan.sizes.iter().map(|size| tails.append_buffer(*size));
+        let buffers = match at_once.collect::<Result<Vec<_>, _>>() {
+            Ok(buffers) => buffers,
+            Err(_) => {
+                // Seldom, and every append would carry its size around.
+                let mut charge = Box::pin(self.wait_for_memory(Plan::most_for(bytes))).await?;
+                // The tail may have shrunk meanwhile.
+                plan = self.state_mut().plan_memory(bytes);
+                let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);
+                plan.sizes.iter().map(take).collect()
+            }
+        };
         let mut state = self.state_mut();
         if state.is_deleted() {
             return Err(AppendError::Deleted);
         }
         state.add_memory(plan.replaces_last, buffers);
         Ok(())
+    }
+
+    async fn wait_for_memory(&self, bytes: usize) -> Result<Charge, LogFailure> {
+        let (memory, _pending) = (&self.resources.memory, self.resources.progress.pending());
+        self.state_mut().set_waits_for_memory(true);
+        self.release_memory(0);
+        if is_planted(Canary::MemoryTakenInParts) {
+            let mut parts = Vec::new();
+            for _ in 0..8 {
+                parts.push(memory.charge_append(bytes / 8).await);
+            }
+        }
+        let charge = memory.charge_append(bytes).await;
+        self.state_mut().set_waits_for_memory(false);
+        self.resources.check()?;
+        charge.ok_or_else(LogFailure::closed)
     }
 
     /// Puts the log in line for the journal with a run of batches that is in its tail.

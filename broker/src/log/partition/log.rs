@@ -13,7 +13,7 @@ use crate::log::producers::Producers;
 use crate::log::resources::Resources;
 use crate::log::segments::{ReadAheads, Segment, Segments};
 use crate::log::{LogConfig, LogFailure, TopicPartition};
-use crate::runtime::{BLOCK, Notify, Semaphore};
+use crate::runtime::{Notify, Semaphore};
 
 /// The log of one partition.
 pub struct PartitionLog {
@@ -220,9 +220,7 @@ impl PartitionLog {
         if keep == 0 {
             self.read_aheads.clear();
         }
-        let tails = &self.resources.memory.tails;
-        self.state_mut()
-            .release_memory(keep, || tails.append_buffer(BLOCK).ok());
+        self.state_mut().release_memory(keep);
     }
 
     /// Bytes of the tail that its segments do not hold yet.

@@ -10,6 +10,9 @@
 //! over to be written by itself. Before a small chunk that has more than a block, a large append
 //! closes it at its block's end. A [berth](super::berth) becomes the same two chunks without the copy.
 //!
+//! An idle log keeps only the bytes of its begun block, in a *compact* chunk of just their size outside the shard's
+//! pool. So the pool can be emptied however many partitions there are. The next append moves them to its first chunk.
+//!
 //! `cursor`s count the bytes ever appended since the log was opened; unlike file positions they run
 //! on across segments.
 
@@ -56,6 +59,16 @@ pub(crate) struct Plan {
     pub(crate) sizes: Vec<usize>,
 }
 
+impl Plan {
+    /// No plan for `length` bytes needs more, wherever the log ends.
+    pub(crate) fn most_for(length: usize) -> usize {
+        match length {
+            ..LARGE_APPEND => (length + BLOCK).next_multiple_of(SMALL_CHUNK),
+            _ => (length + BLOCK).next_multiple_of(BLOCK),
+        }
+    }
+}
+
 impl Chunk {
     pub(crate) fn new(
         buffer: AppendBuffer,
@@ -64,7 +77,7 @@ impl Chunk {
         start: u64,
     ) -> Chunk {
         assert!(position.is_multiple_of(BLOCK as u64));
-        let limit = buffer.capacity();
+        let limit = buffer.capacity().max(BLOCK);
         Chunk {
             buffer,
             segment,
@@ -102,15 +115,20 @@ impl Chunk {
         self.buffer.capacity()
     }
 
+    /// It takes no more bytes, although its block is not full.
+    fn is_compact(&self) -> bool {
+        self.capacity() < BLOCK
+    }
+
     pub(crate) fn slice(&self, from: usize, to: usize) -> BufferSlice {
         self.buffer.slice(from..to)
     }
 
-    /// The last `begun` bytes of this chunk, which the segment holds, in a buffer of one block.
-    fn moved_to(&self, buffer: AppendBuffer, begun: usize) -> Chunk {
+    /// The last `begun` bytes of this chunk, which the segment holds, as a compact chunk.
+    fn compacted(&self, begun: usize) -> Chunk {
         let block = self.len() - begun;
         let mut moved = Chunk::new(
-            buffer,
+            AppendBuffer::unpooled(begun),
             self.segment.clone(),
             self.position + block as u64,
             self.start + block as u64,
@@ -189,11 +207,12 @@ impl Tail {
     pub(crate) fn plan(&mut self, length: usize) -> Plan {
         let mut left = length;
         let mut replaces_last = false;
+        let was_idle = self.chunks.back().is_none_or(Chunk::is_compact);
         if let Some(last) = self.chunks.back_mut()
             && !last.is_full()
         {
             let is_large = length >= LARGE_APPEND;
-            if is_large && last.len() < BLOCK {
+            if was_idle || is_large && last.len() < BLOCK {
                 replaces_last = true;
                 left += last.len();
             } else {
@@ -206,6 +225,7 @@ impl Tail {
         let mut sizes = Vec::new();
         while left > 0 {
             let size = match length {
+                _ if was_idle && left <= BLOCK => BLOCK,
                 ..LARGE_APPEND => SMALL_CHUNK,
                 _ if left < BLOCK => BLOCK,
                 _ => (left - left % BLOCK).min(LARGEST_CHUNK),
@@ -488,9 +508,8 @@ impl Tail {
         self.forget_batches();
     }
 
-    /// Gives back all memory but the block the log ends in, for a log that is idle. `small` is the
-    /// memory that block moves to.
-    pub(crate) fn shrink(&mut self, small: impl FnOnce() -> Option<AppendBuffer>) {
+    /// Gives back all memory but the block the log ends in, for a log that is idle.
+    pub(crate) fn shrink(&mut self) {
         if self.chunks.iter().any(|c| c.written_out != c.len()) {
             return;
         }
@@ -500,13 +519,9 @@ impl Tail {
         self.chunks.clear();
         let begun = last.len() % BLOCK;
         if begun > 0 {
-            let moves = last.capacity() > BLOCK;
-            let buffer = moves.then(small).flatten();
-            self.chunks.push_back(match buffer {
-                Some(buffer) => last.moved_to(buffer, begun),
-                // It is in a block of its own, or there is none to be had.
-                None => last,
-            });
+            let stays = last.is_compact() || is_planted(Canary::IdleChunkKept);
+            self.chunks
+                .push_back(if stays { last } else { last.compacted(begun) });
         }
         self.forget_batches();
     }

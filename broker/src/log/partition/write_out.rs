@@ -3,33 +3,47 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::state::{NextWrite, Reach, Standing, WHOLE_CHUNK_BYTES, Write};
 use super::{OpenLogs, PartitionLog};
 use crate::log::LogFailure;
 use crate::log::resources::{Note, Resources};
-use crate::runtime::{BLOCK, now};
+use crate::runtime::{BLOCK, now, timeout};
 
 /// Partitions written out at a time.
 const WRITERS: usize = 4;
+/// While somebody waits for memory, all logs are asked for theirs so often: reads and cuts leave some behind.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Writes out the logs that hold much, until the logs end.
 pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<OpenLogs>) {
     let write_outs = &resources.write_outs;
     let running = Rc::new(Cell::new(0));
+    let mut released = now();
     while !resources.end.has_come() {
-        if write_outs.take_memory_wish() {
+        let is_due = write_outs.memory_is_wanted() && released.elapsed() >= RELEASE_INTERVAL;
+        if write_outs.take_memory_wish() || is_due {
+            let mut is_dirty = false;
             for log in logs.all() {
                 log.release_memory(0);
+                is_dirty = is_dirty || log.dirty_bytes() > 0;
                 if log.state().has_unwritten_blocks() {
                     write_outs.ask(log.id());
                 }
             }
-            checkpoint_for_memory(&resources, running.get());
+            released = now();
+            if is_dirty {
+                checkpoint_for_memory(&resources, running.get());
+            }
         }
         let may_begin = running.get() < WRITERS;
         let Some(id) = may_begin.then(|| write_outs.next()).flatten() else {
-            write_outs.work().await;
+            if write_outs.memory_is_wanted() {
+                let _ = timeout(RELEASE_INTERVAL, write_outs.work()).await;
+            } else {
+                write_outs.work().await;
+            }
             continue;
         };
         let Some(log) = logs.get(id) else {
@@ -60,7 +74,7 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
 /// and with them all that the batches in them began with. Only a checkpoint writes those.
 fn checkpoint_for_memory(resources: &Resources, running: usize) {
     let write_outs = &resources.write_outs;
-    if running == 0 && write_outs.is_empty() && write_outs.memory_is_wanted() {
+    if running == 0 && write_outs.is_empty() && resources.memory.tails.is_awaited() {
         resources.checkpoints.ask();
     }
 }

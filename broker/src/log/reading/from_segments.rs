@@ -68,7 +68,7 @@ impl PartitionLog {
     ) -> Result<Found, ReadError> {
         // Who holds something already does not wait for more memory: all could wait for each other.
         let has_room =
-            |length: usize| bounds.is_first || self.resources.memory.reads.charge(length).is_ok();
+            |length: usize| bounds.may_wait || self.resources.memory.reads.charge(length).is_ok();
         let base = span.segment.base_offset();
         if bounds.from < base {
             // The log start may have moved during the read, and what it has passed is no gap to step over.

@@ -132,6 +132,8 @@ struct Bounds {
     max_bytes: usize,
     /// Nothing was read yet, and the next batch comes whatever its size.
     is_first: bool,
+    /// The reader holds no memory, of this partition or another.
+    may_wait: bool,
 }
 
 impl PartitionLog {
@@ -208,6 +210,7 @@ impl PartitionLog {
             until: until.min(self.log_end_offset()),
             max_bytes: portion.max_bytes,
             is_first: portion.may_exceed,
+            may_wait: portion.may_exceed && portion.room == Room::Awaited,
         };
         let window = portion
             .max_bytes
@@ -248,6 +251,7 @@ impl PartitionLog {
                 from: next_offset,
                 max_bytes: bounds.max_bytes.saturating_sub(bytes),
                 is_first: false,
+                may_wait: false,
                 ..bounds
             };
             pieces

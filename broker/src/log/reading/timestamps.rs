@@ -1,6 +1,6 @@
 //! Looking for a record by its timestamp.
 
-use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView, split_batches};
 use corelog_protocol::{Offset, Timestamp, TimestampType};
 use zerocopy::FromBytes;
 
@@ -93,29 +93,25 @@ impl PartitionLog {
         const STEP_BYTES: usize = 256 << 10;
         let mut at = from;
         while at < until {
-            // One at a time: each holds what it read while it waits for memory to decompress that.
+            // One at a time: the copy is not charged until there is memory to decompress it too.
             let _only_one = self.resources.searching.acquire(1).await;
             let read = self.read(at, until, STEP_BYTES).await?;
             if read.is_empty() {
                 return Ok(None);
             }
-            let _copied = self.resources.memory.charge_read(read.bytes).await;
             let bytes = read.to_bytes();
             drop(read);
+            let memory = &self.resources.memory;
+            let sizes = split_batches(&bytes).map_while(|it| Some(it.ok()?.size_in_bytes()));
+            let limit = decompressed_limit(sizes.max().unwrap_or(0), memory.reads.budget());
+            let _charge = memory.charge_read(bytes.len() + limit).await;
             let mut rest = &bytes[..];
             while !rest.is_empty() {
                 let (batch, after) = self.parse(rest, at)?;
                 if batch.max_timestamp() >= timestamp {
-                    // Memory for the records, also if they turn out to be older; and others of this
-                    // core have their turn between two batches.
-                    let limit = decompressed_limit(
-                        batch.size_in_bytes(),
-                        self.resources.memory.reads.budget(),
-                    );
-                    let charge = self.resources.memory.charge_read(limit).await;
+                    let limit = decompressed_limit(batch.size_in_bytes(), memory.reads.budget());
                     yield_now().await;
                     let found = first_record_at(&batch, timestamp, from, limit);
-                    drop(charge);
                     if found.is_some() {
                         return Ok(found);
                     }

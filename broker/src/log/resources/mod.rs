@@ -15,6 +15,7 @@ mod flush_pace;
 mod lending;
 mod memory;
 mod producer_count;
+mod progress;
 mod stats;
 mod under_way;
 mod write_out_queue;
@@ -38,6 +39,7 @@ pub use flush_pace::FlushPace;
 pub use lending::{Lending, Loan};
 pub(crate) use memory::Memory;
 pub(crate) use producer_count::ProducerCount;
+use progress::AppendProgress;
 pub use stats::LogStats;
 pub(crate) use under_way::UnderWay;
 pub(crate) use write_out_queue::WriteOuts;
@@ -59,6 +61,7 @@ pub(crate) struct Resources {
     pub(crate) tasks: UnderWay,
     pub(crate) flush_times: Histogram,
     pub(crate) producers: ProducerCount,
+    pub(crate) progress: AppendProgress,
     stats: Cell<LogStats>,
     /// Held by who takes over a folder without memory for it.
     pub(crate) adopting: Semaphore,
@@ -94,6 +97,7 @@ impl Resources {
             options,
             storage,
             flush_times: Histogram::default(),
+            progress: AppendProgress::default(),
             stats: Cell::default(),
             adopting: Semaphore::new(1),
             rewriting: Semaphore::new(1),

@@ -41,8 +41,10 @@ impl WriteOuts {
     pub(super) fn want_memory(&self) -> MemoryWanted<'_> {
         let waiting = self.waiting_for_memory.get();
         self.waiting_for_memory.set(waiting + 1);
-        self.memory_newly_wanted.set(true);
-        self.work.notify_waiters();
+        if waiting == 0 {
+            self.memory_newly_wanted.set(true);
+            self.work.notify_waiters();
+        }
         MemoryWanted(self)
     }
 

@@ -4,12 +4,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use corelog_protocol::{Durability, Offset, ShardId};
+use corelog_protocol::{Durability, Offset, Timestamp};
+use futures_util::future::join_all;
 
-use super::rig::{EPOCH, batch, known, small_options, start, start_with_pool, storage, synced};
-use crate::log::{
-    AppendError, LogConfig, LogOptions, PartitionLog, Portion, Room, ShardLog, recover,
-};
+use super::rig::{EPOCH, batch, small_options, start_with_pool, storage, synced};
+use crate::log::{AppendError, LogConfig, LogOptions, PartitionLog, Portion, Room};
 use crate::runtime::sim::{Fault, Operation};
 use crate::runtime::{BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
 
@@ -212,7 +211,7 @@ fn every_byte_of_the_budget_is_counted_for_who_holds_it() {
         log.release_memory(0);
         let stats = rig.shard.stats();
         assert_eq!(stats.dirty_tail_bytes, 0, "the segment has it");
-        assert_eq!(stats.tail_memory_bytes, 4096, "the begun block");
+        assert_eq!(stats.tail_memory_bytes, 0, "the begun block lies outside");
         assert_eq!(stats.read_memory_bytes, 0);
 
         let read = log
@@ -335,50 +334,62 @@ fn a_partition_that_is_idle_at_its_checkpoint_has_no_file_open_and_little_memory
             "{open} files are open, and one partition is busy"
         );
         let rest = rig.logs[&IDLE].memory_bytes();
-        let idle = (pool.in_use() - rest) / IDLE;
+        let idle = pool.in_use().saturating_sub(rest) / IDLE;
         assert!(idle <= 4096, "an idle partition holds {idle} bytes");
         assert!(rest > 0);
     });
 }
 
-/// Each holds the block that its log ends in, and those that fit go on working.
+async fn append_bytes(log: &PartitionLog, bytes: usize) -> Result<(), AppendError> {
+    let batch = batch(&[vec![7; bytes]], 1);
+    let appended = log.append(&batch, log.log_end_offset(), EPOCH, None);
+    in_time("an append", appended).await.map(drop)
+}
+
 #[test]
-fn a_partition_that_finds_no_memory_says_what_to_do_and_keeps_nobody_waiting() {
+fn more_partitions_than_the_memory_has_blocks_take_records_also_after_a_restart() {
     let mut simulator = Simulator::new(9);
     let disk = storage(&simulator);
     simulator.run(async {
-        const FIT: usize = 200;
-        let configs = vec![LogConfig::default(); FIT + 1];
-        let rig = start(disk.clone(), options(), &configs).await;
-        for log in rig.logs.values() {
-            append(log).await.unwrap();
-        }
-        rig.shard.close().await.unwrap();
-
-        let topics = known(i32::try_from(configs.len()).unwrap());
-        let recovered = recover(&disk, &topics).await.unwrap();
-        let pool = BufferPool::new((FIT + FIT / 3 + 1) * BLOCK);
-        let generation = recovered.generation;
-        let shard = ShardLog::start(disk, pool, options(), ShardId::new(0), generation);
-        let shard = shard.await.unwrap();
-        let mut logs = Vec::new();
-        for (index, (id, folder)) in topics.partitions.into_iter().enumerate() {
-            let start = recovered.partitions.get(&id).cloned();
-            let opened = shard.open_partition(id, &folder, LogConfig::default(), start);
-            match opened.await {
-                Ok(log) => logs.push(log),
-                Err(error) => {
-                    assert_eq!(index, FIT);
-                    assert!(error.to_string().contains("shard.memory.bytes"), "{error}");
-                }
+        let configs = vec![LogConfig::default(); 100];
+        for records in [2, 4] {
+            let pool = BufferPool::new(32 * BLOCK);
+            let rig = start_with_pool(disk.clone(), options(), &configs, pool).await;
+            for bytes in [100, 5_000] {
+                let appends = rig.logs.values().map(|log| append_bytes(log, bytes));
+                join_all(appends).await.into_iter().for_each(Result::unwrap);
             }
+            for (log, offset) in rig.logs.values().zip((0..records).cycle()) {
+                let read = log.read(Offset::new(offset), Offset::new(records), 1);
+                let read = in_time("a read", read).await.unwrap();
+                assert_eq!(read.next_offset.get(), offset + 1);
+            }
+            in_time("a clean stop", rig.shard.close()).await.unwrap();
         }
-        assert_eq!(logs.len(), FIT);
-        for log in &logs {
-            in_time("an append", append(log)).await.unwrap();
-            let read = in_time("a read", log.read(Offset::ZERO, Offset::new(2), 1)).await;
-            assert!(read.unwrap().bytes > VALUE_BYTES);
-        }
-        in_time("a clean stop", shard.close()).await.unwrap();
+    });
+}
+
+#[test]
+fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_ones_refused() {
+    let mut simulator = Simulator::new(10);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let configs = vec![LogConfig::default(); 3];
+        let rig = start_with_pool(disk, options(), &configs, BufferPool::new(MEMORY)).await;
+        let largest = rig.shard.largest_batches();
+        let loads = rig.logs.values().map(async |log| {
+            for bytes in [largest - 100, 10, largest / 2] {
+                append_bytes(log, bytes).await.unwrap();
+                let end = log.log_end_offset();
+                let read = in_time("a read", log.read(Offset::ZERO, end, 1)).await;
+                assert!(read.unwrap().bytes > largest - 100);
+                let found = in_time("a search", log.find_timestamp(Timestamp::new(0), end)).await;
+                assert_eq!(found.unwrap().unwrap().1, Offset::ZERO);
+            }
+            let refused = append_bytes(log, largest).await;
+            assert!(matches!(refused, Err(AppendError::TooLarge { .. })));
+        });
+        join_all(loads).await;
+        in_time("a clean stop", rig.shard.close()).await.unwrap();
     });
 }

@@ -81,7 +81,7 @@ impl PartitionLog {
         };
         let producers = self.producers_before_cut(end).await?;
         let aborted = self.aborted_before_cut(base, end).await?;
-        let buffer = resources.memory.append_buffer(BLOCK).await?;
+        let buffer = AppendBuffer::unpooled(BLOCK);
         // A checkpoint under way has looked at the log as it was.
         let no_checkpoint = resources.checkpoints.turn().await;
         let writing = self.writing.acquire(1).await;

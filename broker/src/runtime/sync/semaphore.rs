@@ -193,6 +193,24 @@ impl Permit {
         }
     }
 
+    /// Moves so many of the permits into a permit of their own.
+    pub(crate) fn split_off(&mut self, permits: usize) -> Permit {
+        assert!(permits <= self.permits, "a permit cannot grow");
+        self.permits -= permits;
+        Permit {
+            state: Rc::clone(&self.state),
+            permits,
+        }
+    }
+
+    /// Grows to so many permits if they are there and nobody waits.
+    pub(crate) fn try_grow_to(&mut self, permits: usize) -> bool {
+        let more = permits.saturating_sub(self.permits);
+        let taken = Semaphore(Rc::clone(&self.state)).try_acquire(more);
+        self.permits += taken.as_ref().map_or(0, Permit::permits);
+        taken.map(Permit::forget).is_some()
+    }
+
     /// Keeps the permits taken; [`Semaphore::add_permits`] may bring them back.
     pub fn forget(mut self) {
         self.permits = 0;

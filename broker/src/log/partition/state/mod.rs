@@ -28,7 +28,6 @@ use crate::log::producers::Producers;
 use crate::log::segments::Segment;
 use crate::log::transactions::Transactions;
 use crate::log::{LogConfig, LogOptions};
-use crate::runtime::AppendBuffer;
 pub(crate) use appends::{Appended, Placing};
 pub(crate) use cuts::{Cut, CutPlace};
 pub(crate) use marks::Mark;
@@ -75,6 +74,8 @@ pub(crate) struct LogState {
     /// It stands in line for the next group.
     is_in_line: bool,
     appending: bool,
+    /// The append under way has taken nothing yet, and may need what this very tail holds.
+    waits_for_memory: bool,
     deleted: bool,
 }
 
@@ -129,6 +130,7 @@ impl LogState {
             unflushed_bytes: 0,
             is_in_line: false,
             appending: false,
+            waits_for_memory: false,
             deleted: false,
         }
     }
@@ -220,7 +222,11 @@ impl LogState {
 
     /// An append, or a cut, is under way.
     pub(crate) fn set_appending(&mut self, appending: bool) {
-        self.appending = appending;
+        (self.appending, self.waits_for_memory) = (appending, false);
+    }
+
+    pub(super) fn set_waits_for_memory(&mut self, waits: bool) {
+        self.waits_for_memory = waits;
     }
 
     /// Has the log stand in line for the next group; `true` if it does already.
@@ -313,17 +319,13 @@ impl LogState {
         self.checkpointed = standing.start;
     }
 
-    /// Gives memory back: the cache beyond `keep` bytes, and everything but the last begun block, which
-    /// moves to `small`, when nothing is waiting to be written.
-    pub(super) fn release_memory(
-        &mut self,
-        keep: usize,
-        small: impl FnOnce() -> Option<AppendBuffer>,
-    ) {
+    /// Gives memory back: the cache beyond `keep` bytes, and everything but the last begun block
+    /// when nothing is waiting to be written.
+    pub(super) fn release_memory(&mut self, keep: usize) {
         self.tail.trim(keep, self.needed_from());
         let written = self.marks.written().cursor;
-        if keep == 0 && !self.appending && written == self.tail.end() {
-            self.tail.shrink(small);
+        if keep == 0 && (!self.appending || self.waits_for_memory) && written == self.tail.end() {
+            self.tail.shrink();
         }
     }
 
