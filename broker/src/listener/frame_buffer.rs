@@ -17,9 +17,23 @@ pub(super) const READ_STEP: usize = 64 * 1024;
 /// A part of a frame this short is copied to a buffer of its size while the rest is awaited.
 const SMALL_REMAINDER: usize = 4 * 1024;
 /// The first read of a frame that may be taken in parts: little, since what it brings of them is copied.
-const HEAD_STEP: usize = 4 * 1024;
+/// A connection may hold so much of a frame without a charge.
+pub(super) const HEAD_STEP: usize = 4 * 1024;
 /// The most room made ahead of a header, however long the last frame was.
 const MAX_ROOM_AHEAD: usize = 2 * 1024 * 1024;
+
+/// What the frame under way counts for in the shard's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FrameCharge {
+    Whole {
+        length: usize,
+    },
+    /// What has arrived, and room for the next read.
+    Part {
+        bytes: usize,
+        length: usize,
+    },
+}
 
 /// How a dialect tells where a frame ends.
 pub(super) trait Framing {
@@ -106,26 +120,33 @@ impl<F: Framing> FrameBuffer<F> {
         count
     }
 
-    /// Where the next read goes.
-    pub(super) fn room(&mut self) -> impl BufMut {
-        if self.expects_parts && self.buffer.is_empty() {
-            self.buffer.reserve(HEAD_STEP);
-            return (&mut self.buffer).limit(HEAD_STEP);
+    /// Where the next read goes. The frame under way is `charged` with so many bytes. While the shard's budget
+    /// `is_spent`, a read brings little more than that.
+    pub(super) fn room(&mut self, charged: usize, is_spent: bool) -> impl BufMut {
+        let is_limited = match self.frame_length {
+            Some(length) => is_spent || (1..length).contains(&charged),
+            None => is_spent || self.expects_parts && self.buffer.is_empty(),
+        };
+        let allowed = charged.max(HEAD_STEP).saturating_sub(self.buffer.len());
+        if is_limited && allowed > 0 {
+            let room = allowed.min(self.step());
+            self.buffer.reserve(room);
+            return (&mut self.buffer).limit(room);
         }
         self.buffer_with_room().limit(usize::MAX)
     }
 
-    /// What the frame under way counts for in the shard's memory; `None` between frames.
+    /// `None` between frames, and until [`HEAD_STEP`] bytes of one have arrived.
     ///
-    /// A connection that has shown that it delivers such frames is charged for the whole of it
-    /// from the start, so that its frame never has to wait half-way. Who only promises is charged
-    /// for what has arrived: otherwise a thousand promises would keep everybody else waiting.
-    pub(super) fn frame_charge(&self) -> Option<usize> {
-        Some(
-            self.frame_length?
-                .min(self.last_frame)
-                .max(self.buffer.len()),
-        )
+    /// A connection that has shown that it delivers such frames is charged for the whole of it. Who only promises is
+    /// charged by what has arrived: otherwise a thousand promises would keep everybody else waiting.
+    pub(super) fn frame_charge(&self) -> Option<FrameCharge> {
+        let (length, arrived) = (self.frame_length?, self.buffer.len());
+        let bytes = length.min(2 * arrived);
+        (arrived >= HEAD_STEP).then_some(match length <= self.last_frame {
+            true => FrameCharge::Whole { length },
+            false => FrameCharge::Part { bytes, length },
+        })
     }
 
     /// The buffer with room for the next read.

@@ -1,77 +1,89 @@
 //! Memory that one shard lends to the frames its connections are receiving.
 //!
-//! Lives on one shard and is shared by all its connections. A frame is charged from its header
-//! until its request has been carried out, for what has arrived of it and for what its connection
-//! can be trusted to deliver. When the budget is spent,
-//! connections stop reading and their peers feel it as back-pressure; nothing is refused.
+//! Lives on one shard and is shared by all its connections. A frame is charged until its request has been carried out.
+//! When the budget is spent, connections stop reading and their peers feel it as back-pressure; nothing is refused.
 //!
-//! Frames may begin only in the lower three quarters, frames already begun may grow into all of
-//! it: so new frames cannot keep half-received ones from completing. If half-received frames
-//! hold everything, the frame time-out closes those that make no progress.
+//! A frame is *reserved* whole, in one step, and then never waits again. A stranger's frame is first charged only in
+//! proportion to what has arrived, from a part of the budget for which nobody waits; when that part is spent, the frame
+//! waits for a reservation. So frames that have arrived in part cannot keep each other from completing.
+//!
+//! Small frames have parts of their own, so that they do not wait behind large ones.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
-use std::future::poll_fn;
+use std::cell::Cell;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 
+use super::frame_buffer::HEAD_STEP;
 use crate::metrics::ShardMetrics;
+use crate::runtime::{Permit, Semaphore};
 
-/// What a charge is for, which decides how much of the budget it may use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
-    Begin,
-    Grow,
-}
+/// The longest frame that does not wait behind large ones.
+const SMALL_FRAME: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(crate) struct ReceiveBudget {
-    limit: usize,
+    /// For frames of one first read, which are whole before they are charged.
+    tiny: Semaphore,
+    small: Semaphore,
+    longest_small: usize,
+    /// For frames of any length.
+    main: Semaphore,
+    /// A longer frame takes so much: the limits of a frame stand above those of the budget.
+    largest_reservation: usize,
+    /// Held by the one frame of more than half of that which is reserved or in line. A second one would keep all behind
+    /// it waiting for as long as the first takes to arrive.
+    huge: Semaphore,
+    /// For what has arrived of strangers' frames.
+    partial: Semaphore,
     in_use: Cell<usize>,
     metrics: Rc<ShardMetrics>,
-    waiting: RefCell<VecDeque<Waker>>,
 }
 
 impl ReceiveBudget {
     pub(crate) fn new(limit: usize, metrics: Rc<ShardMetrics>) -> Rc<Self> {
+        let sixteenth = (limit / 16).max(HEAD_STEP);
         Rc::new(Self {
-            limit,
+            tiny: Semaphore::new(sixteenth),
+            small: Semaphore::new(sixteenth),
+            longest_small: SMALL_FRAME.min(sixteenth / 4),
+            main: Semaphore::new(12 * sixteenth),
+            largest_reservation: 8 * sixteenth,
+            huge: Semaphore::new(1),
+            partial: Semaphore::new(2 * sixteenth),
             in_use: Cell::new(0),
             metrics,
-            waiting: RefCell::new(VecDeque::new()),
         })
     }
 
-    fn set_in_use(&self, bytes: usize) {
-        self.in_use.set(bytes);
-        self.metrics.receive_bytes.set(bytes as u64);
-    }
-
-    /// Charges the first `bytes` of a frame, or waits for room.
-    pub(super) async fn begin(self: &Rc<Self>, bytes: usize) -> ReceiveCharge {
-        let mut charge = ReceiveCharge {
+    /// A charge of nothing, for a frame that begins.
+    pub(super) fn begin(self: &Rc<Self>) -> ReceiveCharge {
+        ReceiveCharge {
             budget: Rc::clone(self),
+            permit: None,
+            huge: None,
             bytes: 0,
-        };
-        poll_fn(|context| charge.poll_add(bytes, Purpose::Begin, context)).await;
-        charge
+        }
     }
 
-    /// A charge larger than the whole budget is granted when nothing else is lent: the limits of
-    /// a frame stand above those of the budget, and its request must not wait for ever.
-    fn has_room(&self, held: usize, more: usize, purpose: Purpose) -> bool {
-        let ceiling = match purpose {
-            Purpose::Begin => self.limit / 4 * 3,
-            Purpose::Grow => self.limit,
-        };
-        self.in_use.get() + more <= ceiling || self.in_use.get() == held
+    /// Frames wait for memory.
+    pub(super) fn is_spent(&self) -> bool {
+        [&self.main, &self.small, &self.tiny, &self.huge]
+            .into_iter()
+            .any(Semaphore::has_line)
     }
 
-    /// Everybody looks again: the first in line may need more than was freed, and a frame that
-    /// grows has more room than one that begins.
-    fn wake_all(&self) {
-        for waker in self.waiting.take() {
-            waker.wake();
+    async fn reserve(&self, length: usize) -> Permit {
+        let own = match length {
+            ..=HEAD_STEP => &self.tiny,
+            _ if length <= self.longest_small => &self.small,
+            _ => &self.main,
+        };
+        let bytes = length.min(self.largest_reservation);
+        match own
+            .try_acquire(bytes)
+            .or_else(|| self.main.try_acquire(bytes))
+        {
+            Some(permit) => permit,
+            None => own.acquire(bytes).await,
         }
     }
 }
@@ -80,38 +92,55 @@ impl ReceiveBudget {
 #[derive(Debug)]
 pub(super) struct ReceiveCharge {
     budget: Rc<ReceiveBudget>,
+    permit: Option<Permit>,
+    huge: Option<Permit>,
     bytes: usize,
 }
 
 impl ReceiveCharge {
-    /// Raises the charge to `bytes`, or waits for room. Does nothing if it is that high already.
-    pub(super) async fn grow_to(&mut self, bytes: usize) {
-        let more = bytes.saturating_sub(self.bytes);
-        if more > 0 {
-            poll_fn(|context| self.poll_add(more, Purpose::Grow, context)).await;
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Raises the charge for a part of a frame to `bytes`, if that takes no wait.
+    pub(super) fn try_grow_to(&mut self, bytes: usize) -> bool {
+        if bytes <= self.bytes {
+            return true;
+        }
+        let has_grown = match &mut self.permit {
+            Some(permit) => permit.try_grow_to(bytes),
+            None => {
+                self.permit = self.budget.partial.try_acquire(bytes);
+                self.permit.is_some()
+            }
+        };
+        if has_grown {
+            self.set_bytes(bytes);
+        }
+        has_grown
+    }
+
+    /// Charges the whole frame, unless it is charged, and waits in line for that.
+    pub(super) async fn reserve(&mut self, length: usize) {
+        if self.bytes < length {
+            if length > self.budget.largest_reservation / 2 && self.huge.is_none() {
+                self.huge = Some(self.budget.huge.acquire(1).await);
+            }
+            self.permit = Some(self.budget.reserve(length).await);
+            self.set_bytes(length);
         }
     }
 
-    fn poll_add(&mut self, more: usize, purpose: Purpose, context: &Context<'_>) -> Poll<()> {
-        let budget = &self.budget;
-        if budget.has_room(self.bytes, more, purpose) {
-            budget.set_in_use(budget.in_use.get() + more);
-            self.bytes += more;
-            return Poll::Ready(());
-        }
-        budget
-            .waiting
-            .borrow_mut()
-            .push_back(context.waker().clone());
-        Poll::Pending
+    fn set_bytes(&mut self, bytes: usize) {
+        let in_use = self.budget.in_use.get() + bytes - std::mem::replace(&mut self.bytes, bytes);
+        self.budget.in_use.set(in_use);
+        self.budget.metrics.receive_bytes.set(in_use as u64);
     }
 }
 
 impl Drop for ReceiveCharge {
     fn drop(&mut self) {
-        let budget = &self.budget;
-        budget.set_in_use(budget.in_use.get() - self.bytes);
-        budget.wake_all();
+        self.set_bytes(0);
     }
 }
 
@@ -120,59 +149,65 @@ mod tests {
     use std::pin::pin;
 
     use futures_util::FutureExt;
+    use futures_util::future::join_all;
 
     use super::*;
+    use crate::runtime::{Simulator, yield_now};
 
-    fn budget(limit: usize) -> Rc<ReceiveBudget> {
-        ReceiveBudget::new(limit, Rc::default())
-    }
+    const MIB: usize = 1 << 20;
+    const LIMIT: usize = 16 * MIB;
 
-    fn begin_now(budget: &Rc<ReceiveBudget>, bytes: usize) -> Option<ReceiveCharge> {
-        budget.begin(bytes).now_or_never()
+    fn reserve_now(budget: &Rc<ReceiveBudget>, length: usize) -> Option<ReceiveCharge> {
+        let mut charge = budget.begin();
+        charge.reserve(length).now_or_never()?;
+        Some(charge)
     }
 
     #[test]
-    fn a_frame_waits_when_the_budget_is_spent_and_goes_on_when_one_completes() {
-        let budget = budget(400);
-        let first = begin_now(&budget, 200).expect("there is room");
-        let mut second = pin!(budget.begin(101));
-        assert!(
-            second.as_mut().now_or_never().is_none(),
-            "300 is the mark for beginning"
+    fn frames_that_arrive_side_by_side_all_complete_within_the_budget() {
+        let budget = ReceiveBudget::new(LIMIT, Rc::default());
+        let frames = (0..100).map(async |_| {
+            let mut charge = budget.begin();
+            for sixteenths in 1..=16 {
+                if !charge.try_grow_to(sixteenths * MIB / 16) {
+                    charge.reserve(MIB).await;
+                }
+                assert!(budget.in_use.get() <= LIMIT);
+                yield_now().await;
+            }
+        });
+        Simulator::new(0).run(join_all(frames));
+        assert_eq!(budget.in_use.get(), 0);
+    }
+
+    #[test]
+    fn small_frames_do_not_wait_behind_large_ones() {
+        let budget = ReceiveBudget::new(LIMIT, Rc::default());
+        let (first, mut second) = (
+            [8, 2].map(|it| reserve_now(&budget, it * MIB)),
+            budget.begin(),
         );
+        let mut second = pin!(second.reserve(3 * MIB));
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(budget.is_spent());
+        assert!(reserve_now(&budget, MIB).is_none(), "nobody overtakes");
+        let small: Vec<_> = std::iter::from_fn(|| reserve_now(&budget, SMALL_FRAME)).collect();
+        assert_eq!(small.len(), 4);
+        assert!(reserve_now(&budget, HEAD_STEP).is_some());
         drop(first);
         assert!(second.now_or_never().is_some());
-        assert_eq!(
-            budget.in_use.get(),
-            0,
-            "the second charge was dropped again"
-        );
     }
 
     #[test]
-    fn a_frame_already_begun_may_use_what_a_new_one_may_not() {
-        let budget = budget(400);
-        let mut begun = begin_now(&budget, 300).expect("there is room");
-        assert!(begin_now(&budget, 1).is_none());
-        assert!(begun.grow_to(400).now_or_never().is_some());
-        assert_eq!(budget.in_use.get(), 400);
-        assert!(
-            begun.grow_to(350).now_or_never().is_some(),
-            "it never shrinks"
-        );
-        assert_eq!(budget.in_use.get(), 400);
-    }
-
-    #[test]
-    fn a_frame_larger_than_the_budget_passes_alone() {
-        let budget = budget(400);
-        let other = begin_now(&budget, 10).expect("there is room");
-        assert!(begin_now(&budget, 1000).is_none());
-        drop(other);
-        let mut large = begin_now(&budget, 500).expect("nothing else is lent");
-        assert!(large.grow_to(1000).now_or_never().is_some());
-        assert!(begin_now(&budget, 1).is_none());
-        drop(large);
-        assert_eq!(budget.in_use.get(), 0);
+    fn one_frame_at_a_time_may_be_larger_than_the_budget() {
+        let budget = ReceiveBudget::new(LIMIT, Rc::default());
+        let first = reserve_now(&budget, 2 * LIMIT).expect("nothing else is lent");
+        assert_eq!(budget.in_use.get(), 2 * LIMIT);
+        let mut second = budget.begin();
+        let mut second = pin!(second.reserve(2 * LIMIT));
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(reserve_now(&budget, MIB).is_some(), "others go on");
+        drop(first);
+        assert!(second.now_or_never().is_some());
     }
 }

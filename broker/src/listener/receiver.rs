@@ -10,7 +10,7 @@ use bytes::BufMut;
 
 use super::close::Close;
 use super::flow::{Flow, InFlight};
-use super::frame_buffer::{FrameBuffer, Framing};
+use super::frame_buffer::{FrameBuffer, FrameCharge, Framing};
 use super::receive_budget::{ReceiveBudget, ReceiveCharge};
 use super::watch::Phase;
 use crate::runtime::{self, ReadHalf};
@@ -77,8 +77,8 @@ impl<F: Framing> Receiver<F> {
             if let Some(found) = find(&mut self.frames)? {
                 return Ok(Some(found));
             }
-            if let Some(bytes) = self.frames.frame_charge()
-                && self.charge_for(bytes).await.is_none()
+            if let Some(wanted) = self.frames.frame_charge()
+                && self.charge_for(wanted).await.is_none()
             {
                 return Ok(None);
             }
@@ -97,7 +97,7 @@ impl<F: Framing> Receiver<F> {
     pub(super) async fn begin_parts(&mut self) -> Option<()> {
         self.in_parts = 0;
         let length = self.frames.begin_parts();
-        self.charge_for(length).await
+        self.charge_for(FrameCharge::Whole { length }).await
     }
 
     /// Fills `part` with the frame's next bytes; `None` once the connection is ending.
@@ -130,34 +130,26 @@ impl<F: Framing> Receiver<F> {
     /// be dropped when the frame's bytes have been consumed.
     pub(super) async fn admit(&mut self, bytes: usize) -> Option<(ReceiveCharge, InFlight)> {
         let received = runtime::now();
-        let charge = self.charge.take();
-        let Self { flow, budget, .. } = self;
-        let admitted = flow.unless_closing(async {
-            let charge = match charge {
-                Some(mut charge) => {
-                    charge.grow_to(bytes).await;
-                    charge
-                }
-                None => budget.begin(bytes).await,
-            };
-            (charge, flow.admit(bytes, received).await)
-        });
-        admitted.await
+        self.charge_for(FrameCharge::Whole { length: bytes })
+            .await?;
+        let charge = self.charge.take()?;
+        let in_flight = self.flow.admit(bytes, received);
+        Some((charge, self.flow.unless_closing(in_flight).await?))
     }
 
     /// Charges the shard's budget for what the frame under way takes.
-    async fn charge_for(&mut self, bytes: usize) -> Option<()> {
-        let flow = &self.flow;
-        match &mut self.charge {
-            // The frame time-out goes on: see the head of `receive_budget`.
-            Some(charge) => flow.unless_closing(charge.grow_to(bytes)).await,
-            None => {
-                flow.enter(Phase::HeldBack);
-                let begun = self.budget.begin(bytes);
-                self.charge = Some(flow.unless_closing(begun).await?);
-                Some(())
-            }
+    async fn charge_for(&mut self, wanted: FrameCharge) -> Option<()> {
+        let charge = self.charge.get_or_insert_with(|| self.budget.begin());
+        let length = match wanted {
+            FrameCharge::Part { bytes, .. } if charge.try_grow_to(bytes) => return Some(()),
+            FrameCharge::Part { length, .. } | FrameCharge::Whole { length } => length,
+        };
+        if charge.bytes() < length {
+            // The wait is not the peer's fault, so no timeout runs.
+            self.flow.enter(Phase::HeldBack);
+            self.flow.unless_closing(charge.reserve(length)).await?;
         }
+        Some(())
     }
 
     async fn give_way(&mut self) {
@@ -170,7 +162,9 @@ impl<F: Framing> Receiver<F> {
     /// Reads what the socket has. While it has nothing, an idle connection holds no buffer.
     async fn read(&mut self) -> Result<Option<usize>, Close> {
         self.give_way().await;
+        let charged = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
         let Self {
+            budget,
             flow,
             frames,
             socket,
@@ -181,7 +175,8 @@ impl<F: Framing> Receiver<F> {
         let read = flow.unless_closing(poll_fn(|context| {
             // A future of its own for each poll, so that no buffer is held between them. A read
             // that is dropped loses nothing.
-            let poll = pin!(socket.read_buf(&mut frames.room())).poll(context);
+            let poll =
+                pin!(socket.read_buf(&mut frames.room(charged, budget.is_spent()))).poll(context);
             if poll.is_pending() {
                 *turn = 0;
                 frames.release_unused_memory();

@@ -114,7 +114,7 @@ mod tests {
     use corelog_protocol::native::{FrameError, FrameKind, encode_frame};
 
     use super::*;
-    use crate::listener::frame_buffer::{FrameBuffer, READ_STEP};
+    use crate::listener::frame_buffer::{FrameBuffer, FrameCharge, READ_STEP};
 
     fn reader(bytes: &[u8]) -> FrameBuffer<NativeFraming> {
         FrameBuffer::new(
@@ -180,7 +180,7 @@ mod tests {
         let liar = frame(1, 100 * 1024 * 1024);
         reader.buffer_with_room().extend_from_slice(&liar[..100]);
         assert!(reader.next_frame().unwrap().is_none());
-        assert_eq!(reader.frame_charge(), Some(100));
+        assert_eq!(reader.frame_charge(), None);
         assert!(reader.buffer_with_room().capacity() <= 2 * READ_STEP);
     }
 
@@ -201,9 +201,10 @@ mod tests {
         assert!(reader.next_frame().unwrap().is_some());
         let buffer = reader.buffer_with_room();
         assert!(buffer.capacity() - buffer.len() >= large.len());
-        buffer.extend_from_slice(&large[..100]);
+        buffer.extend_from_slice(&large[..5000]);
         assert!(reader.next_frame().unwrap().is_none());
-        assert_eq!(reader.frame_charge(), Some(large.len()), "from its start");
+        let length = large.len();
+        assert_eq!(reader.frame_charge(), Some(FrameCharge::Whole { length }));
     }
 
     #[test]
