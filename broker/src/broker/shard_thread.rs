@@ -26,7 +26,7 @@ use crate::log::{
 use crate::metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use crate::metrics::ShardMetrics;
 use crate::peer::{Arrivals, Door};
-use crate::replication::Throttles;
+use crate::replication::{Throttles, share_budget_of};
 use crate::runtime::latest::Subscriber;
 use crate::runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
@@ -145,8 +145,11 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
                 (found, None)
             }
         };
-        // What the listener may hold of frames comes out of the same budget.
-        let memory = config.shard_memory_bytes.as_usize();
+        // What the listener may hold of frames, and a follower of shares, comes out of the same budget.
+        let mut memory = config.shard_memory_bytes.as_usize();
+        if config.cluster_nodes.len() > 1 || found.image.brokers.len() > 1 {
+            memory -= share_budget_of(&config);
+        }
         let pool = BufferPool::new(memory.saturating_sub(options.receive_budget));
         let log = ShardLog::start(
             storage,

@@ -15,7 +15,10 @@ use super::replication::{Position, Reached, Share, Step, Verdict};
 use super::request::Refusal;
 use super::{Partition, Shared, log_marks, stopping};
 use crate::log::{AppendError, Berth, RearrangeError};
-use crate::runtime::oneshot;
+use crate::runtime::{Permit, oneshot};
+
+/// The memory that a share is charged until it is appended: of its leader's part, and of the whole.
+pub(crate) type ShareCharge = [Permit; 2];
 
 /// Where the log stands behind a step.
 pub(crate) type StepAnswer = oneshot::Receiver<Result<Position, Refusal>>;
@@ -25,23 +28,28 @@ impl Partition {
     /// stands behind it: a share is in the log then, and not durable yet.
     #[doc(hidden)]
     pub fn follow(&self, step: Step) -> impl Future<Output = Result<Position, Refusal>> + use<> {
-        let answer = self.step(match step {
+        let step = match step {
             Step::Begin(leader_epoch) => Step::Begin(leader_epoch),
             Step::Obey(verdict) => Step::Obey(verdict),
             Step::Take(share) => Step::Take(share.map(Batches::Received)),
-        });
+        };
+        let answer = self.step(step, None);
         async { answer.await.unwrap_or_else(|_| Err(stopping())) }
     }
 
     /// As [`Partition::follow`], wherever the batches lie. [News](Partition::news) comes with the answer, unless the
     /// partition is closing. The caller bounds how many steps wait.
-    pub(crate) fn step(&self, step: Step<Batches>) -> StepAnswer {
+    pub(crate) fn step(&self, step: Step<Batches>, charge: Option<ShareCharge>) -> StepAnswer {
         let shared = &self.shared;
         let (reply, answer) = oneshot::channel();
         if shared.closing.get() {
             let _ = reply.send(Err(stopping()));
         } else {
-            shared.mailbox.push_step(QueuedStep { step, reply });
+            shared.mailbox.push_step(QueuedStep {
+                step,
+                charge,
+                reply,
+            });
             shared.waker.wake();
         }
         answer
@@ -68,9 +76,15 @@ impl Partition {
     }
 }
 
-pub(super) async fn take_step(shared: &Shared, QueuedStep { step, reply }: QueuedStep) {
+pub(super) async fn take_step(shared: &Shared, queued: QueuedStep) {
+    let QueuedStep {
+        step,
+        charge,
+        reply,
+    } = queued;
     let tenure = shared.replica.borrow().tenure();
     let taken = shared.take(step, tenure).await;
+    drop(charge);
     shared.advance();
     let still_follows = shared.replica.borrow().check_tenure(tenure);
     let _ = reply.send(taken.and(still_follows).map(|()| shared.position()));

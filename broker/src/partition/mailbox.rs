@@ -38,6 +38,7 @@ pub(crate) struct QueuedProduce {
 
 pub(crate) struct QueuedStep {
     pub(crate) step: Step<Batches>,
+    pub(crate) charge: Option<super::ShareCharge>,
     pub(crate) reply: oneshot::Sender<Result<Position, Refusal>>,
 }
 

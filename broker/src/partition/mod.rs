@@ -66,7 +66,7 @@ pub(crate) use batches::Batches;
 pub(crate) use certainty::{Beginning, LEASE, Terms};
 pub(crate) use echo::{Echo, StreamEcho};
 pub(crate) use enlisting::{Claim, Question, Questions};
-pub(crate) use following::StepAnswer;
+pub(crate) use following::{ShareCharge, StepAnswer};
 pub(crate) use freshness::Freshness;
 pub(crate) use hand_over::{Hold, Offer};
 pub(crate) use mailbox::Origin;

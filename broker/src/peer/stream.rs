@@ -113,10 +113,24 @@ impl StreamReader {
         self.count_off(length)?;
         self.gather(length).await?;
         let piece = self.unread.split_to(length).freeze();
-        if length > TRUSTED_BYTES {
+        // Else the connection would keep the piece's memory.
+        if length > READ_BYTES {
             self.unread = BytesMut::from(&self.unread[..]);
         }
         Ok(piece)
+    }
+
+    /// Drops the next piece of the payload.
+    pub(crate) async fn skip(&mut self, length: usize) -> Result<(), Broken> {
+        for done in (0..length).step_by(READ_BYTES) {
+            self.take(READ_BYTES.min(length - done)).await?;
+        }
+        Ok(())
+    }
+
+    /// This end does not read just now, so the other end's [silence](Self::silence) begins anew.
+    pub(crate) fn excuse_silence(&self) {
+        self.has_heard.set(true);
     }
 
     /// Fills `room` with the next piece of the payload, from the socket as far as it was not read before.

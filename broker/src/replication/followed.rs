@@ -17,8 +17,8 @@ use super::throttle::Side;
 use crate::log::{Berth, TopicPartition};
 use crate::metadata::COMPARISON_LEVEL;
 use crate::partition::{
-    Batches, Changed, Finding, Partition, Position, Reached, Refusal, Share, Step, StepAnswer,
-    Verdict, Watch,
+    Batches, Changed, Finding, Partition, Position, Reached, Refusal, Share, ShareCharge, Step,
+    StepAnswer, Verdict, Watch,
 };
 use crate::runtime::{Instant, now};
 
@@ -147,19 +147,25 @@ impl Followed {
                 Finding::Agreed => Pending::Agreement,
                 Finding::Diverged { .. } | Finding::Outdated { .. } => Pending::Question,
             };
-            attempt.begin_step(pending, Step::Obey(verdict));
+            attempt.begin_step(pending, Step::Obey(verdict), None);
         }
     }
 
-    pub(super) fn take(&mut self, number: u64, share: Share<Batches>) {
+    pub(super) fn take(&mut self, number: u64, share: Share<Batches>, charge: Option<ShareCharge>) {
         let (from, length) = (share.from, share.batches.len());
         match self.attempts.get_mut(&number) {
-            Some(attempt) => attempt.begin_step(Pending::Share { from, length }, Step::Take(share)),
-            None => {
-                self.freed += cost(length);
-                self.changed.ring();
+            Some(attempt) => {
+                attempt.begin_step(Pending::Share { from, length }, Step::Take(share), charge)
             }
+            None => self.skipped(number, length, Cause::MovesOn),
         }
+    }
+
+    /// A share was dropped, so its attempt cannot go on.
+    pub(super) fn skipped(&mut self, number: u64, length: usize, cause: Cause) {
+        self.freed += cost(length);
+        self.changed.ring();
+        self.fail(number, cause);
     }
 
     /// The leader has ended the attempt.
@@ -214,7 +220,7 @@ impl Followed {
             is_agreed: false,
             _watch: member.partition.watch(&self.changed, number),
         };
-        attempt.begin_step(Pending::Question, Step::Begin(member.epoch));
+        attempt.begin_step(Pending::Question, Step::Begin(member.epoch), None);
         self.attempts.insert(number, attempt);
     }
 
@@ -358,8 +364,9 @@ impl Followed {
 }
 
 impl Attempt {
-    fn begin_step(&mut self, pending: Pending, step: Step<Batches>) {
-        self.steps.push_back((pending, self.partition.step(step)));
+    fn begin_step(&mut self, pending: Pending, step: Step<Batches>, charge: Option<ShareCharge>) {
+        self.steps
+            .push_back((pending, self.partition.step(step, charge)));
     }
 
     /// What the leader has to hear. That the log has grown is no news before it is durable: so an append costs one

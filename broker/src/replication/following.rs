@@ -9,6 +9,7 @@ use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint, ShardId};
 use super::Home;
 use super::link::Link;
 use super::messages::Lane;
+use super::share_budget::ShareBudget;
 use crate::log::TopicPartition;
 use crate::partition::Partition;
 use crate::runtime::{Task, spawn};
@@ -21,6 +22,7 @@ type Running = (Rc<Link>, Task<()>);
 
 pub(super) struct Following {
     pub(super) home: Rc<Home>,
+    pub(super) budget: ShareBudget,
     places: RefCell<BTreeMap<TopicPartition, Place>>,
     links: RefCell<BTreeMap<Route, Running>>,
     /// Over all links: a leader tells by it which attempt is the later one.
@@ -36,6 +38,7 @@ struct Place {
 impl Following {
     pub(super) fn new(home: Rc<Home>) -> Rc<Self> {
         Rc::new(Self {
+            budget: ShareBudget::new(home.parts.share_budget),
             home,
             places: RefCell::default(),
             links: RefCell::default(),

@@ -6,12 +6,13 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use corelog_protocol::LeaderEpoch;
 
 use super::first_of;
 use super::followed::Followed;
 use super::following::{Following, Route};
-use super::messages::{Ended, Lane, Opening, Push, ReportHead, cost};
+use super::messages::{Cause, Ended, Lane, Opening, Push, ReportHead, cost};
 use super::throttle::Side;
 use crate::field_reader::FieldReader;
 use crate::log::TopicPartition;
@@ -113,11 +114,19 @@ impl Link {
 
     /// The credit that the leader has while the partitions have taken all that it sent.
     fn window(&self) -> u32 {
-        match self.route.2 {
+        let of_lane: u32 = match self.route.2 {
             Lane::Near => 8 << 20,
             Lane::Far => 4 << 20,
             Lane::Throttled => 1 << 20,
-        }
+        };
+        // What the budget has no room for would wait in the kernel's memory.
+        of_lane.min(
+            self.following
+                .budget
+                .per_leader
+                .try_into()
+                .unwrap_or(u32::MAX),
+        )
     }
 
     async fn carry(&self, stream: Stream) -> Result<Infallible, Ended> {
@@ -200,18 +209,55 @@ impl Link {
     ) -> Result<(), Ended> {
         let length = share.batches as usize;
         let berth = self.followed.borrow().berth(number, length);
-        let batches = match berth {
+        let Following { home, budget, .. } = &*self.following;
+        let (batches, charge) = match berth {
             Some(mut berth) => {
                 reader.fill(berth.room()).await?;
-                Batches::Berthed(berth)
+                (Batches::Berthed(berth), None)
             }
-            None => Batches::Received(reader.take(length).await?),
+            None if length == 0 => (Batches::Received(Bytes::new()), None),
+            None => {
+                let Some(id) = self.followed.borrow().partition_of(number) else {
+                    return self.skip(number, length, Cause::MovesOn, reader).await;
+                };
+                let largest = home.parts.log.largest_batches();
+                if length > largest {
+                    home.warn(format_args!(
+                        "the replica of {} cannot follow: a batch has {length} bytes, and this core has memory for \
+                         {largest}. Raise shard.memory.bytes to its leader's, and restart this broker",
+                        home.name_of(id)
+                    ));
+                    return self.skip(number, length, Cause::GivesUp, reader).await;
+                }
+                let charged = budget.charge(self.route.0, length, || reader.excuse_silence());
+                let Some(charge) = charged.await else {
+                    return self.skip(number, length, Cause::MovesOn, reader).await;
+                };
+                (Batches::Received(reader.take(length).await?), Some(charge))
+            }
         };
-        let metrics = self.following.home.metrics();
-        metrics.replication_received_bytes.add(length as u64);
+        home.metrics().replication_received_bytes.add(length as u64);
         self.followed
             .borrow_mut()
-            .take(number, share.map(|_| batches));
+            .take(number, share.map(|_| batches), charge);
+        Ok(())
+    }
+
+    /// Drops a share without holding it in memory, and ends its attempt.
+    async fn skip(
+        &self,
+        number: u64,
+        length: usize,
+        cause: Cause,
+        reader: &mut StreamReader,
+    ) -> Result<(), Ended> {
+        reader.skip(length).await?;
+        self.following
+            .home
+            .metrics()
+            .replication_received_bytes
+            .add(length as u64);
+        self.followed.borrow_mut().skipped(number, length, cause);
         Ok(())
     }
 

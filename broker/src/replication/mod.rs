@@ -15,6 +15,7 @@
 //! | `following` | which connection carries which partition |
 //! | `link` | one connection: dialling, reading and writing |
 //! | `followed` | its partitions: what the leader's word does, and what the next frame holds |
+//! | `share_budget` | the memory for what is received and not appended yet |
 //! | `lost_leaders` | whose stream has just broken |
 //!
 //! What is compared, cut, appended and committed is the partition's decision. Nothing is done for a partition that
@@ -32,6 +33,7 @@ mod leading;
 mod link;
 mod lost_leaders;
 mod messages;
+mod share_budget;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -47,6 +49,7 @@ pub(crate) use damaged::{Damaged, Harm};
 pub(crate) use lost_leaders::SUCCESSION;
 pub(crate) use throttle::Throttles;
 
+use crate::config::BrokerConfig;
 use crate::log::{ShardLog, TopicPartition};
 use crate::log_limit::LogLimit;
 use crate::metadata::MetadataImage;
@@ -78,6 +81,13 @@ pub(crate) struct ReplicationParts {
     pub(crate) throttles: Arc<Throttles>,
     /// `replica.lag.time.max.ms`
     pub(crate) lag_max: Duration,
+    /// See [`share_budget_of`].
+    pub(crate) share_budget: usize,
+}
+
+/// The part of `shard.memory.bytes` for what a follower has received and not appended yet.
+pub(crate) fn share_budget_of(config: &BrokerConfig) -> usize {
+    config.shard_memory_bytes.as_usize() / 8
 }
 
 /// What both ends have in common.

@@ -19,7 +19,7 @@ use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, shard_of};
 use crate::partition::Leader;
 use crate::peer::{self, Arrivals, Call, LinkError, Peers, Seat};
-use crate::replication::{ReplicationParts, Throttles};
+use crate::replication::{ReplicationParts, Throttles, share_budget_of};
 use crate::runtime::spawn;
 
 #[derive(Default)]
@@ -60,6 +60,7 @@ impl Shard {
             damaged: Rc::clone(&shard.damaged),
             throttles,
             lag_max: config.replica_lag_time_max,
+            share_budget: share_budget_of(config),
         };
         shard.replication.start(parts, shard.image());
         spawn(propose_changes(Rc::clone(shard))).detach();

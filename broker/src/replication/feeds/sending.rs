@@ -90,7 +90,21 @@ impl Feeds {
             }
             self.send_shares(frame);
         }
-        self.begin_reads();
+        match self.credit <= 0 && self.leading.home.parts.log.is_lent_memory_awaited() {
+            true => self.drop_reads(),
+            false => self.begin_reads(),
+        }
+    }
+
+    /// Gives back the memory of reads that wait for credit: the follower may be waiting for this broker to append.
+    fn drop_reads(&mut self) {
+        for (number, ..) in self.done_reads.take() {
+            if let Some((_, sending)) = self.sending(number) {
+                sending.read = None;
+                self.reads -= 1;
+                self.unread.push_front(number);
+            }
+        }
     }
 
     /// Finds out what the news of a partition means for its follower.

@@ -267,6 +267,7 @@ impl Shard {
             damaged: Rc::clone(&self.damaged),
             throttles: Arc::default(),
             lag_max: LAG_MAX,
+            share_budget: 32 << 20,
         };
         self.replication.start(parts, self.image.borrow().clone());
         let (door, mut seats) = peer::door(1);

@@ -1,0 +1,93 @@
+//! Memory for the shares that a follower's shard has received and not appended yet, over all its links. Shares in
+//! berths are charged to the tails instead.
+//!
+//! One leader gets half at most, so that a broker that is cut off in the middle of its shares holds up no other.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+use futures_util::FutureExt;
+
+use crate::partition::ShareCharge;
+use crate::runtime::{Semaphore, timeout};
+
+/// A share that is not read keeps its leader's memory, and that broker may be waiting for this one in the same way.
+/// So it is dropped, and sent again, if nothing was given back for so long.
+const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(super) struct ShareBudget {
+    all: Semaphore,
+    of_leaders: RefCell<BTreeMap<BrokerId, Semaphore>>,
+    /// A larger share counts as so much.
+    pub(super) per_leader: usize,
+}
+
+impl ShareBudget {
+    pub(super) fn new(bytes: usize) -> Self {
+        Self {
+            all: Semaphore::new(bytes),
+            of_leaders: RefCell::default(),
+            per_leader: bytes / 2,
+        }
+    }
+
+    /// Waits in line while other shares are appended, and calls `still_waiting` now and then. `None` if none is.
+    pub(super) async fn charge(
+        &self,
+        leader: BrokerId,
+        length: usize,
+        still_waiting: impl Fn(),
+    ) -> Option<ShareCharge> {
+        let bytes = length.min(self.per_leader);
+        let of_leader = (self.of_leaders.borrow_mut().entry(leader))
+            .or_insert_with(|| Semaphore::new(self.per_leader))
+            .clone();
+        let mut charged = pin!(async {
+            [
+                of_leader.acquire(bytes).await,
+                self.all.acquire(bytes).await,
+            ]
+        });
+        if let Some(charge) = charged.as_mut().now_or_never() {
+            return Some(charge);
+        }
+        loop {
+            let mut released = pin!(self.all.released());
+            // It counts from its first poll.
+            released.as_mut().now_or_never();
+            if let Ok(charge) = timeout(STALL_TIMEOUT, &mut charged).await {
+                return Some(charge);
+            }
+            still_waiting();
+            released.now_or_never()?;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::runtime::{Simulator, sleep};
+
+    #[test]
+    fn a_leader_that_stalls_holds_up_no_other_and_no_wait_is_endless() {
+        Simulator::new(0).run(async {
+            let budget = ShareBudget::new(100);
+            let charge = |leader, length| budget.charge(BrokerId::new(leader), length, || ());
+            let _stalled = charge(1, 1000).await.expect("a large share is taken");
+            assert!(charge(1, 1).await.is_none());
+            let slow = (0..10).map(async |_| {
+                let _charge = charge(2, 50).await.expect("the line moves");
+                sleep(STALL_TIMEOUT / 2).await;
+            });
+            join_all(slow).await;
+            let _second = charge(2, 50).await;
+            assert!(charge(3, 1).await.is_none());
+        });
+    }
+}
