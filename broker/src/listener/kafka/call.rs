@@ -1,7 +1,6 @@
 //! One request of a connection, from its bytes to its answer.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::ErrorCode;
@@ -12,32 +11,14 @@ use corelog_protocol::kafka::{
 use super::connection::Connection;
 use super::nodes::NodeMap;
 use super::server::Server;
-use crate::listener::LONGEST_TIMEOUT;
 use crate::listener::close::Close;
 use crate::listener::flow::ReadUnderWay;
 use crate::listener::receive_budget::ReceiveCharge;
 use crate::metadata::MetadataImage;
 use crate::partition::FetchedData;
-use crate::runtime::{self, Instant};
 
 /// A thousand members that wait for their group may hold so much each.
 const UNCOUNTED_COPY: usize = 64 << 10;
-
-/// What clients have by default.
-const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// When to give a request up that names this time-out.
-pub(super) fn deadline(timeout_ms: i32) -> Instant {
-    runtime::now() + patience(timeout_ms)
-}
-
-/// In Kafka the time-out counts the wait for other replicas and nothing else: what this broker does by itself has the usual
-/// time, however little was asked for. A slow flush that is answered with a time-out is written all the same, and a producer
-/// that is not idempotent would write its records twice.
-fn patience(timeout_ms: i32) -> Duration {
-    let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    asked.clamp(USUAL_TIMEOUT, LONGEST_TIMEOUT)
-}
 
 /// What a handler gets.
 pub(super) struct Call {
@@ -187,25 +168,5 @@ impl Call {
     pub(super) fn code(&self, error: ErrorCode) -> i16 {
         self.server().note_error(error);
         error.code()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_short_time_out_leaves_the_broker_its_own_time() {
-        for (asked, given) in [
-            (i32::MIN, 30),
-            (0, 30),
-            (999, 30),
-            (1_000, 30),
-            (30_000, 30),
-            (40_000, 40),
-            (i32::MAX, 900),
-        ] {
-            assert_eq!(patience(asked), Duration::from_secs(given), "{asked} ms");
-        }
     }
 }

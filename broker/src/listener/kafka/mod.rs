@@ -11,6 +11,7 @@ mod admin;
 mod api_versions;
 mod call;
 mod connection;
+mod deadlines;
 mod features;
 mod fetch;
 mod fetch_session;

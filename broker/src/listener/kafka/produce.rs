@@ -13,14 +13,15 @@ use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use super::call::{Answer, Call, deadline};
+use super::call::{Answer, Call};
+use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
 use crate::listener::close::Close;
 use crate::listener::transactions::check_acks;
 use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::{ProduceCommand, ProduceOutcome, Refusal, Sender};
-use crate::runtime::Instant;
+use crate::runtime;
 use crate::shard::PendingProduce;
 
 /// Where a partition's batches are.
@@ -58,7 +59,7 @@ fn put_in_line(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
         image: &call.server().router.image(),
         // A response is sent to whoever did not clearly renounce it.
         acks: acks.unwrap_or(Acks::All),
-        deadline: deadline(request.timeout_ms),
+        deadlines: Deadlines::new(runtime::now(), request.timeout_ms),
         sender: sender(call, &request, acks),
     };
     let topics = request.topic_data.iter().map(|topic| line.take(topic));
@@ -92,7 +93,7 @@ struct Line<'a> {
     call: &'a Call,
     image: &'a MetadataImage,
     acks: Acks,
-    deadline: Instant,
+    deadlines: Deadlines,
     sender: Result<Option<Sender>, Refusal>,
 }
 
@@ -110,14 +111,14 @@ impl Line<'_> {
                 .topic(topic.name)
                 .ok_or(ErrorCode::UnknownTopicOrPartition),
         };
-        let id = found.map(|topic| topic.id);
+        let found = found.map(|topic| &**topic);
         let partitions = topic.partition_data.iter();
         Topic {
             name: topic.name.to_owned(),
             id: topic.topic_id,
             partitions: partitions
                 .map(|partition| {
-                    let share = match self.put_in_line(id, partition) {
+                    let share = match self.put_in_line(found, partition) {
                         Ok(pending) => Share::InLine(pending),
                         Err(refusal) => Share::Refused(refusal),
                     };
@@ -129,24 +130,29 @@ impl Line<'_> {
 
     fn put_in_line(
         &self,
-        topic: Result<TopicId, ErrorCode>,
+        topic: Result<&TopicImage, ErrorCode>,
         partition: &PartitionProduceData<'_>,
     ) -> Result<PendingProduce, Refusal> {
         let sender = self.sender.clone()?;
-        let topic_id = topic.map_err(|code| Refusal::new(code, code.message()))?;
+        let topic = topic.map_err(|code| Refusal::new(code, code.message()))?;
         let index = PartitionIndex::try_from(partition.index)
             .map_err(|error| Refusal::new(ErrorCode::UnknownTopicOrPartition, error.to_string()))?;
         let records = partition.records.unwrap_or_default();
         let router = &self.call.server().router;
+        // In a transaction, acks=1 is answered like acks=all.
+        let deadline = match self.acks == Acks::All || sender.is_some() {
+            true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
+            false => self.deadlines.for_leader(),
+        };
         let command = ProduceCommand {
             topic_partition: TopicPartition {
-                topic_id,
+                topic_id: topic.id,
                 partition: index,
             },
             leader_epoch: None,
             acks: self.acks,
             batches: self.call.body.slice_ref(records),
-            deadline: self.deadline,
+            deadline,
         };
         let pending = router.produce(command, sender);
         if let Some(crowded) = pending.crowded() {

@@ -9,11 +9,12 @@ use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
 use futures_util::{StreamExt, stream};
 
 use crate::listener::close::Close;
-use crate::listener::kafka::call::{Answer, Call, deadline};
+use crate::listener::kafka::call::{Answer, Call};
+use crate::listener::kafka::deadlines::Deadlines;
 use crate::log::TopicPartition;
 use crate::metadata::TopicImage;
 use crate::partition::DeleteRecordsCommand;
-use crate::runtime::Instant;
+use crate::runtime;
 
 /// Partitions of one request that are deleted from at the same time: they wait for the same flushes of the journals.
 const CONCURRENT_PARTITIONS: usize = 256;
@@ -22,14 +23,14 @@ const HIGH_WATERMARK: i64 = -1;
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DeleteRecordsRequest<'_> = call.decode()?;
-    let deadline = deadline(request.timeout_ms);
+    let deadlines = Deadlines::new(runtime::now(), request.timeout_ms);
     let image = call.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = stream::iter(&topic.partitions)
             .map(|partition| async move {
-                let deleted = delete(call, found, partition, deadline).await;
+                let deleted = delete(call, found, partition, deadlines).await;
                 let (low_watermark, code) = match deleted {
                     Ok(start) => (start.get(), ErrorCode::None),
                     Err(code) => (-1, code),
@@ -57,7 +58,7 @@ async fn delete(
     call: &Call,
     topic: Option<&TopicImage>,
     asked: &DeleteRecordsPartition,
-    deadline: Instant,
+    deadlines: Deadlines,
 ) -> Result<Offset, ErrorCode> {
     let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = PartitionIndex::try_from(asked.partition_index)
@@ -75,7 +76,7 @@ async fn delete(
         },
         leader_epoch: None,
         until,
-        deadline,
+        deadline: deadlines.for_in_sync_replicas(topic.partition(partition)),
     };
     let outcome = call.server().router.delete_records(command).await;
     outcome.result.map_err(|refusal| refusal.code)?;

@@ -1,0 +1,80 @@
+//! What `timeout_ms` of Produce and DeleteRecords bounds.
+//!
+//! In Kafka it counts the wait for other replicas and nothing else. So what a leader does alone has the usual time, however
+//! little was asked for: a slow flush that is answered with a time-out is written all the same, and a producer that is not
+//! idempotent would write its records twice.
+
+use std::time::Duration;
+
+use crate::listener::LONGEST_TIMEOUT;
+use crate::metadata::PartitionImage;
+use crate::runtime::Instant;
+
+/// What clients have by default.
+const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A deadline bounds the leader's own append too, which a time-out of a few milliseconds would refuse again and again.
+const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// When the partitions of one request are answered with REQUEST_TIMED_OUT.
+#[derive(Clone, Copy)]
+pub(super) struct Deadlines {
+    leader_only: Instant,
+    with_followers: Instant,
+}
+
+impl Deadlines {
+    /// A time-out that is not positive counts as the usual one.
+    pub(super) fn new(now: Instant, timeout_ms: i32) -> Self {
+        let asked = u64::try_from(timeout_ms).ok().filter(|&ms| ms > 0);
+        let asked = asked.map_or(USUAL_TIMEOUT, Duration::from_millis);
+        Self {
+            leader_only: now + asked.clamp(USUAL_TIMEOUT, LONGEST_TIMEOUT),
+            with_followers: now + asked.clamp(LEAST_TIMEOUT, LONGEST_TIMEOUT),
+        }
+    }
+
+    /// For an answer that waits for no follower.
+    pub(super) fn for_leader(self) -> Instant {
+        self.leader_only
+    }
+
+    /// For an answer that waits for all in-sync replicas of the partition.
+    pub(super) fn for_in_sync_replicas(self, partition: Option<&PartitionImage>) -> Instant {
+        match partition.is_some_and(|it| it.in_sync_replicas.len() > 1) {
+            true => self.with_followers,
+            false => self.leader_only,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::BrokerId;
+
+    use super::*;
+
+    #[test]
+    fn a_short_time_out_bounds_the_wait_for_followers_only() {
+        let now = crate::runtime::now();
+        let brokers = [BrokerId::new(1), BrokerId::new(2)];
+        let alone = PartitionImage::on(&brokers[..1]);
+        let replicated = PartitionImage::on(&brokers);
+        for (asked, leader_only, with_followers) in [
+            (i32::MIN, 30, 30),
+            (0, 30, 30),
+            (1, 30, 1),
+            (3_000, 30, 3),
+            (40_000, 40, 40),
+            (i32::MAX, 900, 900),
+        ] {
+            let deadlines = Deadlines::new(now, asked);
+            let given = [
+                deadlines.for_leader(),
+                deadlines.for_in_sync_replicas(Some(&alone)),
+                deadlines.for_in_sync_replicas(Some(&replicated)),
+            ];
+            let expected = [leader_only, leader_only, with_followers].map(Duration::from_secs);
+            assert_eq!(given.map(|it| it - now), expected, "{asked} ms");
+        }
+    }
+}
