@@ -30,6 +30,9 @@ pub(super) struct Follower {
     agrees: bool,
     /// The leader's, as far as it was told.
     high_watermark: Offset,
+    /// The leader has deleted all below this. Its own log may start later: followers delete first, and on a full disk
+    /// without being asked.
+    leader_log_start: Offset,
 }
 
 /// What a verdict does to the follower's log.
@@ -84,6 +87,7 @@ impl Follower {
             is_recovering: assignment.is_recovering,
             agrees: false,
             high_watermark: Offset::ZERO,
+            leader_log_start: Offset::ZERO,
         }
     }
 
@@ -106,9 +110,14 @@ impl Follower {
         self.high_watermark
     }
 
+    pub(super) fn leader_log_start(&self) -> Offset {
+        self.leader_log_start
+    }
+
     /// The logs are compared anew.
     pub(super) fn begin(&mut self) {
         (self.agrees, self.high_watermark) = (false, Offset::ZERO);
+        self.leader_log_start = Offset::ZERO;
     }
 
     /// What follows from the leader's verdict for a log that is committed below `high_watermark`.
@@ -184,6 +193,7 @@ impl Follower {
     /// The batches of a share are in the log, as far as the disk had room.
     pub(super) fn took<B>(&mut self, share: &Share<B>) {
         self.high_watermark = self.high_watermark.max(share.high_watermark);
+        self.leader_log_start = self.leader_log_start.max(share.settled_start_offset);
     }
 }
 

@@ -1,7 +1,7 @@
 //! A reader that names its rack is served by a replica in that rack, if one is in sync (KIP-392).
 //!
-//! It asks the leader, which checks its position and names the replica instead of giving records. Whatever that one
-//! refuses sends the reader back. Both decide by their image, and keep nothing of the reader.
+//! It asks the leader, which checks its position and names the replica instead of giving records. That one sends the
+//! reader back for whatever the leader may have and it lacks. Both decide by their image, and keep nothing of the reader.
 
 use std::rc::Rc;
 

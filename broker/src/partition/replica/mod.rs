@@ -287,10 +287,17 @@ impl<P, F> Replica<P, F> {
     }
 
     /// The answer that carries `refusal`. Only a leader's marks say anything; a follower says
-    /// where the leader is.
+    /// where the leader is, or to a reader that is out of range where the leader's log starts.
     pub(crate) fn refused<T>(&self, refusal: Refusal) -> Outcome<T> {
         match &self.role {
             Role::Leader(_) => Outcome::refused(refusal, Some(self.marks())),
+            Role::Follower(follower) if refusal.code == ErrorCode::OffsetOutOfRange => {
+                let marks = Marks {
+                    log_start_offset: follower.leader_log_start(),
+                    ..self.marks()
+                };
+                Outcome::refused(refusal, Some(marks))
+            }
             Role::Follower(follower) => Outcome {
                 hint: follower.leader(),
                 ..Outcome::refused(refusal, None)

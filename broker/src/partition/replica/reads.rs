@@ -87,8 +87,9 @@ impl<P, F> Replica<P, F> {
         self.bound_read(request, end_of_epoch)
     }
 
-    /// As [`Replica::check_read`], where a follower will do (KIP-392). It shows what it knows to be committed. Only
-    /// the leader tells a reader that its position is wrong: a follower's log may be shorter at both ends.
+    /// As [`Replica::check_read`], where a follower will do (KIP-392). It shows what it knows to be committed. Its
+    /// log may be shorter than the leader's at both ends, and a reader that is out of range gives its position up: so
+    /// it says that only of an offset that the leader has deleted too.
     pub(crate) fn check_near_read(
         &self,
         request: ReadRequest,
@@ -99,6 +100,13 @@ impl<P, F> Replica<P, F> {
             _ => return self.check_read(request, end_of_epoch),
         };
         self.check_leader_epoch(request.leader_epoch)?;
+        let (from, start) = (request.fetch_offset, follower.leader_log_start());
+        if from < start {
+            return Err(Refusal::new(
+                ErrorCode::OffsetOutOfRange,
+                format!("offset {from} is below the log start offset {start}"),
+            ));
+        }
         match self.bound_read(request, end_of_epoch) {
             Ok(read @ ReadDecision::Read { .. }) => Ok(read),
             Ok(ReadDecision::Diverged { .. }) | Err(_) => Err(not_leader(follower.leader())),

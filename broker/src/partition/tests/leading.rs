@@ -407,7 +407,7 @@ fn on_a_full_disk_retention_waits_neither_for_followers_nor_for_a_leader() {
 }
 
 #[test]
-fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position() {
+fn a_follower_shows_what_it_knows_to_be_committed_and_judges_no_position_beyond_it() {
     lead(Beginning::Undisputed, |led| async move {
         let leader = RouteHint {
             broker: FIRST,
@@ -507,6 +507,42 @@ fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
         log_start_offset: Offset::ZERO,
         dropped_tombstones_end: Offset::ZERO,
     }
+}
+
+/// Followers delete first. A reader that was told of their start would skip what the leader still has.
+#[test]
+fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
+    simulate("sync", |rig| async move {
+        follow_at(&rig, "sync").await;
+        for from in [0, 3, 6] {
+            let share = share_of_three(from, from);
+            rig.partition.follow(Step::Take(share)).await.unwrap();
+        }
+        let out_of_range = ErrorCode::OffsetOutOfRange;
+        for (leader_start, offset, code, told_start) in [
+            (0, 0, NOT_LEADER, None),
+            (3, 2, out_of_range, Some(3)),
+            (3, 3, NOT_LEADER, None),
+            (6, 5, out_of_range, Some(6)),
+            (6, 6, ErrorCode::None, Some(6)),
+        ] {
+            let share = Share {
+                batches: Bytes::new(),
+                log_start_offset: Offset::new(6),
+                settled_start_offset: Offset::new(leader_start),
+                ..share_of_three(9, 9)
+            };
+            rig.partition.follow(Step::Take(share)).await.unwrap();
+            let command = fetch(offset, Duration::ZERO);
+            let read = rig.partition.fetch_from(Source::AnyReplica, command).await;
+            let start = read.marks.map(|it| it.log_start_offset.get());
+            assert_eq!(
+                (read.error_code(), start),
+                (code, told_start),
+                "offset {offset}, the leader starts at {leader_start}"
+            );
+        }
+    });
 }
 
 /// Compaction has removed a transaction at 3 to 9, which the leader still wants flushed before this one joins.
