@@ -18,7 +18,7 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use super::backend::{self, Backend};
 use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStream};
-use super::{engine, real};
+use super::{engine, real, yield_now};
 
 /// Connections that the kernel keeps for us until they are accepted.
 const BACKLOG: i32 = 1024;
@@ -124,14 +124,17 @@ impl Listener {
         }
     }
 
-    /// The next connection. Cancel safe. Call it from one task only. An error is that of one connection
-    /// or of the moment (no descriptors left): go on, after a pause.
+    /// The next connection. Cancel safe. Call it from one task only. Connections that failed in the
+    /// backlog are skipped. An error is that of the moment (no descriptors left): go on, after a pause.
     pub async fn accept(&self) -> io::Result<AcceptedSocket> {
         match &self.0 {
-            Listening::Real { acceptor, .. } => {
-                let socket = poll_fn(|context| acceptor.poll_accept(context)).await?;
-                AcceptedSocket::of_kernel(socket)
-            }
+            Listening::Real { acceptor, .. } => loop {
+                let socket = poll_fn(|context| acceptor.poll_accept(context)).await;
+                match socket.and_then(AcceptedSocket::of_kernel) {
+                    Err(error) if concerns_one_connection(&error) => yield_now().await,
+                    accepted => return accepted,
+                }
+            },
             Listening::Simulated(listener) => {
                 let (socket, peer_addr) = poll_fn(|context| listener.poll_accept(context)).await;
                 Ok(AcceptedSocket {
@@ -141,6 +144,23 @@ impl Listener {
             }
         }
     }
+}
+
+/// Linux hands out a connection that was reset in the backlog, as a load balancer's check is, and getpeername(2) then
+/// fails with ENOTCONN. accept(2) itself passes on the network errors that are pending on the new socket.
+fn concerns_one_connection(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotConnected
+            | io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::HostUnreachable
+            | io::ErrorKind::NetworkUnreachable
+            | io::ErrorKind::NetworkDown
+    ) || matches!(
+        error.raw_os_error(),
+        Some(libc::EPROTO | libc::EHOSTDOWN | libc::ENONET)
+    )
 }
 
 /// A connected socket that no executor owns: it may move to another thread. Bytes that were already

@@ -183,3 +183,27 @@ fn an_accept_may_be_polled_without_end() {
         );
     });
 }
+
+#[test]
+fn connections_that_were_reset_in_the_backlog_are_no_error_of_the_listener() {
+    on_executor(|| async {
+        let listener = Listener::bind(any_port()).unwrap();
+        let connect = || std::net::TcpStream::connect(listener.local_addr()).unwrap();
+        for _ in 0..5 {
+            let check = Socket::from(connect());
+            check.set_linger(Some(Duration::ZERO)).unwrap();
+        }
+        let client = connect();
+        // One whose reset is still on its way is accepted like any other.
+        while listener.accept().await.unwrap().peer_addr() != client.local_addr().unwrap() {}
+    });
+}
+
+#[test]
+fn a_lack_of_descriptors_or_memory_is_an_error_of_the_listener() {
+    for code in [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOBUFS] {
+        assert!(!concerns_one_connection(&io::Error::from_raw_os_error(
+            code
+        )));
+    }
+}
