@@ -23,6 +23,7 @@ use super::boot::since;
 use super::descriptors::Descriptors;
 use super::file::DirectFile;
 use super::folder_syncs::FolderSyncs;
+use super::retry::retry_transient;
 use super::side_by_side::open_side_by_side;
 
 /// Holds one block of data, which a build with glommio reads before any other.
@@ -73,7 +74,7 @@ impl Directory {
         mode: OpenMode,
     ) -> io::Result<DirectFile> {
         let full = self.path(path);
-        let file = engine::File::open(&full, mode).await;
+        let file = retry_transient(|| engine::File::open(&full, mode)).await;
         let file = file.map_err(|error| at("open", &full, &error))?;
         Ok(DirectFile::new(file, full))
     }

@@ -14,6 +14,7 @@ use super::super::engine;
 use super::super::fs::{Device, MAX_IO, MAX_READ, at};
 use super::super::memory::Memory;
 use super::super::read_buffer::ReadBuffer;
+use super::retry::retry_transient;
 use super::shared_flush;
 
 pub(in crate::runtime) struct DirectFile {
@@ -47,7 +48,8 @@ impl DirectFile {
         let mut position = position;
         while !left.is_empty() {
             let next = left.start..left.end.min(left.start + MAX_IO);
-            let written = self.file.write(Rc::clone(&buffer), next, position).await?;
+            let write = || self.file.write(Rc::clone(&buffer), next.clone(), position);
+            let written = retry_transient(write).await?;
             let written = whole_blocks(written)?;
             left.start += written;
             position += written as u64;
@@ -85,14 +87,14 @@ impl DirectFile {
     /// whole block is tried again where it ended, since only the end of the file may cut it.
     async fn read_blocks(&self, position: u64, len: usize) -> io::Result<ReadBuffer> {
         let size = len.next_multiple_of(BLOCK).max(BLOCK);
-        let read = self.file.read(position, size).await?;
+        let read = retry_transient(|| self.file.read(position, size)).await?;
         if read.len() >= len || read.is_empty() || !read.len().is_multiple_of(BLOCK) {
             return Ok(ReadBuffer::from_direct(read));
         }
         let mut bytes = read.to_vec();
         while bytes.len() < len {
             let from = position + bytes.len() as u64;
-            let more = self.file.read(from, size - bytes.len()).await?;
+            let more = retry_transient(|| self.file.read(from, size - bytes.len())).await?;
             bytes.extend_from_slice(&more);
             if more.is_empty() || !more.len().is_multiple_of(BLOCK) {
                 break;
@@ -101,6 +103,7 @@ impl DirectFile {
         Ok(ReadBuffer::from_bytes(bytes.into()))
     }
 
+    /// Never repeated: the kernel reports a lost write only once.
     pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data().await
     }
@@ -109,15 +112,15 @@ impl DirectFile {
         let end = position
             .checked_add(len)
             .ok_or(io::ErrorKind::FileTooLarge)?;
-        self.file.allocate(end, false).await
+        retry_transient(|| self.file.allocate(end, false)).await
     }
 
     pub(in crate::runtime) async fn hold_space(&self, end: u64) -> io::Result<()> {
-        self.file.allocate(end, true).await
+        retry_transient(|| self.file.allocate(end, true)).await
     }
 
     pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
-        self.file.truncate(len).await
+        retry_transient(|| self.file.truncate(len)).await
     }
 
     pub(in crate::runtime) fn len(&self) -> io::Result<u64> {

@@ -5,6 +5,7 @@ mod descriptors;
 mod directory;
 mod file;
 mod folder_syncs;
+mod retry;
 mod shared_flush;
 mod side_by_side;
 mod tcp;
