@@ -23,6 +23,9 @@ use crate::runtime::Instant;
 /// How long after a reload no batch is begun for what can wait: expiries, and records of Complete. The disk
 /// that refused the last batch may still be full, and each refusal costs a load.
 pub(super) const RESPITE: Duration = Duration::from_secs(60);
+/// For so long after [`Load::available_since`], no transaction that a load finds open times out: its producer
+/// could do nothing before, and a disk that has refused one abort may refuse the next.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// `R` is the way of an answer to who asked. See the module's head.
 pub(crate) struct Coordinator<R> {
@@ -58,6 +61,9 @@ pub(crate) struct Load {
     /// Another machine has served these ids over connections that may still be open. Which of them its
     /// producers have left behind is not recorded, so all count as old.
     pub is_reload: bool,
+    /// When the broker started, or this coordinator came back from a refused batch. A change of leader does not
+    /// move it, or each would extend the open transactions.
+    pub available_since: Instant,
 }
 
 /// The entries by their `due`.
@@ -92,6 +98,9 @@ impl<R> Coordinator<R> {
             entry.newest_connection = load.is_reload.then_some(moment.now);
             if let (Phase::Empty | Phase::Complete(_), Some(ends)) = (entry.phase, respite_ends) {
                 entry.due = entry.due.max(ends);
+            }
+            if entry.phase == Phase::Ongoing {
+                entry.due = entry.due.max(load.available_since + GRACE);
             }
             coordinator.schedule.add(&id, &entry);
             coordinator.endings.extend(ending(&id, &entry, load.epoch));

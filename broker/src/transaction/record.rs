@@ -13,9 +13,6 @@ use super::entry::{Entry, LAST_EPOCH, Moment, Phase};
 use super::partitions::Partitions;
 use crate::partition::{Identity, Protocol};
 
-/// What is left to a transaction that a load finds open, at least: its producer could do nothing while the
-/// broker was away.
-pub(super) const GRACE: Duration = Duration::from_secs(10);
 /// Kafka's `transaction.version` from which on an end raises the epoch.
 const RAISING_VERSION: i16 = 2;
 
@@ -94,9 +91,7 @@ impl Entry {
             all.saturating_sub(Duration::from_millis(passed.unwrap_or(0)))
         };
         match self.phase {
-            Phase::Ongoing => {
-                left(self.timeout(), self.started_ms.unwrap_or(self.updated_ms)).max(GRACE)
-            }
+            Phase::Ongoing => left(self.timeout(), self.started_ms.unwrap_or(self.updated_ms)),
             Phase::Prepare { .. } => Duration::ZERO,
             Phase::Empty | Phase::Complete(_) => left(config.id_expiration, self.updated_ms),
         }

@@ -12,8 +12,11 @@ use crate::runtime::now;
 use crate::shard::ledger::{Entry, LoadError, read_back};
 use crate::transaction::Load;
 
-/// `is_reload` where another machine has served since the start.
-pub(super) async fn load(environment: &Environment, is_reload: bool) -> Result<Machine, LoadError> {
+/// `has_served` where another machine has served in this leader epoch, until a batch was refused.
+pub(super) async fn load(
+    environment: &Environment,
+    has_served: bool,
+) -> Result<Machine, LoadError> {
     let started = now();
     let id = environment.id;
     let mut values = BTreeMap::new();
@@ -30,7 +33,11 @@ pub(super) async fn load(environment: &Environment, is_reload: bool) -> Result<M
         config: shard.transactions.config.clone(),
         epoch: environment.epoch,
         values,
-        is_reload,
+        is_reload: has_served || environment.follows_another,
+        available_since: match has_served {
+            true => now(),
+            false => shard.transactions.shard_started,
+        },
     };
     let machine = Machine::new(load, moment(&image));
     shard.metrics.transaction_loads.increment();

@@ -59,6 +59,7 @@ pub(super) struct Transactions {
     topic: Cell<Option<TopicId>>,
     coordinators: RefCell<BTreeMap<TopicPartition, Rc<TransactionCoordinator>>>,
     has_ended_one: Cell<bool>,
+    shard_started: Instant,
     /// A listing copies the ids of whole shards, so those who ask on this one take turns.
     listing: Semaphore,
     rounds: Rounds,
@@ -108,6 +109,7 @@ impl Transactions {
             topic: Cell::new(None),
             coordinators: RefCell::default(),
             has_ended_one: Cell::new(false),
+            shard_started: now(),
             listing: Semaphore::new(1),
             rounds: Rounds::default(),
         }

@@ -64,7 +64,7 @@ struct Serving<'a> {
 
 /// Runs until the coordinator is closed.
 pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
-    let has_served = std::cell::Cell::new(environment.follows_another);
+    let has_served = std::cell::Cell::new(false);
     let load = async || load(&environment, has_served.get()).await;
     let serve = async |machine, requests: &mut Requests<Request>| {
         has_served.set(true);

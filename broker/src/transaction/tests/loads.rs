@@ -8,8 +8,7 @@ use corelog_protocol::{Timestamp, TransactionState};
 use super::rig::{A0, B0, Rig, TIMEOUT, image_of, partition, the_id};
 use crate::partition::Protocol::{V1, V2};
 use crate::transaction::Scope;
-use crate::transaction::coordinator::RESPITE;
-use crate::transaction::record::GRACE;
+use crate::transaction::coordinator::{GRACE, RESPITE};
 
 /// The broker is killed when a commit is durable and one of its two markers is written.
 #[test]
@@ -46,6 +45,18 @@ fn an_open_transaction_keeps_its_time_out_but_outlives_a_long_stop() {
         rig.restart();
         assert_eq!(rig.machine.next_deadline(), Some(rig.now + left));
     }
+}
+
+#[test]
+fn a_move_of_the_coordinator_does_not_extend_a_transaction() {
+    let (mut rig, _) = Rig::ongoing(V2);
+    let due = rig.now + TIMEOUT;
+    rig.pass(TIMEOUT - Duration::from_secs(1));
+    rig.change_leader();
+    assert_eq!(rig.machine.next_deadline(), Some(due));
+    rig.now = due;
+    rig.change_leader();
+    assert_eq!(rig.state(), TransactionState::PrepareAbort);
 }
 
 #[test]

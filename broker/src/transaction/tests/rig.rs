@@ -100,6 +100,7 @@ impl Rig {
             epoch: COORDINATOR_EPOCH,
             values: BTreeMap::new(),
             is_reload: false,
+            available_since: now,
         };
         Self {
             machine: Coordinator::new(load, moment(now, now, &image)),
@@ -175,7 +176,7 @@ impl Rig {
 
     /// A machine from the log is this one, once it has heard of the same markers.
     fn assert_the_log_brings_it_back(&self) {
-        let mut loaded = self.load(false);
+        let mut loaded = self.load(false, self.now);
         let moment = moment(self.now, self.began, &self.image);
         for Ending { id, partitions, .. } in loaded.take_endings() {
             let lacking = &self.machine.entries[&id].partitions;
@@ -198,19 +199,28 @@ impl Rig {
         assert_eq!(durable(&loaded), durable(&self.machine));
     }
 
-    fn load(&self, is_reload: bool) -> Coordinator<Ticket> {
+    fn load(&self, is_reload: bool, available_since: Instant) -> Coordinator<Ticket> {
         let load = Load {
             config: self.config.clone(),
             epoch: COORDINATOR_EPOCH,
             values: self.log.clone(),
             is_reload,
+            available_since,
         };
         Coordinator::new(load, moment(self.now, self.began, &self.image))
     }
 
     /// Throws the machine away, with the turn that it is in, and makes another from the log.
     pub(super) fn replace(&mut self, is_reload: bool) {
-        let loaded = self.load(is_reload);
+        self.replace_with(self.load(is_reload, self.now));
+    }
+
+    /// The coordinator moves to a broker that has run all the time.
+    pub(super) fn change_leader(&mut self) {
+        self.replace_with(self.load(true, self.began));
+    }
+
+    fn replace_with(&mut self, loaded: Coordinator<Ticket>) {
         for ticket in std::mem::replace(&mut self.machine, loaded).into_replies() {
             let unavailable = Err(ErrorCode::CoordinatorNotAvailable);
             self.answers.insert(ticket, unavailable);
