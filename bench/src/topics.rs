@@ -1,20 +1,15 @@
 //! Creates and deletes the topics of a run. A load that fills the brokers' disks with work can cost their controller its
-//! role, and a change its answer; and each broker learns of a new topic only when its own disk lets it.
+//! role, and a change its answer.
 
 use std::slice;
 use std::time::Duration;
 
 use anyhow::Result;
-use corelog_client::{Admin, AdminError, BrokerInfo, ClientConfig, ErrorCode, NewTopic};
-use futures_util::future::join_all;
+use corelog_client::{Admin, AdminError, ErrorCode, NewTopic};
 use tokio::time::{Instant, sleep, timeout_at};
-
-use crate::interrupt;
 
 /// How long a change is asked for again.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long the other brokers are given to learn of a topic.
-const LEARNING: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
@@ -26,14 +21,7 @@ pub(crate) async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
         let created = admin.create_topics(slice::from_ref(topic)).await?;
         created.into_iter().try_for_each(|it| it.map(drop))
     };
-    change.carry_out(ask, code_of).await?;
-    // The topic is the run's now, whatever comes of this: a run can do without a broker that is away.
-    tokio::select! {
-        _ = until_all_know(admin, &topic.name) => {}
-        () = sleep(LEARNING) => {}
-        () = interrupted() => {}
-    }
-    Ok(())
+    Ok(change.carry_out(ask, code_of).await?)
 }
 
 pub(crate) async fn delete(admin: &Admin, name: &str) -> Result<()> {
@@ -43,34 +31,6 @@ pub(crate) async fn delete(admin: &Admin, name: &str) -> Result<()> {
 
 async fn knows(admin: &Admin, name: &str) -> Result<bool> {
     Ok(admin.list_topics().await?.iter().any(|it| it.name == name))
-}
-
-async fn interrupted() {
-    while !interrupt::requested() {
-        sleep(PAUSE).await;
-    }
-}
-
-async fn until_all_know(admin: &Admin, name: &str) -> Result<()> {
-    let brokers = admin.describe_cluster().await?.brokers;
-    if brokers.len() > 1 {
-        join_all(brokers.iter().map(|it| until_it_knows(it, name))).await;
-    }
-    Ok(())
-}
-
-async fn until_it_knows(broker: &BrokerInfo, name: &str) -> Result<()> {
-    let BrokerInfo { host, port, .. } = broker;
-    let address = match host.contains(':') && !host.starts_with('[') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
-    // A client keeps asking the broker that it began with, while that one answers.
-    let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", address)).await?;
-    while !knows(&admin, name).await? {
-        sleep(PAUSE).await;
-    }
-    Ok(())
 }
 
 fn code_of(error: &AdminError) -> Option<ErrorCode> {

@@ -95,8 +95,8 @@ impl Admin {
         }
     }
 
-    /// Creates topics. A success means that every shard of the broker that was asked serves the topic; the other brokers
-    /// do within a moment.
+    /// Creates topics. A success means that every shard of the broker that was asked serves the topic; so do the other
+    /// live brokers, unless one is several seconds behind with the metadata.
     ///
     /// # Errors
     /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole;

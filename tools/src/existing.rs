@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use corelog_client::{Admin, AdminError, ErrorCode, PartitionInfo, TopicDescription, nearest_name};
@@ -15,6 +15,8 @@ use crate::output;
 /// A topic that was made a moment ago may not be known everywhere: one that is missing is looked for so often, with a pause.
 const LOOKS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(150);
+/// How long a broker is asked again that is behind with the metadata, and cannot tell whether a topic exists.
+const CATCH_UP_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Describes topics, in their order.
 pub(crate) async fn describe(
@@ -37,7 +39,7 @@ async fn look_for<T>(
     admin: &Admin,
     look: impl AsyncFn() -> Result<Vec<Result<T, AdminError>>, AdminError>,
 ) -> anyhow::Result<Vec<T>> {
-    let mut looks = 1;
+    let (mut looks, began) = (1, Instant::now());
     loop {
         let described = look().await?;
         match described.into_iter().collect() {
@@ -51,6 +53,13 @@ async fn look_for<T>(
                 code: ErrorCode::UnknownTopicOrPartition,
                 ..
             }) => tokio::time::sleep(PAUSE).await,
+            Err(AdminError::Topic {
+                code: ErrorCode::LeaderNotAvailable,
+                ..
+            }) if began.elapsed() < CATCH_UP_PATIENCE => {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
             Err(error) => return Err(error.into()),
         }
         looks += 1;

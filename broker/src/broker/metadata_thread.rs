@@ -288,6 +288,9 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
             (ShardMessage::ChangeVoters { change, reply }, Some(controller)) => {
                 answer(controller, reply, async |it| it.change_voters(change).await);
             }
+            (ShardMessage::HighestMetadataOffset { reply }, Some(controller)) => {
+                let _ = reply.send(Ok(controller.highest_known_offset()));
+            }
             (ShardMessage::ViewCluster { reply }, Some(controller)) => {
                 answer(controller, reply, async |it| Ok(it.view().await));
             }

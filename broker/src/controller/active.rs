@@ -20,9 +20,12 @@ use crate::metadata::{DirectoryId, is_internal};
 use crate::peer::{Call, Reply, Request};
 use crate::runtime::{now, timeout};
 
-/// Whoever has made a topic may go to any broker next. One that takes longer to learn of it is not waited for.
+/// Whoever has made a change may go to any broker next. One that takes longer to learn of it is not waited for.
 /// Where sessions are long because the machines are slow, it is a sixth of one.
 const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
+/// New partitions are waited for two sessions more, and so long at most: the broker that was asked waits for the
+/// answer twice as long.
+const CREATION_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The brokers of a new cluster register within this of the first. A node that has not by then may be no broker.
 const GATHERING: Duration = Duration::from_secs(3);
 
@@ -67,6 +70,7 @@ impl Controller {
 
     pub(super) async fn decide(&self, command: Command) -> Result<Executed, ControllerError> {
         let concerns_others = command.concerns_other_brokers();
+        let creates_partitions = command.creates_user_partitions();
         let (removed, abandons) = match command {
             Command::UnregisterBroker {
                 id,
@@ -99,8 +103,14 @@ impl Controller {
             outcome = self.expel(member, outcome).await?;
         }
         if done.has_changed && concerns_others && self.image().brokers.len() > 1 {
-            let patience = SPREAD_TIMEOUT.max(self.own.config.broker_session_timeout / 6);
+            let session = self.own.config.broker_session_timeout;
+            let live: Vec<BrokerId> = self.image().live_brokers().map(|it| it.id).collect();
+            let patience = SPREAD_TIMEOUT.max(session / 6);
             let _ = timeout(patience, self.spread(offset)).await;
+            if creates_partitions {
+                let more = (session * 2).min(CREATION_TIMEOUT_MAX.saturating_sub(patience));
+                let _ = timeout(more, self.spread_creation(offset, &live)).await;
+            }
         }
         Ok(Executed { outcome, offset })
     }
@@ -150,6 +160,24 @@ impl Controller {
             .borrow()
             .all_have_applied(&self.image(), offset)
         {
+            self.heard.notified().await;
+        }
+    }
+
+    /// As [`Controller::spread`]. A broker that was `live` and is fenced meanwhile, as for a slow disk, still answers
+    /// clients: it is waited for while it is heard.
+    async fn spread_creation(&self, offset: i64, live: &[BrokerId]) {
+        let is_everywhere = || {
+            let sessions = self.sessions.borrow();
+            let lags = |broker: &BrokerId| {
+                sessions.lives(*broker, now())
+                    && sessions
+                        .last(*broker)
+                        .is_some_and(|it| it.beat.applied < offset)
+            };
+            sessions.all_have_applied(&self.image(), offset) && !live.iter().any(lags)
+        };
+        while self.check_active().is_ok() && !is_everywhere() {
             self.heard.notified().await;
         }
     }

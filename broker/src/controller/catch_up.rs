@@ -65,6 +65,13 @@ impl Controller {
         }
     }
 
+    /// The highest metadata offset that this node knows to be committed, on its own disk or not.
+    pub(crate) fn highest_known_offset(&self) -> i64 {
+        let own = self.image().offset;
+        let heard = self.answered.get().filter(|it| it.is_member);
+        heard.map_or(own, |it| it.offset.max(own))
+    }
+
     fn has_caught_up(&self) -> bool {
         let holds = |it: Heard| it.is_member && it.offset <= self.image().offset;
         matches!(self.quorum.role(), Role::Leads { .. })

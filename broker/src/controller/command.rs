@@ -12,7 +12,7 @@ pub(crate) use self::replicas::{
     Reassignment, SeenPartition,
 };
 use crate::config::ConfigDescription;
-use crate::metadata::{Incarnation, SettingsOwner};
+use crate::metadata::{Incarnation, SettingsOwner, is_internal};
 
 /// What the controller can be asked to change. Both dialects translate into this.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -107,6 +107,15 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// A consumer ends if a broker denies that these partitions exist. For a coordinator it asks again.
+    pub(super) fn creates_user_partitions(&self) -> bool {
+        match self {
+            Self::CreateTopics { topics, .. } => topics.iter().any(|it| !is_internal(&it.name)),
+            Self::CreatePartitions { .. } => true,
+            _ => false,
+        }
+    }
+
     /// Whoever has sent it may go to any broker next, and expects to find its effect there.
     pub(super) fn concerns_other_brokers(&self) -> bool {
         !matches!(

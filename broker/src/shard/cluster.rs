@@ -58,6 +58,25 @@ impl Router {
         }
     }
 
+    /// For who is about to say that a topic does not exist: waits until this shard has all metadata that its broker
+    /// knows to be committed. False if that takes too long, and the topic may exist. No other node is asked.
+    pub(crate) async fn catch_up_with_metadata(&self) -> bool {
+        /// Requests behind it on a Kafka connection wait too.
+        const PATIENCE: Duration = Duration::from_secs(1);
+        if self.image().brokers.len() <= 1 {
+            return true;
+        }
+        let caught_up = async {
+            let question = |reply| ShardMessage::HighestMetadataOffset { reply };
+            let Ok(offset) = self.shard.ask_metadata_thread(question).await else {
+                return false;
+            };
+            self.image_in_which(|image| image.offset >= offset).await;
+            true
+        };
+        timeout(PATIENCE, caught_up).await.unwrap_or(false)
+    }
+
     /// Whether `matters` holds for a leader that seems to have just died.
     pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.shard.replication.has_just_lost(matters)

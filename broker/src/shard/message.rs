@@ -99,6 +99,10 @@ pub(crate) enum ShardMessage {
         reply: remote::ReplySender<Result<controller::ClusterView, ControllerError>>,
     },
     /// To the metadata thread.
+    HighestMetadataOffset {
+        reply: remote::ReplySender<Result<i64, ControllerError>>,
+    },
+    /// To the metadata thread.
     ChangeVoters {
         change: controller::VoterChange,
         reply: remote::ReplySender<Result<(), ControllerError>>,

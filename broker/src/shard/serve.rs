@@ -151,6 +151,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             }
             ShardMessage::Controller { .. }
             | ShardMessage::ViewCluster { .. }
+            | ShardMessage::HighestMetadataOffset { .. }
             | ShardMessage::ChangeVoters { .. }
             | ShardMessage::Applied { .. }
             | ShardMessage::ClusterSnapshot { .. } => {

@@ -34,6 +34,7 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
         refused = create_missing(call, asked).await;
     }
     if let Some(asked) = &asked {
+        refuse_if_behind(call, asked, &mut refused).await;
         // librdkafka asks once when its leader's connection closes, and then not for up to a second.
         let leads = |image: &MetadataImage, broker| {
             let topics = asked.iter().filter_map(|asked| find(image, asked));
@@ -133,6 +134,26 @@ async fn create_missing(
                 error => error.code(),
             };
             named.into_iter().map(|name| (name, code)).collect()
+        }
+    }
+}
+
+/// A broker that is behind with the metadata cannot tell that a topic does not exist, and has the client ask again.
+async fn refuse_if_behind(
+    call: &Call,
+    asked: &[MetadataRequestTopic<'_>],
+    refused: &mut BTreeMap<String, ErrorCode>,
+) {
+    let router = &call.server().router;
+    let image = router.image();
+    let names = asked.iter().filter_map(|topic| topic.name);
+    let unknown: Vec<&str> = names
+        .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
+        .filter(|name| !refused.contains_key(*name))
+        .collect();
+    if !unknown.is_empty() && !router.catch_up_with_metadata().await {
+        for name in unknown {
+            refused.insert(name.to_owned(), ErrorCode::LeaderNotAvailable);
         }
     }
 }

@@ -7,7 +7,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
 use futures_util::{StreamExt, stream};
 
-use super::metadata::{find, leader_shard, missing};
+use super::metadata::{find, leader_shard, missing, names_unknown_topic};
 use crate::config::{ConfigDescription, ValueSource};
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
@@ -21,6 +21,8 @@ pub(super) async fn answer(
     router: Router,
     request: DescribeTopicsRequest,
 ) -> DescribeTopicsResponse {
+    let is_behind = names_unknown_topic(&router, request.topics.as_deref())
+        && !router.catch_up_with_metadata().await;
     let image = router.image();
     let mut topics = Vec::new();
     match request.topics {
@@ -33,7 +35,7 @@ pub(super) async fn answer(
             for selector in selectors {
                 topics.push(match find(&image, &selector) {
                     Some(topic) => describe(&router, &image, topic).await,
-                    None => unknown(selector),
+                    None => unknown(selector, is_behind),
                 });
             }
         }
@@ -121,8 +123,12 @@ pub(super) fn config_source(source: ValueSource) -> ConfigSource {
     }
 }
 
-fn unknown(selector: TopicSelector) -> TopicDescription {
+fn unknown(selector: TopicSelector, is_behind: bool) -> TopicDescription {
     let (error, name, id) = missing(selector);
+    let error = match error {
+        ErrorCode::UnknownTopicOrPartition if is_behind => ErrorCode::LeaderNotAvailable,
+        error => error,
+    };
     TopicDescription {
         error,
         error_message: Some(error.message().to_owned()),

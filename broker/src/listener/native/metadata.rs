@@ -47,6 +47,30 @@ pub(super) fn answer(
     }
 }
 
+/// As [`answer`], for a request that [names an unknown topic](names_unknown_topic). A broker that is behind with the
+/// metadata cannot tell that it does not exist, and has the client ask again.
+pub(super) async fn answer_after_catching_up(
+    router: Router,
+    reached_by: ReachedBy,
+    request: MetadataRequest,
+) -> MetadataResponse {
+    let is_behind = !router.catch_up_with_metadata().await;
+    let mut response = answer(&router, &reached_by, request);
+    for topic in &mut response.topics {
+        if is_behind && topic.error == ErrorCode::UnknownTopicOrPartition {
+            topic.error = ErrorCode::LeaderNotAvailable;
+        }
+    }
+    response
+}
+
+/// Whether this core lacks one of these topics, and another broker may have it.
+pub(super) fn names_unknown_topic(router: &Router, topics: Option<&[TopicSelector]>) -> bool {
+    let image = router.image();
+    let mut selectors = topics.unwrap_or_default().iter();
+    image.brokers.len() > 1 && selectors.any(|it| find(&image, it).is_none())
+}
+
 /// The topic that a selector names.
 pub(super) fn find<'a>(
     image: &'a MetadataImage,

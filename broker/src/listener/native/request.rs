@@ -6,6 +6,7 @@ use std::rc::Rc;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     ApiVersionsRequest, ConsumerGroupHeartbeatRequest, DescribeClusterRequest, ListGroupsRequest,
+    MetadataRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
 use futures_util::FutureExt;
@@ -167,8 +168,14 @@ fn begin(
             ))));
         }
         ApiKey::Metadata => {
-            let metadata = metadata::answer(&router, &connection.reached_by, decode(request)?);
-            return Ok(Begun::Done(Answer::Reply(Reply::Metadata(metadata))));
+            let asked: MetadataRequest = decode(request)?;
+            if !metadata::names_unknown_topic(&router, asked.topics.as_deref()) {
+                let metadata = metadata::answer(&router, &connection.reached_by, asked);
+                return Ok(Begun::Done(Answer::Reply(Reply::Metadata(metadata))));
+            }
+            let reached_by = connection.reached_by.clone();
+            let answer = metadata::answer_after_catching_up(router, reached_by, asked);
+            reply(answer, Reply::Metadata)
         }
         ApiKey::ListOffsets => {
             let answer = list_offsets::answer(Rc::clone(server), decode(request)?);

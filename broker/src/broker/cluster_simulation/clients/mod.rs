@@ -14,6 +14,7 @@ mod pipeline;
 pub(super) mod producer;
 pub(super) mod reader;
 mod scrubber;
+pub(super) mod topics;
 mod transactions;
 mod wire;
 

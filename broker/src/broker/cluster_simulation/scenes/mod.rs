@@ -11,6 +11,7 @@ mod leaders;
 mod lying_disks;
 mod quorum;
 mod stage;
+mod topics;
 
 use std::rc::Rc;
 
@@ -119,6 +120,30 @@ fn a_killed_controller_is_replaced_before_its_lease_ends() {
     for seed in seeds(2) {
         story::play(seed, Plan::together, quorum::the_controller_is_killed)
             .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
+
+#[test]
+fn added_partitions_are_confirmed_when_a_slow_broker_has_them() {
+    for seed in seeds(2) {
+        story::play(
+            seed,
+            Plan::apart,
+            topics::partitions_are_added_beside_a_slow_disk,
+        )
+        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
+
+#[test]
+fn a_broker_that_is_behind_does_not_deny_a_new_topic() {
+    for seed in seeds(2) {
+        story::play(
+            seed,
+            Plan::apart,
+            topics::a_topic_is_created_beside_a_stalled_disk,
+        )
+        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
     }
 }
 

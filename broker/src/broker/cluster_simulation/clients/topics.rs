@@ -1,0 +1,52 @@
+//! Single requests about a topic to one broker, for scenes that judge the answers themselves.
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::native::{
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    MetadataRequest, MetadataResponse, MorePartitions, TopicSelector,
+};
+
+use super::admin::topic;
+use super::client::{Client, Target};
+
+/// With one partition.
+pub(crate) async fn create(client: &mut Client, target: Target, name: &str) -> Option<ErrorCode> {
+    let request = CreateTopicsRequest {
+        timeout_ms: client.timeout_ms,
+        validate_only: false,
+        topics: vec![topic(name, 1, 2, &[("durability", "sync")])],
+    };
+    let never_again = |_: &CreateTopicsResponse| ErrorCode::None;
+    let answer = client.ask(1, (target, &request, &[]), never_again).await?;
+    Some(answer.message.topics[0].error)
+}
+
+/// To two partitions.
+pub(crate) async fn grow(client: &mut Client, target: Target, name: &str) -> Option<ErrorCode> {
+    let request = CreatePartitionsRequest {
+        timeout_ms: client.timeout_ms,
+        validate_only: false,
+        topics: vec![MorePartitions {
+            name: name.to_owned(),
+            count: 2,
+        }],
+    };
+    let never_again = |_: &CreatePartitionsResponse| ErrorCode::None;
+    let answer = client.ask(1, (target, &request, &[]), never_again).await?;
+    Some(answer.message.topics[0].error)
+}
+
+/// The topic's error in the metadata, and the number of its partitions.
+pub(crate) async fn look_up(
+    client: &mut Client,
+    target: Target,
+    name: &str,
+) -> Option<(ErrorCode, usize)> {
+    let request = MetadataRequest {
+        topics: Some(vec![TopicSelector::Name(name.to_owned())]),
+    };
+    let never_again = |_: &MetadataResponse| ErrorCode::None;
+    let answer = client.ask(1, (target, &request, &[]), never_again).await?;
+    let told = &answer.message.topics[0];
+    Some((told.error, told.partitions.len()))
+}
