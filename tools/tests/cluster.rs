@@ -243,6 +243,33 @@ fn a_cluster_is_started_shown_mended_stopped_and_found_again() {
 }
 
 #[test]
+fn health_fails_while_a_broker_is_away_and_waits_until_it_is_in_sync() {
+    const WAIT: [&str; 5] = ["cluster", "health", "--wait", "--timeout", "90s"];
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), 24, &[]);
+    cluster.run(&WAIT);
+    cluster.run(&["topic", "create", "orders", "-p", "3"]);
+    let whole = json_of(&cluster, &WAIT);
+    assert_eq!(whole["healthy"], true);
+    assert_eq!(whole["problems"], json!([]));
+
+    cluster.kill(2);
+    cluster.described(&["live", "fenced", "live"], true);
+    for more in [&[][..], &["--wait", "--timeout", "1s"][..]] {
+        let output = cluster.output(&[&WAIT[..2], more].concat());
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.starts_with("not healthy: "), "{output:?}");
+        assert!(text.contains("broker 2 "), "{text}");
+    }
+
+    let mut waiting = Running::start(cluster.corelog(&WAIT));
+    cluster.start_again();
+    let verdict = waiting.next_line();
+    assert!(verdict.starts_with("healthy: "), "{verdict}");
+}
+
+#[test]
 fn under_nohup_a_hangup_stops_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let start = start_command(folder.path(), 20, &["--brokers", "1", "--format", "json"]);

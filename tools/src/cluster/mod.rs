@@ -29,6 +29,11 @@ pub(crate) enum ClusterCommand {
     ///
     /// One broker that runs is enough for it.
     Describe,
+    /// Check that every partition is served and fully replicated.
+    ///
+    /// Exits with 0 only if each partition's leader answers for it, all replicas are in sync, all brokers and voters are
+    /// there, none reports trouble, and there is a controller. Otherwise it says what is wrong, and exits with 1.
+    Health(describe::health::HealthArguments),
     /// Change who votes in the quorum that keeps the metadata.
     Voters {
         #[command(subcommand)]
@@ -51,6 +56,7 @@ pub(crate) async fn run(command: &ClusterCommand, global: &Global) -> anyhow::Re
     match command {
         ClusterCommand::Start(arguments) => start::run(arguments, global.format).await,
         ClusterCommand::Describe => describe::run(global).await,
+        ClusterCommand::Health(arguments) => describe::health::run(arguments, global).await,
         ClusterCommand::Voters { command } => voters::run(command, global).await,
         ClusterCommand::Upgrade(arguments) => upgrade::run(arguments, global).await,
         ClusterCommand::Recover(arguments) => recover::run(arguments, global.format),

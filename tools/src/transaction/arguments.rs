@@ -71,7 +71,7 @@ pub(crate) struct AbortArguments {
     pub(crate) start_offset: Option<i64>,
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let friendly = || {
         let span = text.parse::<jiff::Span>().ok()?;
         let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;

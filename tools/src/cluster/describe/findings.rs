@@ -73,7 +73,7 @@ fn quorum(overview: &Overview) -> Option<Finding> {
 }
 
 /// A fenced broker may still vote, so what the controller hears comes first.
-fn is_away(overview: &Overview, member: &Member) -> bool {
+pub(super) fn is_away(overview: &Overview, member: &Member) -> bool {
     let is_heard = member.silent_ms.is_some_and(|ms| ms < SILENT_MS);
     match overview.brokers.iter().find(|it| it.id == member.id) {
         _ if member.id == overview.quorum.seen_by => false,
@@ -137,12 +137,12 @@ fn trouble(member: &Member) -> Option<Finding> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::super::{Copies, Offline};
     use super::*;
 
     /// Voters 1 to 3 as node 1 sees them, each a broker in its state with one partition.
-    fn overview(controller: Option<i32>, states: [State; 3]) -> Overview {
+    pub(in super::super) fn overview(controller: Option<i32>, states: [State; 3]) -> Overview {
         let mut overview = Overview {
             controller,
             ..Overview::default()

@@ -1,6 +1,7 @@
 //! `corelog cluster describe`: the brokers, their cores, what lies where, and the quorum.
 
 mod findings;
+pub(super) mod health;
 mod quarantine;
 mod replication;
 mod text;
@@ -10,7 +11,7 @@ use std::process::ExitCode;
 
 use corelog_client::{
     Admin, AdminError, BrokerId, ClusterStatus, ErrorCode, QuorumMember, RegisteredBroker,
-    Replicas, RequestError, TopicDescription,
+    Replicas, RequestError, TopicDescription, TopicPartition,
 };
 use serde::Serialize;
 
@@ -39,6 +40,9 @@ struct Overview {
     /// The partitions that have no leader, or one that cannot be reached or cannot open its log.
     offline: Vec<Offline>,
     findings: Vec<Finding>,
+    /// The partitions that some broker says it leads.
+    #[serde(skip)]
+    with_leader: Vec<TopicPartition>,
 }
 
 #[derive(Serialize)]
@@ -122,6 +126,12 @@ pub(super) async fn run(global: &Global) -> anyhow::Result<ExitCode> {
 }
 
 async fn describe(admin: &Admin, format: Format) -> anyhow::Result<ExitCode> {
+    let overview = survey(admin).await?;
+    output::print(format, &overview, |out| text::write(&overview, out))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn survey(admin: &Admin) -> anyhow::Result<Overview> {
     let status = admin.cluster_status().await?;
     let listed = admin.list_topics().await?;
     let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
@@ -142,8 +152,7 @@ async fn describe(admin: &Admin, format: Format) -> anyhow::Result<ExitCode> {
         })) => {}
         Err(error) => return Err(error.into()),
     }
-    output::print(format, &overview, |out| text::write(&overview, out))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(overview)
 }
 
 impl Overview {
@@ -240,6 +249,8 @@ impl Overview {
                     });
                     continue;
                 };
+                let named = TopicPartition::new(topic.name.as_str(), partition.index);
+                self.with_leader.push(named);
                 let place = (leader.get(), partition.leader_shard.get());
                 let shard = led.entry(place).or_default();
                 shard.partitions += 1;

@@ -1,0 +1,267 @@
+//! `corelog cluster health`: a verdict on what `cluster describe` finds, and on what the leaders themselves answer.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use corelog_client::{Admin, OffsetQuery, TopicPartition};
+use serde::Serialize;
+use tokio::time::{sleep, timeout};
+
+use super::findings::{Finding, is_away};
+use super::{Overview, State, survey};
+use crate::admin::connect;
+use crate::args::Global;
+use crate::cluster::listed;
+use crate::transaction::arguments::duration;
+use crate::{is_usage, output};
+
+/// A leader that has just been elected lists its offsets sooner.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Between two checks.
+const PAUSE: Duration = Duration::from_millis(500);
+/// How often the command says for what it waits.
+const TELL_EVERY: Duration = Duration::from_secs(5);
+/// Partitions that a finding names; the JSON lists all.
+const NAMED: usize = 8;
+
+#[derive(Debug, Args)]
+pub(crate) struct HealthArguments {
+    /// Check again and again until the cluster is healthy, also while no broker answers.
+    #[arg(long)]
+    wait: bool,
+    /// Give up waiting after this time, as in `90s` or `PT5M`. The first check is always completed.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5m", requires = "wait")]
+    timeout: Duration,
+}
+
+#[derive(Serialize)]
+struct Health {
+    healthy: bool,
+    /// Why it is not healthy, in short.
+    problems: Vec<String>,
+    partitions: usize,
+    partitions_without_leader: usize,
+    partitions_not_in_sync: usize,
+    not_served: Vec<NotServed>,
+    /// A healthy cluster may have some too, such as an upgrade that is not finalized.
+    findings: Vec<Finding>,
+}
+
+/// A partition whose leader does not list its end offset.
+#[derive(Serialize)]
+struct NotServed {
+    topic: String,
+    partition: i32,
+    error: String,
+}
+
+pub(crate) async fn run(arguments: &HealthArguments, global: &Global) -> anyhow::Result<ExitCode> {
+    let began = Instant::now();
+    let mut last = check(global).await;
+    if arguments.wait {
+        let left = arguments.timeout.saturating_sub(began.elapsed());
+        // When the time is over, the last complete check is the answer.
+        let _ = timeout(left, check_until_healthy(global, &mut last)).await;
+    }
+    let health = last?;
+    let printed = output::print(global.format, &health, |out| health.write(out));
+    let code = match health.healthy {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    };
+    output::finish(printed, code)
+}
+
+async fn check_until_healthy(global: &Global, last: &mut anyhow::Result<Health>) {
+    let mut told = Instant::now();
+    loop {
+        let problems = match &*last {
+            Ok(health) if health.healthy => return,
+            Err(error) if is_usage(error) => return,
+            Ok(health) => health.problems.join("; "),
+            Err(error) => error.to_string(),
+        };
+        if told.elapsed() >= TELL_EVERY {
+            output::tell(format_args!("corelog: not healthy yet: {problems}"));
+            told = Instant::now();
+        }
+        sleep(PAUSE).await;
+        *last = check(global).await;
+    }
+}
+
+/// With a new client, so that nothing is taken over from an earlier check.
+async fn check(global: &Global) -> anyhow::Result<Health> {
+    let admin = connect(global).await?;
+    let overview = survey(&admin).await?;
+    let not_served = ask_leaders(&admin, &overview.with_leader).await;
+    Ok(Health::new(overview, not_served))
+}
+
+/// A broker lists a partition's end only if its log is open, and the voters or its followers confirm that it leads.
+async fn ask_leaders(admin: &Admin, partitions: &[TopicPartition]) -> Vec<NotServed> {
+    let queries = Vec::from_iter(
+        partitions
+            .iter()
+            .map(|it| (it.clone(), OffsetQuery::Latest)),
+    );
+    let admin = admin.with_timeouts(LEADER_TIMEOUT, LEADER_TIMEOUT);
+    let answers = BTreeMap::from_iter(admin.list_offsets_each(&queries).await);
+    let failed = answers.into_iter().filter_map(|(named, answer)| {
+        answer.err().map(|error| NotServed {
+            topic: named.topic.to_string(),
+            partition: named.partition.get(),
+            error: error.to_string(),
+        })
+    });
+    failed.collect()
+}
+
+impl Health {
+    fn new(overview: Overview, not_served: Vec<NotServed>) -> Self {
+        let problems = problems(&overview, not_served.len());
+        let of_leaders = finding(&not_served).into_iter();
+        Self {
+            healthy: problems.is_empty(),
+            problems,
+            partitions: overview.partitions,
+            partitions_without_leader: overview.partitions_without_leader,
+            partitions_not_in_sync: overview.partitions_not_in_sync,
+            not_served,
+            findings: of_leaders.chain(overview.findings).collect(),
+        }
+    }
+
+    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+        match self.healthy {
+            true => writeln!(
+                out,
+                "healthy: {} partitions are served, with all replicas in sync",
+                self.partitions
+            )?,
+            false => writeln!(out, "not healthy: {}", self.problems.join("; "))?,
+        }
+        for finding in &self.findings {
+            writeln!(out, "\n{}\n  {}", finding.what, finding.remedy)?;
+        }
+        Ok(())
+    }
+}
+
+fn problems(overview: &Overview, not_served: usize) -> Vec<String> {
+    let mut problems = Vec::new();
+    if overview.controller.is_none() {
+        problems.push("there is no controller".to_owned());
+    }
+    for (what, count) in [
+        ("without a leader", overview.partitions_without_leader),
+        ("whose leader does not serve", not_served),
+        ("with replicas out of sync", overview.partitions_not_in_sync),
+    ] {
+        if count > 0 {
+            problems.push(format!("partitions {what}: {count}"));
+        }
+    }
+    for broker in &overview.brokers {
+        match broker.state {
+            State::Live => {}
+            State::Fenced => problems.push(format!("broker {} is fenced", broker.id)),
+            State::Unreachable => problems.push(format!("broker {} does not answer", broker.id)),
+        }
+    }
+    for member in &overview.quorum.members {
+        let is_broker = overview.brokers.iter().any(|it| it.id == member.id);
+        if let Some(trouble) = &member.trouble {
+            problems.push(format!("broker {}: {trouble}", member.id));
+        } else if member.voter && !is_broker && is_away(overview, member) {
+            problems.push(format!("voter {} is away", member.id));
+        }
+    }
+    problems
+}
+
+fn finding(not_served: &[NotServed]) -> Option<Finding> {
+    let error = &not_served.first()?.error;
+    let named = not_served.iter().take(NAMED);
+    let named = listed(named.map(|it| format!("{}-{}", it.topic, it.partition)));
+    let more = match not_served.len().saturating_sub(NAMED) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    Some(Finding {
+        what: format!("partitions whose leader does not serve: {named}{more}; the first: {error}"),
+        remedy: "`corelog topic describe` names their leaders, whose logs and `/health` say why"
+            .to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::findings::of;
+    use super::super::findings::tests::overview;
+    use super::*;
+
+    fn health(change: impl FnOnce(&mut Overview)) -> Health {
+        let mut overview = overview(Some(1), [State::Live; 3]);
+        change(&mut overview);
+        overview.findings = of(&overview);
+        Health::new(overview, Vec::new())
+    }
+
+    #[test]
+    fn each_fault_alone_makes_a_cluster_unhealthy() {
+        assert!(health(|_| {}).healthy);
+        assert!(!health(|it| it.controller = None).healthy);
+        assert!(!health(|it| it.partitions_without_leader = 1).healthy);
+        assert!(!health(|it| it.partitions_not_in_sync = 1).healthy);
+        assert!(!health(|it| it.brokers[1].state = State::Unreachable).healthy);
+        let without_voter = health(|it| {
+            it.brokers.truncate(2);
+            it.quorum.members[2].silent_ms = None;
+        });
+        assert_eq!(without_voter.problems, ["voter 3 is away"]);
+    }
+
+    #[test]
+    fn advice_leaves_a_cluster_healthy() {
+        let two_voters = health(|it| it.quorum.members[2].voter = false);
+        assert_eq!((two_voters.healthy, two_voters.findings.len()), (true, 1));
+    }
+
+    #[test]
+    fn trouble_is_unhealthy_and_shown_whether_or_not_the_broker_is_fenced() {
+        for state in [State::Live, State::Fenced] {
+            let told = health(|it| {
+                it.brokers[1].state = state;
+                it.quorum.members[1].trouble = Some("its disk is full".to_owned());
+            });
+            assert!(!told.healthy);
+            assert!(
+                told.problems
+                    .concat()
+                    .ends_with("broker 2: its disk is full")
+            );
+            assert!(
+                told.findings
+                    .iter()
+                    .any(|it| it.what.ends_with("its disk is full"))
+            );
+        }
+    }
+
+    #[test]
+    fn a_leader_that_does_not_serve_is_unhealthy_whatever_the_metadata_says() {
+        let refused = NotServed {
+            topic: "orders".to_owned(),
+            partition: 4,
+            error: "it refuses".to_owned(),
+        };
+        let told = Health::new(overview(Some(1), [State::Live; 3]), vec![refused]);
+        assert!(!told.healthy);
+        let what = &told.findings[0].what;
+        assert!(what.ends_with("orders-4; the first: it refuses"), "{what}");
+    }
+}
