@@ -549,7 +549,8 @@ config_table! {
             transactional_id_expiration: Duration = Duration::from_secs(7 * 24 * 60 * 60),
             Allowed::millis(1, i32::MAX as u64);
 
-        /// Transactional ids of one partition of `__transaction_state`. One more is refused.
+        /// Transactional ids of one partition of `__transaction_state`. The ids of a shard also take at most
+        /// an eighth of `shard.memory.bytes`. At either limit, the id that has been idle longest is forgotten.
         "transaction.coordinator.ids.max" =>
             transaction_coordinator_ids_max: u32 = 20_000,
             Allowed::integer(1, 10_000_000);

@@ -4,6 +4,11 @@ use corelog_protocol::ProducerEpoch;
 
 use crate::config::BrokerConfig;
 
+/// A shard's transactional ids take one byte for so many of `shard.memory.bytes`.
+const ID_MEMORY_SHARE: usize = 8;
+/// However many coordinators a shard has, each has room for a dozen of the longest ids.
+const LEAST_ID_MEMORY_BYTES: usize = 16 << 10;
+
 /// The settings of coordinators of transactions, under Kafka's keys where Kafka has them.
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionConfig {
@@ -17,9 +22,22 @@ pub(crate) struct TransactionConfig {
     pub id_expiration: Duration,
     /// `transaction.coordinator.ids.max`: ids of one partition of `__transaction_state`.
     pub ids_max: usize,
+    /// The memory for ids: of a shard, or [of one coordinator](Self::for_one_of).
+    pub id_memory_bytes: usize,
     /// The epoch with which a producer id begins. No setting changes it: it is there for tests, which begin
     /// near the last one.
     pub first_epoch: ProducerEpoch,
+}
+
+impl TransactionConfig {
+    /// The settings for one of a shard's coordinators. Their shares of the memory are equal, as ids are spread by a hash.
+    pub(crate) fn for_one_of(&self, coordinators: usize) -> Self {
+        let share = self.id_memory_bytes / coordinators.max(1);
+        Self {
+            id_memory_bytes: share.max(LEAST_ID_MEMORY_BYTES),
+            ..self.clone()
+        }
+    }
 }
 
 impl From<&BrokerConfig> for TransactionConfig {
@@ -31,6 +49,7 @@ impl From<&BrokerConfig> for TransactionConfig {
             max_timeout: config.transaction_max_timeout,
             id_expiration: config.transactional_id_expiration,
             ids_max: config.transaction_coordinator_ids_max as usize,
+            id_memory_bytes: config.shard_memory_bytes.as_usize() / ID_MEMORY_SHARE,
             first_epoch: ProducerEpoch::ZERO,
         }
     }

@@ -13,6 +13,7 @@ use corelog_protocol::{LeaderEpoch, ProducerId};
 
 use super::entry::{Entry, Moment, NoSpareId, Phase, Step, Tally};
 use super::rules::{Halt, Wait, decide_unknown};
+use super::schedule::Schedule;
 use super::unrecorded::Unrecorded;
 use super::waiting::{Waiter, Waiting};
 use super::{Answer, Command, Description, Scope, TransactionConfig, TransactionError};
@@ -31,7 +32,12 @@ pub(super) const GRACE: Duration = Duration::from_secs(10);
 pub(crate) struct Coordinator<R> {
     config: TransactionConfig,
     epoch: LeaderEpoch,
-    pub(super) entries: BTreeMap<TransactionalId, Entry>,
+    /// Boxed, because ids that count upwards leave half of each node empty.
+    pub(super) entries: BTreeMap<TransactionalId, Box<Entry>>,
+    /// The sum of [`memory_of`] over the entries.
+    memory_bytes: usize,
+    /// From when on ids are evicted that the load found beyond the limits.
+    excess_due: Instant,
     schedule: Schedule,
     waiting: Waiting<R>,
     spare_id: Option<ProducerId>,
@@ -66,22 +72,16 @@ pub(crate) struct Load {
     pub available_since: Instant,
 }
 
-/// The entries by their `due`.
-#[derive(Default)]
-struct Schedule {
-    /// Time-outs and expiries.
-    deadlines: BTreeSet<(Instant, TransactionalId)>,
-    ending: BTreeSet<(Instant, TransactionalId)>,
-    ongoing: usize,
-}
-
 impl<R> Coordinator<R> {
     /// Transactions that it finds decided come out as endings again.
     pub(crate) fn new(load: Load, moment: Moment<'_>) -> Self {
+        let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
         let mut coordinator = Self {
             config: load.config,
             epoch: load.epoch,
             entries: BTreeMap::new(),
+            memory_bytes: 0,
+            excess_due: respite_ends.unwrap_or(moment.now),
             schedule: Schedule::default(),
             waiting: Waiting::new(),
             spare_id: None,
@@ -91,7 +91,6 @@ impl<R> Coordinator<R> {
             endings: Vec::new(),
             tally: Tally::default(),
         };
-        let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
         coordinator.unrecorded.linger_until = respite_ends;
         for (id, value) in load.values {
             let mut entry = Entry::from_record(&value, &coordinator.config, moment);
@@ -102,9 +101,8 @@ impl<R> Coordinator<R> {
             if entry.phase == Phase::Ongoing {
                 entry.due = entry.due.max(load.available_since + GRACE);
             }
-            coordinator.schedule.add(&id, &entry);
             coordinator.endings.extend(ending(&id, &entry, load.epoch));
-            coordinator.entries.insert(id.clone(), entry);
+            coordinator.insert(&id, entry);
             // All its topics may be gone.
             coordinator.complete_if_marked(&id, moment);
         }
@@ -156,16 +154,26 @@ impl<R> Coordinator<R> {
             if self.entries[&id].phase == Phase::Ongoing {
                 self.time_out_if_due(&id, moment);
             } else {
-                self.entries.remove(&id);
-                self.unrecorded.note(&id, 0);
+                self.forget(&id);
             }
+        }
+        while !self.is_full()
+            && self.excess_due <= moment.now
+            && let Some(id) = self.next_in_excess()
+        {
+            self.evict(&id);
         }
     }
 
     /// When there is something to do that nobody asks for.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let first = self.schedule.deadlines.first().map(|(due, _)| *due);
-        let deadlines = [first, self.waiting.due(), self.unrecorded.due()];
+        let excess = self.next_in_excess().map(|_| self.excess_due);
+        let deadlines = [
+            self.schedule.due(),
+            excess,
+            self.waiting.due(),
+            self.unrecorded.due(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 
@@ -195,7 +203,7 @@ impl<R> Coordinator<R> {
         let ids = self.unrecorded.take(now).into_iter();
         let records = ids.map(|id| TransactionRecord {
             transactional_id: id.as_str().to_owned(),
-            value: self.entries.get(&id).map(Entry::to_record),
+            value: self.entries.get(&id).map(|entry| entry.to_record()),
         });
         records.collect()
     }
@@ -245,7 +253,7 @@ impl<R> Coordinator<R> {
 
     /// Since when the oldest of the decided transactions lacks a marker.
     pub(crate) fn ending_since(&self) -> Option<Instant> {
-        self.schedule.ending.first().map(|(since, _)| *since)
+        self.schedule.ending_since()
     }
 
     fn decide(&mut self, waiter: Waiter<R>, waited: Option<Wait>, moment: Moment<'_>) {
@@ -274,6 +282,11 @@ impl<R> Coordinator<R> {
         command: &Command,
         moment: Moment<'_>,
     ) -> Result<Answer, Halt> {
+        let ids = self.entries.len();
+        let (evictions, room) = match self.evictions_for(id) {
+            Some(evictions) => (evictions, Ok(())),
+            None => (Vec::new(), Err(TransactionError::TooManyIds { ids })),
+        };
         let mut step = Step {
             moment,
             config: &self.config,
@@ -281,12 +294,72 @@ impl<R> Coordinator<R> {
             tally: &mut self.tally,
             is_changed: false,
         };
-        let entry = decide_unknown(command, self.entries.len(), &mut step)?;
+        let decided = decide_unknown(command, room, &mut step);
+        if let Err(Halt::Refused(TransactionError::TooManyIds { .. })) = &decided {
+            self.tally.refused_ids += 1;
+        }
+        let entry = decided?;
+        for idle in &evictions {
+            self.evict(idle);
+        }
         let answer = Answer::Producer(entry.current);
-        self.schedule.add(id, &entry);
+        self.insert(id, entry);
         self.unrecorded.note(id, 0);
-        self.entries.insert(id.clone(), entry);
         Ok(answer)
+    }
+
+    /// The ids that have to go for a new one; `None` if too few are idle. What a load found beyond the limits is
+    /// left to [`Self::tick`], so that one command writes only a few tombstones.
+    fn evictions_for(&self, id: &TransactionalId) -> Option<Vec<TransactionalId>> {
+        let least = usize::from(self.entries.len() >= self.config.ids_max);
+        let mut free = self
+            .config
+            .id_memory_bytes
+            .saturating_sub(self.memory_bytes);
+        let mut evictable = self.evictable();
+        let mut evictions = Vec::new();
+        while evictions.len() < least || free < memory_of(id) {
+            let idle = evictable.next()?;
+            free += memory_of(idle);
+            evictions.push(idle.clone());
+        }
+        Some(evictions)
+    }
+
+    /// The next id to evict, while there are more than the limits allow.
+    fn next_in_excess(&self) -> Option<TransactionalId> {
+        if self.entries.len() <= self.config.ids_max
+            && self.memory_bytes <= self.config.id_memory_bytes
+        {
+            return None;
+        }
+        self.evictable().next().cloned()
+    }
+
+    fn evictable(&self) -> impl Iterator<Item = &TransactionalId> {
+        self.schedule
+            .idle()
+            .filter(move |id| !self.waiting.has_some_of(id))
+    }
+
+    fn evict(&mut self, id: &TransactionalId) {
+        self.tally.evicted_ids += 1;
+        self.forget(id);
+    }
+
+    fn insert(&mut self, id: &TransactionalId, entry: Entry) {
+        self.memory_bytes += memory_of(id);
+        self.schedule.add(id, &entry);
+        self.entries.insert(id.clone(), Box::new(entry));
+    }
+
+    /// Its tombstone is among the records of this turn.
+    fn forget(&mut self, id: &TransactionalId) {
+        if let Some(entry) = self.entries.remove(id) {
+            self.memory_bytes -= memory_of(id);
+            self.schedule.remove(id, entry.phase, entry.due);
+            self.unrecorded.note(id, 0);
+        }
     }
 
     /// Lets `decide` change the entry of an id, if there is one, and sees to all that follows from a change.
@@ -296,7 +369,9 @@ impl<R> Coordinator<R> {
         moment: Moment<'_>,
         decide: impl FnOnce(&mut Entry, &mut Step<'_>) -> T,
     ) -> Option<T> {
-        let entry = self.entries.get_mut(id)?;
+        // The schedule shares the name of the entry, and keeps no request's copy of it.
+        let id = &self.entries.get_key_value(id)?.0.clone();
+        let entry: &mut Entry = self.entries.get_mut(id)?.as_mut();
         let (phase, due, was_ending) = (entry.phase, entry.due, entry.is_ending());
         let mut step = Step {
             moment,
@@ -353,7 +428,7 @@ impl<R> Coordinator<R> {
 
     /// Decides anew about the commands that wait at an id.
     fn resume(&mut self, id: &TransactionalId, moment: Moment<'_>) {
-        let is_ending = self.entries.get(id).is_some_and(Entry::is_ending);
+        let is_ending = self.entries.get(id).is_some_and(|entry| entry.is_ending());
         for (waiter, wait) in self.waiting.take_of(id) {
             match is_ending && wait != Wait::ProducerId {
                 true => self.waiting.add(waiter, wait),
@@ -363,28 +438,11 @@ impl<R> Coordinator<R> {
     }
 }
 
-impl Schedule {
-    fn add(&mut self, id: &TransactionalId, entry: &Entry) {
-        self.ongoing += usize::from(entry.phase == Phase::Ongoing);
-        self.of(entry.phase).insert((entry.due, id.clone()));
-    }
-
-    fn remove(&mut self, id: &TransactionalId, phase: Phase, due: Instant) {
-        self.ongoing -= usize::from(phase == Phase::Ongoing);
-        self.of(phase).remove(&(due, id.clone()));
-    }
-
-    fn of(&mut self, phase: Phase) -> &mut BTreeSet<(Instant, TransactionalId)> {
-        match phase {
-            Phase::Prepare { .. } => &mut self.ending,
-            _ => &mut self.deadlines,
-        }
-    }
-
-    fn take_due(&mut self, now: Instant) -> Option<TransactionalId> {
-        self.deadlines.first().filter(|(due, _)| *due <= now)?;
-        self.deadlines.pop_first().map(|(_, id)| id)
-    }
+/// The memory of an id, without the partitions of its transaction.
+pub(super) fn memory_of(id: &TransactionalId) -> usize {
+    /// Its places in two trees whose nodes are half full, the name's reference counts, and the allocator's rounding.
+    const OVERHEAD_BYTES: usize = 168;
+    size_of::<Entry>() + OVERHEAD_BYTES + id.as_str().len()
 }
 
 fn ending(id: &TransactionalId, entry: &Entry, epoch: LeaderEpoch) -> Option<Ending> {

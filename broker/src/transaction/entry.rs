@@ -63,6 +63,10 @@ pub(crate) struct Tally {
     pub timeouts: u64,
     /// Transactions that were open when another producer took their id over.
     pub fenced: u64,
+    /// Idle ids that were forgotten before they expired.
+    pub evicted_ids: u64,
+    /// New ids for which no room could be made.
+    pub refused_ids: u64,
 }
 
 /// What one decision works with.

@@ -10,7 +10,8 @@ pub(crate) enum TransactionError {
     NotFound,
     #[error(
         "the transactional id does not belong to producer {0}: it has expired \
-         (transactional.id.expiration.ms), or another producer has it now; make a new producer"
+         (transactional.id.expiration.ms), was forgotten to make room for newer ones, or another \
+         producer has it now; make a new producer"
     )]
     WrongProducer(ProducerId),
     #[error(
@@ -47,10 +48,10 @@ pub(crate) enum TransactionError {
     )]
     Timeout { timeout_ms: i32, max_ms: u128 },
     #[error(
-        "this coordinator has its {max} transactional ids: use the same ones again, lower \
-         transactional.id.expiration.ms, or raise transaction.coordinator.ids.max"
+        "this coordinator has no room for another transactional id, and its {ids} are in use: end their \
+         transactions, or raise transaction.coordinator.ids.max or shard.memory.bytes"
     )]
-    TooManyIds { max: usize },
+    TooManyIds { ids: usize },
     #[error(
         "the names and numbers of a transaction's partitions may take {max_bytes} bytes: write to \
          fewer in one transaction"

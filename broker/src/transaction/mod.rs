@@ -23,6 +23,7 @@
 //! | `entry` | one id, and its ways from phase to phase |
 //! | `partitions` | the partitions of one transaction |
 //! | `record` | an id as a record of Kafka's, and back |
+//! | `schedule` | the ids in the order in which they time out, expire or are evicted |
 //! | `unrecorded` | changes that the log does not have yet |
 //! | `waiting` | commands that wait for markers, or for a producer id |
 
@@ -35,6 +36,7 @@ mod error;
 mod partitions;
 mod record;
 mod rules;
+mod schedule;
 #[cfg(test)]
 mod tests;
 mod unrecorded;

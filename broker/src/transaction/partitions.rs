@@ -115,6 +115,10 @@ impl Partitions {
             self.bytes -= TOPIC_BYTES + topic.name.len();
             self.topics.remove(&id.topic_id);
         }
+        if self.topics.is_empty() {
+            // An emptied map keeps its last node, which is larger than all the rest of an idle id.
+            self.topics = BTreeMap::new();
+        }
     }
 
     /// False if it was there.

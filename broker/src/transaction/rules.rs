@@ -57,10 +57,10 @@ impl From<NoSpareId> for Halt {
 }
 
 /// Decides about a command for an id that is not known. Only an Init makes it known, whoever its producer
-/// was: that id has expired, and all that it wrote is ended.
+/// was: that id has expired or was evicted, and all that it wrote is ended.
 pub(super) fn decide_unknown(
     command: &Command,
-    ids: usize,
+    room: Result<(), TransactionError>,
     step: &mut Step<'_>,
 ) -> Result<Entry, Halt> {
     let error = match *command {
@@ -70,11 +70,8 @@ pub(super) fn decide_unknown(
             ..
         } => {
             check_timeout(timeout_ms, step.config)?;
-            let max = step.config.ids_max;
-            if ids < max {
-                return Ok(Entry::new(timeout_ms, connected, step)?);
-            }
-            TransactionError::TooManyIds { max }
+            room?;
+            return Ok(Entry::new(timeout_ms, connected, step)?);
         }
         Command::Enlist { producer, .. }
         | Command::Verify { producer, .. }

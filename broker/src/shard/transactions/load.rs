@@ -29,8 +29,9 @@ pub(super) async fn load(
     let shard = environment.shard.upgrade();
     let shard = shard.ok_or_else(|| LoadError::Read(gone()))?;
     let image = shard.image();
+    let coordinators = shard.most_transaction_coordinators(&image);
     let load = Load {
-        config: shard.transactions.config.clone(),
+        config: shard.transactions.config.for_one_of(coordinators),
         epoch: environment.epoch,
         values,
         is_reload: has_served || environment.follows_another,

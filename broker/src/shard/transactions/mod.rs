@@ -13,6 +13,7 @@
 //! | `enlist` | what partitions ask the coordinators |
 //! | `calls` | what crosses to other brokers |
 //! | `rounds` | why a marker that comes late from another broker ends nothing |
+//! | `id_limit_log` | warnings about ids that were evicted or refused |
 //! | `list` | the ids of all coordinators |
 //! | `hanging` | open transactions that no coordinator knows |
 
@@ -20,6 +21,7 @@ mod calls;
 mod end;
 mod enlist;
 mod hanging;
+mod id_limit_log;
 mod list;
 mod load;
 mod markers;
@@ -49,6 +51,7 @@ use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::{Partition, Refusal, TransactionalId};
 use crate::runtime::{Instant, Semaphore, now, unix_millis};
 use crate::transaction::{Answer, Command, Moment, TransactionConfig};
+use id_limit_log::IdLimitLog;
 use rounds::Rounds;
 use serve::Request;
 
@@ -63,6 +66,7 @@ pub(super) struct Transactions {
     /// A listing copies the ids of whole shards, so those who ask on this one take turns.
     listing: Semaphore,
     rounds: Rounds,
+    id_limit_log: IdLimitLog,
 }
 
 /// The answer about one transactional id.
@@ -112,6 +116,7 @@ impl Transactions {
             shard_started: now(),
             listing: Semaphore::new(1),
             rounds: Rounds::default(),
+            id_limit_log: IdLimitLog::default(),
         }
     }
 
@@ -200,6 +205,14 @@ impl ShardState {
         coordinator.partition.certain().await.map_err(not_certain)?;
         let request = |reply| Request::Command(id, command, reply);
         coordinator.line.ask(request).await
+    }
+
+    /// How many coordinators this shard has if its broker comes to lead all partitions of their topic.
+    fn most_transaction_coordinators(&self, image: &MetadataImage) -> usize {
+        image.topic(TRANSACTIONS_TOPIC).map_or(1, |topic| {
+            let even = topic.partitions.len().div_ceil(usize::from(self.shards));
+            even.max(self.owner().partitions(topic).count())
+        })
     }
 
     /// This shard's partitions of the coordinators' topic, whether they are served or not, unless another broker leads them.

@@ -218,7 +218,13 @@ impl Serving<'_> {
             aborts,
             timeouts,
             fenced,
+            evicted_ids,
+            refused_ids,
         } = self.machine.take_tally();
+        shard
+            .transactions
+            .id_limit_log
+            .note(evicted_ids, refused_ids);
         let metrics = &shard.metrics;
         metrics.transactions_committed.add(commits);
         metrics.transactions_aborted.add(aborts);

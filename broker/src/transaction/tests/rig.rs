@@ -13,7 +13,6 @@ use crate::log::TopicPartition;
 use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, PartitionImage};
 use crate::partition::{Identity, Protocol, TransactionalId};
 use crate::runtime::{Instant, now};
-use crate::transaction::entry::Entry;
 use crate::transaction::{
     Answer, Command, Coordinator, Description, Ending, Load, Moment, TransactionConfig,
 };
@@ -187,12 +186,9 @@ impl Rig {
         let durable = |machine: &Coordinator<Ticket>| {
             let mut entries = machine.entries.clone();
             for entry in entries.values_mut() {
-                *entry = Entry {
-                    due: self.now,
-                    updated_ms: 0,
-                    newest_connection: None,
-                    ..entry.clone()
-                };
+                entry.due = self.now;
+                entry.updated_ms = 0;
+                entry.newest_connection = None;
             }
             (entries, machine.open_transactions())
         };
