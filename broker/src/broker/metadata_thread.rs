@@ -17,7 +17,7 @@ use super::last_runs::LastRuns;
 use super::pulses::Pulses;
 use super::{ShardError, StartError};
 use crate::config::ConfigError;
-use crate::controller::{Controller, ControllerError, EnterError, Node, Own};
+use crate::controller::{Condition, Controller, ControllerError, EnterError, Node, Own};
 use crate::log::failure_mark;
 use crate::metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, RunEnd};
 use crate::peer::{self, Arrivals, Door};
@@ -186,9 +186,15 @@ async fn begin(
         }
     });
     let to_shards = mesh.clone();
-    controller.pass_trouble_on(move |until| {
+    controller.pass_trouble_on(move |until, asks_to_be_fenced| {
         for shard in 0..shards {
-            let _ = to_shards.try_send(shard, ShardMessage::Troubled { until });
+            let _ = to_shards.try_send(
+                shard,
+                ShardMessage::Troubled {
+                    until,
+                    asks_to_be_fenced,
+                },
+            );
         }
     });
     let mut pulses = Pulses::new(mesh, Arc::clone(&own.config), own.shards);
@@ -244,7 +250,7 @@ async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
         // What keeps it from catching up is in its log and in `/health`.
         (Some(controller), _) => {
             controller.publish(drop);
-            controller.send_heartbeats(None, || None);
+            controller.send_heartbeats(None, Condition::default);
         }
         (None, Err(error)) => tracing::error!("this node cannot join its cluster again: {error}"),
         (None, Ok(_)) => unreachable!("a node that has caught up has a controller"),

@@ -1,13 +1,15 @@
-//! What a broker's heartbeats vouch for: every shard takes its turns, and its disk answers.
+//! What a broker's heartbeats vouch for: every shard takes its turns, its disk answers, and its appends get on.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use corelog_protocol::ShardId;
 use futures_util::FutureExt;
 
 use crate::config::BrokerConfig;
+use crate::controller::{Condition, Stall};
 use crate::runtime::{MeshSender, remote};
-use crate::shard::ShardMessage;
+use crate::shard::{ShardCondition, ShardMessage};
 
 /// Feels each shard's pulse once a heartbeat, and never waits for it.
 pub(super) struct Pulses {
@@ -18,10 +20,29 @@ pub(super) struct Pulses {
 
 #[derive(Default)]
 struct Pulse {
-    asked: Option<remote::ReplyReceiver<Option<String>>>,
+    asked: Option<remote::ReplyReceiver<ShardCondition>>,
     /// Heartbeats since the last answer. Not time: when the whole process was paused, no shard is to blame.
     missed: u32,
-    trouble: Option<String>,
+    last: ShardCondition,
+    appends: Stall<u64>,
+    unserved: Stall<()>,
+}
+
+impl Pulse {
+    fn degradation(&self, patience: Duration) -> Option<String> {
+        if self.last.is_disk_full {
+            return Some("its disk is full".to_owned());
+        }
+        if self.appends.length >= patience {
+            return Some(format!(
+                "its appends have waited for the disk or for memory (shard.memory.bytes) for {} ms",
+                self.appends.length.as_millis()
+            ));
+        }
+        let partition = self.last.unserved.as_ref()?;
+        (self.unserved.length >= patience)
+            .then(|| format!("it cannot open {partition}; its log says why"))
+    }
 }
 
 impl Pulses {
@@ -39,18 +60,23 @@ impl Pulses {
     }
 
     /// What is wrong with the first shard that is not well.
-    pub(super) fn feel(&mut self) -> Option<String> {
+    pub(super) fn feel(&mut self) -> Condition {
         let patience = self.config.broker_session_timeout;
         for (seat, pulse) in self.shards.iter_mut().enumerate() {
             pulse.missed = pulse.missed.saturating_add(1);
             if let Some(answer) = pulse.asked.as_mut().and_then(FutureExt::now_or_never) {
                 pulse.asked = None;
-                if let Ok(trouble) = answer {
-                    (pulse.missed, pulse.trouble) = (0, trouble);
+                if let Ok(told) = answer {
+                    let interval = self.config.broker_heartbeat_interval;
+                    pulse.appends.observe(told.append_progress, interval);
+                    pulse
+                        .unserved
+                        .observe(told.unserved.as_ref().map(|_| ()), interval);
+                    (pulse.missed, pulse.last) = (0, told);
                 }
             }
             if self.config.broker_heartbeat_interval * pulse.missed > patience {
-                pulse.trouble = Some("it does not answer".to_owned());
+                pulse.last.trouble = Some("it does not answer".to_owned());
             }
             if pulse.asked.is_none() {
                 let (reply, answer) = remote::channel();
@@ -60,8 +86,14 @@ impl Pulses {
                 pulse.asked = sent.is_ok().then_some(answer);
             }
         }
+        Condition {
+            trouble: self.first(|pulse| pulse.last.trouble.clone()),
+            degradation: self.first(|pulse| pulse.degradation(patience)),
+        }
+    }
+
+    fn first(&self, reason: impl Fn(&Pulse) -> Option<String>) -> Option<String> {
         let mut shards = (0..).map(ShardId::new).zip(&self.shards);
-        shards
-            .find_map(|(shard, pulse)| Some(format!("shard {shard}: {}", pulse.trouble.as_ref()?)))
+        shards.find_map(|(shard, pulse)| Some(format!("shard {shard}: {}", reason(pulse)?)))
     }
 }

@@ -83,6 +83,9 @@ pub(super) struct Heartbeat {
     pub deletions_finished: Option<i64>,
     /// Why it does not vouch for its shards.
     pub trouble: Option<String>,
+    /// Why it should lead only what no other broker can.
+    #[serde(default)]
+    pub degradation: Option<String>,
 }
 
 /// What the controller, and no other voter, answers to a heartbeat.

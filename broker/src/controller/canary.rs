@@ -17,6 +17,14 @@ canaries! {
     LogsNotCompared,
     /// Heartbeats say that all is well, whatever the shards do.
     ShardsNotVouchedFor,
+    /// A broker that gets no metadata says nothing of it, and so is not fenced.
+    StalledMetadataIgnored,
+    /// A broker that does not append keeps its leaderships.
+    DegradedBrokerLeads,
+    /// Leaderships go to brokers that do not append either.
+    DegradedSuccessor,
+    /// A controller that no heartbeat reaches stays, and fences all other brokers.
+    UnreachableControllerStays,
     /// The word of one voter tells a leader that nobody has replaced it.
     OneVoterVouches,
     /// Every member counts as caught up, and so may get a vote.

@@ -6,6 +6,7 @@ mod availability;
 pub(super) mod brokers;
 mod comparison;
 mod create_topics;
+mod demotion;
 mod drain;
 mod elections;
 mod features;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
+pub(super) use self::demotion::{Demotion, demote};
 pub(super) use self::elections::end_lone_recoveries;
 pub(super) use self::leaders::rebalance;
 pub(super) use self::reassignments::grow_internal_topics;

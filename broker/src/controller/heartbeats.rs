@@ -17,6 +17,7 @@ use futures_util::future::select;
 use super::active::no_member;
 use super::calls::{AskingHeartbeat, Heard, Heartbeat, Voucher};
 use super::canary::{Canary, is_planted};
+use super::condition::Condition;
 use super::decide::end_lone_recoveries;
 use super::member::Controller;
 use super::node::identify;
@@ -46,7 +47,7 @@ impl Controller {
     pub(crate) fn send_heartbeats(
         &self,
         deletions_finished: Option<i64>,
-        vouch: impl FnMut() -> Option<String> + 'static,
+        vouch: impl FnMut() -> Condition + 'static,
     ) {
         self.keep(
             self.clone()
@@ -56,7 +57,7 @@ impl Controller {
 
     /// Sends the heartbeats of a node whose shards have not started, until the result is dropped.
     pub(super) fn announce(&self) -> Task<()> {
-        spawn(self.clone().beat(self.first_beat(None), || None))
+        spawn(self.clone().beat(self.first_beat(None), Condition::default))
     }
 
     fn first_beat(&self, deletions_finished: Option<i64>) -> Heartbeat {
@@ -70,6 +71,7 @@ impl Controller {
             applied: self.applied.lowest(),
             deletions_finished,
             trouble: None,
+            degradation: None,
         }
     }
 
@@ -87,26 +89,31 @@ impl Controller {
                 let as_of = this.vouchers.borrow_mut().as_of(applied.index, &members);
                 if let Some(at) = as_of.filter(|_| as_of > told) {
                     told = as_of;
+                    this.self_check.confirmed_at.set(as_of);
                     tell(at, this.image().offset);
                 }
             }
         });
     }
 
-    /// From now on `tell` hears of each heartbeat that reports trouble, and until when that may go on unless it hears
-    /// again. It must not block.
-    pub(crate) fn pass_trouble_on(&self, tell: impl Fn(Instant) + 'static) {
+    /// From now on `tell` hears of each heartbeat that reports trouble (`true`) or finds the metadata outdated, and
+    /// until when that may go on unless it hears again. It must not block.
+    pub(crate) fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
         let this = self.clone();
         self.keep(async move {
             loop {
                 this.troubled.notified().await;
-                tell(now() + this.own.config.broker_heartbeat_interval * 2);
+                let has_trouble = this.self_check.condition.borrow().trouble.is_some();
+                tell(
+                    now() + this.own.config.broker_heartbeat_interval * 2,
+                    has_trouble,
+                );
             }
         });
     }
 
     /// Once an interval, and at once when the shards have applied more, the controller is another, or the broker stops.
-    async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Option<String>) {
+    async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Condition) {
         let newest = Rc::new(Newest {
             beat: RefCell::new(first),
             number: WaitFor::new(0),
@@ -119,17 +126,19 @@ impl Controller {
             let is_leaving = self.is_leaving.is_set();
             let is_due = !is_at_rest && now() >= due;
             if is_due {
-                // With an image that stands still, it would be given partitions that it never opens.
-                let trouble = vouch().filter(|_| !is_planted(Canary::ShardsNotVouchedFor));
-                let trouble = trouble.or_else(|| self.metadata_failure());
+                let Condition {
+                    trouble,
+                    degradation,
+                } = self.check_self(vouch());
                 if let Some(trouble) = trouble.as_ref().filter(|_| self.own.progress.is_waiting()) {
                     let words = format!("this broker stays fenced: {trouble}");
                     self.own.progress.wait(words);
                 }
-                if trouble.is_some() && self.asks() {
+                if (trouble.is_some() || self.is_outdated()) && self.asks() {
                     self.troubled.notify_waiters();
                 }
                 newest.beat.borrow_mut().trouble = trouble;
+                newest.beat.borrow_mut().degradation = degradation;
                 due = now() + self.own.config.broker_heartbeat_interval;
             }
             let news = Some((applied, self.quorum.role(), is_leaving));
@@ -205,6 +214,7 @@ impl Controller {
                     .answered
                     .replace(Some(heard))
                     .is_none_or(|it| it.is_member);
+                self.self_check.answered_at.set(heard.is_member.then(now));
                 self.has_answer.notify_waiters();
                 if was_member && !heard.is_member && !self.is_replaced(heard) {
                     tracing::error!("{}", no_member(self.own.config.broker_id));
@@ -251,6 +261,9 @@ impl Controller {
     }
 
     fn note(&self, voucher: Voucher, asked: Instant) {
+        if voucher.last_index > self.quorum.last_index() {
+            self.self_check.behind_at.set(Some(now()));
+        }
         let mut vouchers = self.vouchers.borrow_mut();
         vouchers.note(voucher.node, asked, voucher.last_index);
         self.vouched.notify_waiters();
@@ -338,6 +351,13 @@ impl Controller {
                 leads && !sessions.verdicts(&self.image(), now()).is_empty()
             };
             looked = now();
+            if leads
+                && let Some(why) = self.reason_to_resign()
+                && self.quorum.resign().await
+            {
+                tracing::warn!("this node resigns as the controller: {why}");
+                continue;
+            }
             if is_due {
                 // What fails is still due at the next look.
                 let _ = self.submit(Work::Sessions).await;
@@ -350,6 +370,16 @@ impl Controller {
             let (changed, time) = (watch.changed(), until(next));
             select(heard, select(pin!(changed), pin!(time))).await;
         }
+    }
+
+    fn reason_to_resign(&self) -> Option<&'static str> {
+        let (members, me) = (self.quorum.members(), self.own.config.broker_id);
+        let voters = members.voters.first()?.iter();
+        let voters: Vec<BrokerId> = voters
+            .filter_map(|it| Some(members.nodes.get(it)?.broker))
+            .collect();
+        let reason = self.sessions.borrow().reason_to_resign(me, &voters, now());
+        reason.filter(|_| !is_planted(Canary::UnreachableControllerStays))
     }
 
     /// Of partitions with one replica. Each image is `searched` once, when all brokers have applied it.

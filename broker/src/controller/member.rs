@@ -18,6 +18,7 @@ use super::applied::Applied;
 use super::calls::{Execute, Executed, Heard, Register, ViewCluster};
 use super::cluster::{ClusterView, ControllerError, VoterChange};
 use super::command::{Command, Outcome};
+use super::condition::SelfCheck;
 use super::decide::{Rules, answer_below_level};
 use super::node::{EnterError, IDENTIFY_TIMEOUT, Own, Waiting};
 use super::quorum::{Quorum, Role};
@@ -62,7 +63,8 @@ pub(crate) struct Shared {
     pub(super) vouchers: RefCell<Vouchers>,
     /// A voter has answered a heartbeat.
     pub(super) vouched: Notify,
-    /// A heartbeat is about to report trouble.
+    pub(super) self_check: SelfCheck,
+    /// A heartbeat is about to report trouble, or the metadata [is outdated](Controller::is_outdated).
     pub(super) troubled: Notify,
     /// The broker stops, and its heartbeats say so.
     pub(super) is_leaving: Event,
@@ -113,6 +115,7 @@ impl Controller {
             unreached: RefCell::default(),
             vouchers: RefCell::default(),
             vouched: Notify::new(),
+            self_check: SelfCheck::default(),
             troubled: Notify::new(),
             is_leaving: Event::new(),
             founded: Cell::default(),

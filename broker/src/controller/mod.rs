@@ -21,6 +21,7 @@ pub(crate) mod canary;
 mod catch_up;
 mod cluster;
 mod command;
+mod condition;
 mod decide;
 mod forming;
 mod heartbeats;
@@ -43,6 +44,7 @@ pub(crate) use command::{
     Elected, Election, InSyncProposal, LogOfReplica, MorePartitions, NamedPartition, NewTopic,
     Outcome, ProducerIdBlock, Reassignment, SeenPartition, TopicError, TopicSelector,
 };
+pub(crate) use condition::{Condition, Stall};
 pub(crate) use member::Controller;
 pub(crate) use node::{EnterError, Node, Own};
 pub(crate) use store::{

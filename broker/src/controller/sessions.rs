@@ -9,9 +9,15 @@ use std::time::Duration;
 use corelog_protocol::BrokerId;
 
 use super::calls::Heartbeat;
+use super::canary::{Canary, is_planted};
+use super::decide::{Demotion, demote};
 use crate::config::BrokerConfig;
 use crate::metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use crate::runtime::Instant;
+
+/// For so many sessions after it was degraded, a broker is given no leadership that another can keep. A broker may be
+/// well only for lack of load.
+const SESSIONS_AVOIDED: u32 = 20;
 
 pub(super) struct Sessions {
     /// `broker.session.timeout.ms`
@@ -30,6 +36,10 @@ pub(super) struct Session {
     pub at: Instant,
     /// Its process was found to have ended.
     is_gone: bool,
+    /// When a heartbeat last reported a degradation.
+    degraded_at: Option<Instant>,
+    /// When it was last given time to hand over.
+    demoted_at: Option<Instant>,
 }
 
 /// What the metadata lacks.
@@ -40,6 +50,10 @@ pub(super) enum Verdict {
         why: String,
     },
     Unfence(BrokerId),
+    Demote {
+        demotion: Demotion,
+        why: String,
+    },
     ForgetDeletedTopics {
         through_offset: i64,
     },
@@ -70,6 +84,16 @@ impl Sessions {
         self.rebalanced_at = now;
     }
 
+    /// Begins the broker's time to hand over, unless that runs.
+    pub(super) fn note_demoted(&mut self, broker: BrokerId, now: Instant) {
+        if let Some(session) = self.heard.get_mut(&broker) {
+            session
+                .demoted_at
+                .take_if(|at| now.duration_since(*at) >= self.timeout);
+            session.demoted_at.get_or_insert(now);
+        }
+    }
+
     /// This node has become the controller, or has not listened for a while itself.
     pub(super) fn begin(&mut self, now: Instant) {
         self.since = now;
@@ -83,7 +107,13 @@ impl Sessions {
                 && self.of(it).is_some_and(|it| self.is_fresh(it, now))
         });
         if !is_taken {
+            let last = self
+                .last(beat.broker)
+                .filter(|it| it.beat.incarnation == beat.incarnation);
+            let degraded_at = beat.degradation.as_ref().map(|_| now);
             let session = Session {
+                degraded_at: degraded_at.or(last.and_then(|it| it.degraded_at)),
+                demoted_at: last.and_then(|it| it.demoted_at),
                 beat,
                 at: now,
                 is_gone: false,
@@ -128,10 +158,83 @@ impl Sessions {
         let rebalance = self
             .is_rebalance_due(image, now)
             .then_some(Verdict::Rebalance);
+        let demotions = image
+            .live_brokers()
+            .filter_map(|it| self.demotion(image, it, now));
         of_brokers
+            .chain(demotions)
             .chain(self.forgettable(image))
             .chain(rebalance)
             .collect()
+    }
+
+    /// The brokers that are degraded, or were a short time ago.
+    pub(super) fn avoided(&self, now: Instant) -> Vec<BrokerId> {
+        let is_recent = |last| now.duration_since(last) < self.timeout * SESSIONS_AVOIDED;
+        let sessions = self
+            .heard
+            .values()
+            .filter(|it| it.degraded_at.is_some_and(is_recent));
+        let avoided = sessions.map(|it| it.beat.broker);
+        avoided
+            .filter(|_| !is_planted(Canary::DegradedSuccessor))
+            .collect()
+    }
+
+    /// Why another of the `voters` would be a better controller than `own`, which most of them follow.
+    pub(super) fn reason_to_resign(
+        &self,
+        own: BrokerId,
+        voters: &[BrokerId],
+        now: Instant,
+    ) -> Option<&'static str> {
+        let others = || voters.iter().filter(|it| **it != own);
+        // Sooner than any of them is fenced.
+        let is_silent = |voter: &&BrokerId| {
+            let heard = self
+                .last(**voter)
+                .map_or(self.since, |it| it.at.max(self.since));
+            // A broker that starts sends none while it replays its journals.
+            let is_starting = self.last(**voter).is_some_and(|it| it.beat.applied < 0);
+            !is_starting && now.duration_since(heard) >= self.timeout * 3 / 4
+        };
+        if others().filter(is_silent).count() * 2 > voters.len() {
+            return Some(
+                "most voters follow it, but their heartbeats do not arrive: check that they can connect to it",
+            );
+        }
+        self.last(own)?.beat.degradation.as_ref()?;
+        let avoided = self.avoided(now);
+        (voters.len() > 1 && others().all(|it| !avoided.contains(it)))
+            .then_some("its broker is degraded")
+    }
+
+    /// A degraded broker has half a session to hand over by itself.
+    fn demotion(
+        &self,
+        image: &MetadataImage,
+        broker: &BrokerRegistration,
+        now: Instant,
+    ) -> Option<Verdict> {
+        let session = self
+            .of(broker)
+            .filter(|_| !is_planted(Canary::DegradedBrokerLeads))?;
+        let why = session.beat.degradation.clone()?;
+        let is_overdue = |at| (self.timeout / 2..self.timeout).contains(&now.duration_since(at));
+        let demotion = Demotion {
+            broker: broker.id,
+            avoided: self.avoided(now),
+            is_forced: session.demoted_at.is_some_and(is_overdue),
+        };
+        // Successors may be named already, by an earlier controller: then only the time has to begin.
+        let has_begun = session
+            .demoted_at
+            .is_some_and(|at| now.duration_since(at) < self.timeout);
+        let probe = Demotion {
+            is_forced: demotion.is_forced || !has_begun,
+            ..demotion.clone()
+        };
+        (!demote(image, &probe).is_empty()).then_some(Verdict::Demote { demotion, why })
     }
 
     /// Not before a new controller has had the time to find out who lives.

@@ -39,7 +39,12 @@ impl Controller {
                 // The last word of one that has ended is no news of it.
                 trouble: session
                     .filter(|_| sessions.lives(broker, now()))
-                    .and_then(|it| it.beat.trouble.clone()),
+                    .and_then(|it| {
+                        it.beat
+                            .trouble
+                            .clone()
+                            .or_else(|| it.beat.degradation.clone())
+                    }),
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
@@ -80,7 +85,17 @@ impl Controller {
             ),
             _ => {}
         }
+        let condition = self.self_check.condition.borrow().clone();
+        let cannot_lead = condition.trouble.or(condition.degradation);
+        let cannot_lead = cannot_lead.filter(|_| image.brokers.len() > 1);
+        let cannot_lead =
+            cannot_lead.map(|why| format!("this broker gives up its leaderships: {why}"));
+        troubles.extend(cannot_lead.clone());
         let survey = Survey::of(&image, me);
+        let unconfirmed = (survey.has_replicas && self.is_unconfirmed()).then(|| {
+            "most voters do not confirm this broker's metadata, so it may be fenced and out of sync".to_owned()
+        });
+        troubles.extend(unconfirmed.clone());
         troubles.extend(survey.troubles());
         let newest = answered.map_or(image.offset, |it| it.offset.max(image.offset));
         let live = image.live_brokers().count() as u64;
@@ -90,6 +105,8 @@ impl Controller {
             awaited: self
                 .why_awaited(&image)
                 .into_iter()
+                .chain(cannot_lead)
+                .chain(unconfirmed)
                 .chain(survey.lag())
                 .collect(),
             is_controller: matches!(self.quorum.role(), Role::Leads { .. }),

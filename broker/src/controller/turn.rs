@@ -14,7 +14,7 @@ use super::calls::Register;
 use super::cluster::ControllerError;
 use super::command::{Command, Outcome};
 use super::decide::brokers::{self, RegistrationError};
-use super::decide::{Rules, decide, end_lone_recoveries, grow_internal_topics, rebalance};
+use super::decide::{Rules, decide, demote, end_lone_recoveries, grow_internal_topics, rebalance};
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{Sessions, Verdict};
 use super::{tally, warnings};
@@ -179,12 +179,18 @@ impl Turns {
                 draft.records.extend(records);
                 grow_internal_topics(&self.rules, draft.image()?)
             }
+            Verdict::Demote { ref demotion, .. } => {
+                self.sessions
+                    .borrow_mut()
+                    .note_demoted(demotion.broker, now());
+                demote(draft.image()?, demotion)
+            }
             Verdict::ForgetDeletedTopics { through_offset } => {
                 vec![MetadataRecord::DeletedTopicsForgotten { through_offset }]
             }
             Verdict::Rebalance => {
                 self.sessions.borrow_mut().note_rebalanced(now());
-                rebalance(draft.image()?)
+                rebalance(draft.image()?, &self.sessions.borrow().avoided(now()))
             }
         };
         draft.records.extend(records);
@@ -232,6 +238,11 @@ fn tell(verdict: &Verdict) {
     match verdict {
         Verdict::Fence { broker, why } => tracing::warn!("broker {broker} is fenced: {why}"),
         Verdict::Unfence(broker) => tracing::info!("broker {broker} serves"),
+        Verdict::Demote { demotion, why } => tracing::warn!(
+            forced = demotion.is_forced,
+            "other replicas take over from broker {}: {why}",
+            demotion.broker
+        ),
         Verdict::ForgetDeletedTopics { .. } | Verdict::Rebalance => {}
     }
 }

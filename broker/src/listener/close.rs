@@ -83,6 +83,9 @@ pub(super) enum Close {
         .api.name()
     )]
     Late { api: KafkaApi },
+    /// Kafka's clients ask a broker that they are connected to, and would never find the new leaders.
+    #[error("this broker's metadata is outdated, so the client is to ask another")]
+    OutdatedMetadata,
     #[error("the answer to a Kafka request {} cannot be written: {error}", .api.name())]
     Unanswerable {
         api: KafkaApi,
@@ -132,6 +135,7 @@ impl Close {
             | Self::BadRequest { .. }
             | Self::Senseless { .. }
             | Self::Late { .. }
+            | Self::OutdatedMetadata
             | Self::Unanswerable { .. } => Ending::Flush,
         }
     }
@@ -157,7 +161,8 @@ impl Close {
             | Self::BadRequest { .. }
             | Self::Senseless { .. }
             | Self::Late { .. }
-            | Self::Unanswerable { .. } => return None,
+            | Self::OutdatedMetadata
+| Self::Unanswerable { .. } => return None,
             Self::HelloRefused(refusal) | Self::UnansweredFailure(refusal) => {
                 return Some(refusal.clone());
             }

@@ -261,7 +261,9 @@ impl ShardLog {
         } = &**self.resources();
         let is_pending =
             progress.has_pending() || commits.has_work() || commits.formed() > commits.placed();
-        is_pending.then(|| commits.placed())
+        // A checkpoint that they wait for may take long, and still get on.
+        let stats = self.resources().stats();
+        is_pending.then(|| commits.placed() + stats.segment_bytes + stats.checkpoints)
     }
 
     /// What readers hold of this shard's memory.

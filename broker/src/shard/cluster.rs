@@ -30,16 +30,6 @@ impl ShardState {
         self.mesh.send(metadata_seat(self.shards), report).await;
     }
 
-    /// Why this shard should lead nothing. A full disk is no reason: it is still read, and made room on.
-    pub(super) fn trouble(&self, patience: Duration) -> Option<String> {
-        if let Some(failure) = self.log.failure() {
-            return Some(format!("the log directory refuses writes: {failure}"));
-        }
-        let stalled = self.log.stalled_for();
-        (stalled > patience)
-            .then(|| format!("its disk has not answered for {} ms", stalled.as_millis()))
-    }
-
     async fn ask_metadata_thread<T: Send + 'static>(
         &self,
         question: impl FnOnce(ReplySender<Result<T, ControllerError>>) -> ShardMessage,

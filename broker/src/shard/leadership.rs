@@ -1,7 +1,7 @@
 //! What a shard's leaders go by beside their assignments: how fresh the image is that gave them their roles, who could
 //! take their place, and to whom they are to hand over.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,15 +13,16 @@ use super::partitions::Slot;
 use super::router::Router;
 use super::state::ShardState;
 use crate::log::TopicPartition;
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::{Beginning, Freshness, Partition, Terms};
-use crate::runtime::Instant;
+use crate::runtime::{Instant, now};
 
 #[derive(Default)]
 pub(super) struct Leadership {
     pub(super) freshness: Rc<RefCell<Freshness>>,
     /// By which the open partitions have their roles. The shard's own follows when others are opened and deleted.
     image: RefCell<Option<Arc<MetadataImage>>>,
+    outdated_until: Cell<Option<Instant>>,
     pub(super) hand_overs: HandOvers,
 }
 
@@ -31,9 +32,12 @@ impl Leadership {
         self.freshness.borrow_mut().vouch(at, offset);
     }
 
-    /// Until then the broker's heartbeats report trouble.
-    pub(super) fn note_trouble(&self, until: Instant) {
-        self.freshness.borrow_mut().note_trouble(until);
+    /// Until then others may lead in this broker's place without its knowing.
+    pub(super) fn note_trouble(&self, until: Instant, asks_to_be_fenced: bool) {
+        self.outdated_until.set(Some(until));
+        if asks_to_be_fenced {
+            self.freshness.borrow_mut().note_trouble(until);
+        }
     }
 
     /// To be called in the turn in which the open partitions take their roles from it.
@@ -103,6 +107,14 @@ impl ShardState {
 }
 
 impl Router {
+    /// This shard's image names its own broker as the leader, which has most likely been replaced. Clients are then
+    /// told of no leader, or they would keep coming here.
+    pub(crate) fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
+        partition.leader == Some(self.shard.broker_id)
+            && partition.holders().nth(1).is_some()
+            && (self.shard.leadership.outdated_until.get()).is_some_and(|until| now() < until)
+    }
+
     /// As [`Router::image`], or newer while that is applied: it names the leader for whom a partition has just refused.
     pub(crate) fn image_of_roles(&self) -> Arc<MetadataImage> {
         self.shard.image_of_roles()

@@ -114,16 +114,17 @@ pub(crate) enum ShardMessage {
     /// From the metadata thread, for its heartbeats: what is wrong here? A disk may take `patience`.
     Pulse {
         patience: Duration,
-        reply: remote::ReplySender<Option<String>>,
+        reply: remote::ReplySender<super::ShardCondition>,
     },
     /// From the metadata thread: at that time no image beyond `offset` was committed.
     Vouched {
         at: Instant,
         offset: i64,
     },
-    /// From the metadata thread: until then its heartbeats report trouble, so others are about to lead.
+    /// From the metadata thread: until then others may lead in this broker's place without its knowing.
     Troubled {
         until: Instant,
+        asks_to_be_fenced: bool,
     },
     HandOff(HandedOff),
     /// From the control thread to the metadata thread, for `/metrics` and `/health`.

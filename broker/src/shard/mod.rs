@@ -15,6 +15,7 @@
 pub(crate) mod canary;
 mod cluster;
 mod compaction;
+mod condition;
 mod connection_limit;
 mod coordinator;
 mod damaged_copies;
@@ -57,6 +58,7 @@ mod state;
 mod transactions;
 
 pub(crate) use cluster::metadata_seat;
+pub(crate) use condition::ShardCondition;
 pub(crate) use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub(crate) use groups::OffsetsTopicOptions;
 pub(crate) use message::{HandedOff, Listening, ShardMessage, StopPhase, StopReply};

@@ -1,7 +1,7 @@
 //! The partitions that one shard owns.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
 use corelog_protocol::LeaderEpoch;
@@ -20,6 +20,7 @@ pub(super) enum Slot {
 #[derive(Default)]
 pub(super) struct Partitions {
     slots: RefCell<HashMap<TopicPartition, Slot>>,
+    unusable: RefCell<BTreeSet<TopicPartition>>,
 }
 
 impl Partitions {
@@ -36,10 +37,15 @@ impl Partitions {
     }
 
     pub(super) fn insert(&self, id: TopicPartition, slot: Slot) {
+        match slot {
+            Slot::Open(_) => self.unusable.borrow_mut().remove(&id),
+            Slot::Unusable(_) => self.unusable.borrow_mut().insert(id),
+        };
         self.slots.borrow_mut().insert(id, slot);
     }
 
     pub(super) fn remove(&self, id: TopicPartition) -> Option<Slot> {
+        self.unusable.borrow_mut().remove(&id);
         self.slots.borrow_mut().remove(&id)
     }
 
@@ -49,11 +55,11 @@ impl Partitions {
 
     /// Partitions that are not served.
     pub(super) fn unusable(&self) -> usize {
-        let slots = self.slots.borrow();
-        let unusable = slots
-            .values()
-            .filter(|slot| matches!(slot, Slot::Unusable(_)));
-        unusable.count()
+        self.unusable.borrow().len()
+    }
+
+    pub(super) fn find_unusable<T>(&self, find: impl Fn(TopicPartition) -> Option<T>) -> Option<T> {
+        self.unusable.borrow().iter().copied().find_map(find)
     }
 
     /// In order, so that a seed replays exactly.

@@ -157,9 +157,12 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             | ShardMessage::ClusterSnapshot { .. } => {
                 unreachable!("that is for the metadata thread")
             }
-            ShardMessage::Pulse { patience, reply } => drop(reply.send(shard.trouble(patience))),
+            ShardMessage::Pulse { patience, reply } => drop(reply.send(shard.condition(patience))),
             ShardMessage::Vouched { at, offset } => shard.leadership.vouch(at, offset),
-            ShardMessage::Troubled { until } => shard.leadership.note_trouble(until),
+            ShardMessage::Troubled {
+                until,
+                asks_to_be_fenced,
+            } => shard.leadership.note_trouble(until, asks_to_be_fenced),
             ShardMessage::HandOff(connection) => {
                 // At the bound the connection is closed: its client tries again.
                 if shard.hand_offs.push(connection).is_err() {

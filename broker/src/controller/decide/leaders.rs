@@ -1,6 +1,6 @@
 //! Leaders that change because somebody wants it: hand-overs, preferred leaders, unclean elections.
 //!
-//! The controller never takes the lead from a live broker. It names a successor, and moves the lead when the leader
+//! Here the controller does not take the lead from a live broker. It names a successor, and moves the lead when the leader
 //! says that the successor has all that it has, also what was acknowledged at acks=1.
 
 use corelog_protocol::{BrokerId, ErrorCode};
@@ -30,11 +30,13 @@ pub(super) fn handed_over(image: &MetadataImage, partitions: &[SeenPartition]) -
     }
 }
 
-/// Asks all leaders to hand over to the preferred ones, where those are ready.
-pub(crate) fn rebalance(image: &MetadataImage) -> Vec<MetadataRecord> {
+/// Asks all leaders to hand over to the preferred ones, where those are ready and not `avoided`.
+pub(crate) fn rebalance(image: &MetadataImage, avoided: &[BrokerId]) -> Vec<MetadataRecord> {
     let brokers = Brokers::of(image);
     let may_move = |it: &PartitionImage| it.successor.is_none() && !is_preferred(it);
-    revise_all(image, may_move, |it| it.successor = it.preferred(&brokers))
+    revise_all(image, may_move, |it| {
+        it.successor = it.preferred(&brokers).filter(|it| !avoided.contains(it))
+    })
 }
 
 pub(super) fn elect_leaders(

@@ -212,6 +212,14 @@ impl Quorum {
         self.node.replace(broker).await;
     }
 
+    /// Has another voter lead. False if this node does not lead, or no other has caught up.
+    pub(crate) async fn resign(&self) -> bool {
+        match self.node.role() {
+            Role::Leads { term } => self.node.hand_over(term).await,
+            Role::Follows(_) => false,
+        }
+    }
+
     /// Whether calls of this kind are for [`Quorum::answer`].
     pub(crate) fn answers(kind: u16) -> bool {
         (1..20).contains(&kind)

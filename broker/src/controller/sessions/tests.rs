@@ -38,6 +38,7 @@ fn beat(broker: BrokerId) -> Heartbeat {
         applied: REGISTERED_AT,
         deletions_finished: None,
         trouble: None,
+        degradation: None,
     }
 }
 
@@ -155,4 +156,56 @@ fn deleted_topics_are_forgotten_as_far_as_all_registered_brokers_are_done_with_t
     let through_offset = 12;
     let forget = Verdict::ForgetDeletedTopics { through_offset };
     assert_eq!(verdicts_after(TWO, 12), [forget]);
+}
+
+#[test]
+fn a_degraded_controller_resigns_only_to_voters_that_have_been_sound_for_a_while() {
+    let (mut sessions, start) = begun();
+    let image = image(&[registered(ONE, false), registered(TWO, false)]);
+    let mut resigns = |is_other_degraded: bool, at| {
+        for (broker, is_degraded) in [(ONE, true), (TWO, is_other_degraded)] {
+            let degradation = is_degraded.then(|| "its disk is full".to_owned());
+            sessions.hear(
+                Heartbeat {
+                    degradation,
+                    ..beat(broker)
+                },
+                &image,
+                at,
+            );
+        }
+        sessions.reason_to_resign(ONE, &[ONE, TWO], at).is_some()
+    };
+    assert!(resigns(false, start));
+    assert!(!resigns(true, start));
+    assert!(!resigns(false, start + SESSION * (SESSIONS_AVOIDED - 1)));
+    assert!(resigns(false, start + SESSION * SESSIONS_AVOIDED));
+}
+
+#[test]
+fn a_controller_resigns_if_most_voters_are_silent_unless_they_are_starting() {
+    let voters = [ONE, TWO, BrokerId::new(3)];
+    for (applied, resigns) in [(REGISTERED_AT, true), (-1, false)] {
+        let (mut sessions, start) = begun();
+        for voter in voters {
+            sessions.hear(
+                Heartbeat {
+                    applied,
+                    ..beat(voter)
+                },
+                &image(&[]),
+                start,
+            );
+        }
+        assert_eq!(
+            sessions.reason_to_resign(ONE, &voters, start + SESSION / 2),
+            None
+        );
+        assert_eq!(
+            sessions
+                .reason_to_resign(ONE, &voters, start + SESSION)
+                .is_some(),
+            resigns
+        );
+    }
 }

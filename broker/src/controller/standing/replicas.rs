@@ -9,6 +9,8 @@ use crate::metrics::PartitionStates;
 #[derive(Default)]
 pub(super) struct Survey {
     pub all: PartitionStates,
+    /// The broker has a partition that has other replicas.
+    pub has_replicas: bool,
     own: PartitionStates,
     /// The broker's replicas that are not in sync. Those that a move adds do not count: nobody relies on them yet.
     behind: u64,
@@ -22,6 +24,7 @@ impl Survey {
                 count(&mut survey.all, topic, partition);
                 // A partition's only replica is as well as its broker.
                 if partition.replicas.len() > 1 && partition.replicas.contains(&broker) {
+                    survey.has_replicas = true;
                     count(&mut survey.own, topic, partition);
                     let is_in_sync = partition.in_sync_replicas.contains(&broker);
                     survey.behind += u64::from(!is_in_sync && !partition.adding.contains(&broker));

@@ -45,12 +45,21 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     }
     let image = server.router.image();
     let nodes = call.nodes(&image);
+    let mut is_outdated = false;
+    let mut is_replaced = |partition: &PartitionImage| {
+        let is_replaced = server.router.is_replaced_as_leader(partition);
+        is_outdated |= is_replaced;
+        is_replaced
+    };
     let topics = match &asked {
-        None => image.topics().map(|topic| describe(nodes, topic)).collect(),
+        None => image
+            .topics()
+            .map(|topic| describe(nodes, topic, &mut is_replaced))
+            .collect(),
         Some(asked) => asked
             .iter()
             .map(|asked| match find(&image, asked) {
-                Some(topic) => describe(nodes, topic),
+                Some(topic) => describe(nodes, topic, &mut is_replaced),
                 None => missing(call, asked, &refused),
             })
             .collect(),
@@ -83,7 +92,12 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
         topic.topic_authorized_operations =
             operations::of_topic(request.include_topic_authorized_operations);
     }
-    Ok(call.reply(&response))
+    Ok(match call.reply(&response) {
+        Answer::Reply(reply) if is_outdated => {
+            Answer::Last(reply, Box::new(Close::OutdatedMetadata))
+        }
+        answer => answer,
+    })
 }
 
 /// A topic asked for twice is answered once.
@@ -194,9 +208,14 @@ fn missing<'a>(
     }
 }
 
-fn describe<'a>(nodes: NodeMap<'_>, topic: &'a TopicImage) -> MetadataResponseTopic<'a> {
+fn describe<'a>(
+    nodes: NodeMap<'_>,
+    topic: &'a TopicImage,
+    mut is_replaced: impl FnMut(&PartitionImage) -> bool,
+) -> MetadataResponseTopic<'a> {
     let partition = |(index, partition): (PartitionIndex, &PartitionImage)| {
-        let nodes = nodes.of_partition(topic.id, index, partition);
+        let mut nodes = nodes.of_partition(topic.id, index, partition);
+        nodes.leader.take_if(|_| is_replaced(partition));
         MetadataResponsePartition {
             error_code: nodes.error().code(),
             partition_index: index.get(),

@@ -27,12 +27,12 @@ pub(super) fn answer(
     let topics = match request.topics {
         None => image
             .topics()
-            .map(|topic| describe(&image, topic))
+            .map(|topic| describe(router, &image, topic))
             .collect(),
         Some(selectors) => selectors
             .into_iter()
             .map(|selector| match find(&image, &selector) {
-                Some(topic) => describe(&image, topic),
+                Some(topic) => describe(router, &image, topic),
                 None => unknown(selector),
             })
             .collect(),
@@ -104,14 +104,15 @@ pub(super) fn leader_shard(
     }
 }
 
-fn describe(image: &MetadataImage, topic: &TopicImage) -> TopicMetadata {
+fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) -> TopicMetadata {
+    let leader = |it: &PartitionImage| it.leader.filter(|_| !router.is_replaced_as_leader(it));
     let partition = |(index, partition): (PartitionIndex, &PartitionImage)| PartitionMetadata {
-        error: match partition.leader {
+        error: match leader(partition) {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,
         },
         index,
-        leader: partition.leader,
+        leader: leader(partition),
         leader_shard: leader_shard(image, topic.id, index, partition.leader),
         leader_epoch: partition.leader_epoch,
         replicas: partition.replicas.to_vec(),

@@ -22,6 +22,7 @@ impl PartitionLog {
             until: state.log_end(),
             max_bytes,
             is_first: true,
+            may_wait: false,
         };
         let (slices, next_offset) =
             read_tail(&state, &bounds).filter(|_| from >= state.log_start())?;

@@ -15,7 +15,7 @@ use super::partition::{Cut, CutPlace, LogState, PartitionLog, first_dirty};
 use super::segments::{COMPANIONS, Segment};
 use super::transactions::Aborted;
 use super::{LogFailure, ReadError, RearrangeError};
-use crate::runtime::{BLOCK, now};
+use crate::runtime::{AppendBuffer, BLOCK, now};
 
 impl PartitionLog {
     /// Cuts the log back, so that it ends at `to`, or before the batch that holds `to`. A transaction whose

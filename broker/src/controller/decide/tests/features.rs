@@ -43,7 +43,7 @@ fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
         &|image| grow_internal_topics(&rules(), image),
         &|image| fence(image, id(1)),
         &|image| decide(&rules(), image, &[], &abandon, &mut || TopicId::ZERO).records,
-        &|image| rebalance(image),
+        &|image| rebalance(image, &[]),
     ];
     for step in steps {
         let records = step(&image);

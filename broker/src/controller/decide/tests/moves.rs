@@ -19,7 +19,7 @@ fn after_a_failover() -> Rig {
 fn the_preferred_leader_leads_only_when_the_present_one_has_handed_over() {
     let mut rig = after_a_failover();
     let mut by_itself = rig.clone();
-    by_itself.apply(&rebalance(&rig.image));
+    by_itself.apply(&rebalance(&rig.image, &[]));
     assert_eq!(
         rig.hand_over_as(rig.seen()),
         Err(ErrorCode::ElectionNotNeeded)
@@ -35,7 +35,7 @@ fn the_preferred_leader_leads_only_when_the_present_one_has_handed_over() {
         refusal(&rig.elect(false, None)).0,
         ErrorCode::ElectionNotNeeded
     );
-    assert_eq!(rebalance(&rig.image), []);
+    assert_eq!(rebalance(&rig.image, &[]), []);
     rig.fence(1);
     assert!(!rig.partition().is_handed_over);
 }
@@ -213,7 +213,7 @@ fn a_drain_outlasts_a_restart_and_leads_only_where_nobody_else_can() {
     rig.hand_over();
     rig.restart(1, RunEnd::Stopped);
     rig.join(1);
-    assert_eq!(rebalance(&rig.image), []);
+    assert_eq!(rebalance(&rig.image, &[]), []);
     rig.fence(3);
     assert_eq!(rig.state(), "1 leads [1,2,3] sync [2,1]");
     rig.unfence(3);
@@ -237,7 +237,7 @@ fn a_broker_that_stops_hands_over_leaves_the_set_and_comes_back_undrained() {
     let late = rig.drain(1, Drain::ForStop(Incarnation::new(1)));
     assert_eq!(refusal(&late).0, ErrorCode::StaleBrokerEpoch);
     rig.join(1);
-    assert_eq!(rebalance(&rig.image).len(), 1);
+    assert_eq!(rebalance(&rig.image, &[]).len(), 1);
 }
 
 #[test]
@@ -363,4 +363,32 @@ fn a_partition_that_shrinks_lowers_no_minimum_but_its_own() {
     let minimums = [0, 1].map(|at: usize| held.min_in_sync(&held.partitions[at]));
     assert_eq!(minimums, [1, 2]);
     assert_eq!(held.config.min_insync_replicas, 2);
+}
+
+#[test]
+fn a_demoted_leader_hands_over_to_a_sound_replica_or_is_replaced_and_gets_nothing_back() {
+    let after = |avoided: &[i32], is_forced| {
+        let mut rig = Rig::on(&[1, 2, 3], &[]);
+        let demotion = Demotion {
+            broker: id(1),
+            avoided: avoided.iter().copied().map(id).collect(),
+            is_forced,
+        };
+        rig.apply(&demote(&rig.image, &demotion));
+        assert_eq!(demote(&rig.image, &demotion), []);
+        rig
+    };
+    assert_eq!(
+        after(&[1, 2], false).state(),
+        "1 leads [1,2,3] sync [1,2,3] successor [3]"
+    );
+    assert_eq!(
+        after(&[1, 2, 3], true).state(),
+        "1 leads [1,2,3] sync [1,2,3]"
+    );
+    let mut rig = after(&[1], true);
+    assert_eq!(rig.state(), "2 leads [1,2,3] sync [2,3]");
+    rig.join(1);
+    assert_eq!(rebalance(&rig.image, &[id(1)]), []);
+    assert_eq!(rebalance(&rig.image, &[]).len(), 1);
 }

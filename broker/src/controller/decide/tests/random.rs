@@ -160,7 +160,7 @@ impl Model {
         }
         for broker in BROKERS.into_iter().chain(BROKERS) {
             self.catch_up(broker);
-            self.rig.apply(&rebalance(&self.rig.image));
+            self.rig.apply(&rebalance(&self.rig.image, &[]));
             let _ = self.rig.hand_over_as(self.rig.seen());
             self.check_and_commit();
         }

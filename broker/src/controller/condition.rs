@@ -1,0 +1,136 @@
+//! What a broker says of itself in its heartbeats, and how it finds out that its metadata stands still.
+//!
+//! Time is counted in heartbeats: when the whole process was paused, no part of it is to blame.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use super::canary::{Canary, is_planted};
+use super::member::Controller;
+use crate::partition::LEASE;
+use crate::runtime::Instant;
+
+/// Shards may take so many sessions for one image: it may bring thousands of partitions.
+const SESSIONS_TO_APPLY: u32 = 20;
+
+/// Why a broker should not lead.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(crate) struct Condition {
+    /// It is to be fenced.
+    pub trouble: Option<String>,
+    /// It does not append, and may still be read. It is to lead only what no sound replica can.
+    pub degradation: Option<String>,
+}
+
+/// For how long pending work has made no progress.
+#[derive(Default)]
+pub(crate) struct Stall<T> {
+    progress: Option<T>,
+    pub length: Duration,
+}
+
+impl<T: PartialEq> Stall<T> {
+    /// To be called once an `interval`, with something that changes at each progress; `None` while nothing is pending.
+    pub(crate) fn observe(&mut self, progress: Option<T>, interval: Duration) {
+        self.length = match progress.is_some() && progress == self.progress {
+            true => self.length + interval,
+            false => Duration::ZERO,
+        };
+        self.progress = progress;
+    }
+}
+
+/// What a node knows of its own condition.
+#[derive(Default)]
+pub(super) struct SelfCheck {
+    /// As its last heartbeat said.
+    pub condition: RefCell<Condition>,
+    /// When the controller last answered a heartbeat.
+    pub answered_at: Cell<Option<Instant>>,
+    /// When most voters last held no more than this node had applied.
+    pub confirmed_at: Cell<Option<Instant>>,
+    /// When a voter last held more than this node.
+    pub behind_at: Cell<Option<Instant>>,
+    receiving: RefCell<Stall<i64>>,
+    applying: RefCell<Stall<i64>>,
+}
+
+impl Controller {
+    /// Adds the metadata's condition to that of the `shards`, and logs what is new. Once a heartbeat interval.
+    pub(super) fn check_self(&self, shards: Condition) -> Condition {
+        let shards = match is_planted(Canary::ShardsNotVouchedFor) {
+            true => Condition::default(),
+            false => shards,
+        };
+        let metadata = self.check_metadata();
+        let condition = Condition {
+            // With an image that stands still, it would be given partitions that it never opens.
+            trouble: shards
+                .trouble
+                .or_else(|| self.metadata_failure())
+                .or(metadata.trouble),
+            degradation: shards.degradation.or(metadata.degradation),
+        };
+        let before = self.self_check.condition.replace(condition.clone());
+        if let (None, Some(why)) = (&before.trouble, &condition.trouble) {
+            tracing::warn!("this broker asks to be fenced: {why}");
+        }
+        match (&before.degradation, &condition.degradation) {
+            (None, Some(why)) => tracing::warn!("this broker asks that other replicas lead: {why}"),
+            (Some(_), None) => tracing::info!("this broker can lead again"),
+            _ => {}
+        }
+        condition
+    }
+
+    fn check_metadata(&self) -> Condition {
+        let (config, image, check) = (&self.own.config, self.image(), &self.self_check);
+        let (interval, session) = (
+            config.broker_heartbeat_interval,
+            config.broker_session_timeout,
+        );
+        let registered = image.brokers.get(&config.broker_id);
+        if registered.is_none_or(|it| it.incarnation != self.own.incarnation)
+            || is_planted(Canary::StalledMetadataIgnored)
+        {
+            return Condition::default();
+        }
+        let (mut receiving, mut applying) =
+            (check.receiving.borrow_mut(), check.applying.borrow_mut());
+        let is_pending = self.highest_known_offset() > image.offset || self.active().is_none();
+        // Without a controller there is nothing to receive, and nothing is proved either.
+        if !is_pending || self.is_recent(check.answered_at.get()) {
+            receiving.observe(is_pending.then_some(image.offset), interval);
+        }
+        let applied = self.applied.lowest();
+        applying.observe((applied < image.offset).then_some(applied), interval);
+        Condition {
+            trouble: (receiving.length >= session).then(|| {
+                format!(
+                    "it reaches the controller but gets no metadata: check that the controller can connect to {}, \
+                     and that this broker's disk answers and has room",
+                    self.own.address
+                )
+            }),
+            degradation: (applying.length >= session * SESSIONS_TO_APPLY)
+                .then(|| "a shard does not apply new metadata".to_owned()),
+        }
+    }
+
+    /// For a session most voters have not confirmed this broker's metadata, so it may be fenced without knowing.
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        let confirmed_at = self.self_check.confirmed_at.get();
+        self.quorum.members().nodes.len() > 1
+            && confirmed_at
+                .is_some_and(|at| at.elapsed() > self.own.config.broker_session_timeout + LEASE)
+    }
+
+    /// Another voter has metadata that does not get here.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_recent(self.self_check.behind_at.get()) && self.is_unconfirmed()
+    }
+
+    fn is_recent(&self, time: Option<Instant>) -> bool {
+        time.is_some_and(|at| at.elapsed() < self.own.config.broker_heartbeat_interval * 2)
+    }
+}

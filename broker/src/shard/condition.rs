@@ -1,0 +1,37 @@
+//! What a shard tells its broker's heartbeats.
+
+use std::time::Duration;
+
+use super::state::ShardState;
+
+#[derive(Default, Debug)]
+pub(crate) struct ShardCondition {
+    /// Why it should lead nothing. A full disk is no reason: it is still read, and made room on.
+    pub(crate) trouble: Option<String>,
+    pub(crate) is_disk_full: bool,
+    /// While appends wait: a number that changes when any of them gets on.
+    pub(crate) append_progress: Option<u64>,
+    /// A partition that it should lead and has not opened, while other replicas are in the ISR.
+    pub(crate) unserved: Option<String>,
+}
+
+impl ShardState {
+    /// A disk may take `patience` for one write or flush.
+    pub(super) fn condition(&self, patience: Duration) -> ShardCondition {
+        let (stalled, image) = (self.log.stalled_for(), self.image());
+        ShardCondition {
+            trouble: match self.log.failure() {
+                Some(failure) => Some(format!("the log directory refuses writes: {failure}")),
+                None => (stalled > patience)
+                    .then(|| format!("its disk has not answered for {} ms", stalled.as_millis())),
+            },
+            is_disk_full: self.log.short_of_room_for().is_some(),
+            append_progress: self.log.append_progress(),
+            unserved: self.partitions.find_unusable(|id| {
+                let (topic, state) = image.partition(id.topic_id, id.partition)?;
+                (state.leader == Some(self.broker_id) && state.in_sync_replicas.len() > 1)
+                    .then(|| topic.partition_folder(id.partition))
+            }),
+        }
+    }
+}
