@@ -51,6 +51,7 @@ pub(super) fn heal(cluster: &Rc<Cluster>) {
         }
         server.machine.resume();
         server.machine.disk().resume();
+        server.machine.disk().leave_room(None);
         cluster.start(node);
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Three to five nodes form a cluster from equal configurations, or join a single broker. While [`clients`] change
 //! topics and voters, move replicas, produce, read, commit and run transactions, [`faults`] take power, processes,
-//! routes and disks away. Or [`bad_disks`] lie, or one of the [`scenes`] is played.
+//! routes and disks away. Or [`bad_disks`] lie, or [`progress`] is checked under a lasting fault, or one
+//! of the [`scenes`] is played.
 //! Then everything heals. The [`model`] checks as the story
 //! goes, and at its end; `broker/docs/simulation.md` lists what.
 //!
@@ -20,6 +21,7 @@ mod lies;
 mod model;
 mod plan;
 mod process;
+mod progress;
 mod scenes;
 mod story;
 
@@ -133,6 +135,19 @@ fn a_broker_that_loses_files_while_it_runs_heals_by_itself() {
 fn what_several_bad_disks_lose_is_reported() {
     let expected = [OF_BAD_DISKS, &["losses reported"]].concat();
     run_seeds(2, Plan::several_bad_disks, 1, &expected);
+}
+
+#[test]
+fn nothing_stands_still() {
+    let expected = [
+        "clean stops",
+        "closed ports",
+        "full disks",
+        "loads of large batches",
+        "one-way cuts",
+        "stalled disks",
+    ];
+    run_seeds(4, Plan::progress, 1, &expected);
 }
 
 /// Runs each seed so many times, and prints how often what happened in all seeds together. The first fault ends the

@@ -47,8 +47,12 @@ pub(super) struct Plan {
     pub(super) rounds: usize,
     /// How long faults go on.
     pub(super) length: Duration,
+    /// The story is that of [`super::progress`].
+    pub(super) checks_progress: bool,
+    /// `shard.memory.bytes`
+    pub(super) memory: ByteSize,
     has_secret: bool,
-    session_ms: u64,
+    pub(super) session_ms: u64,
     lag_ms: u64,
     /// How long a voter that starts waits for absent ones. With a bad disk it must outlast every absence.
     restart_ms: u64,
@@ -73,6 +77,8 @@ impl Plan {
             bad_disks: 0,
             rounds: 0,
             length: Duration::from_millis(draw(1_500..4_000)),
+            checks_progress: false,
+            memory: ByteSize::mib(256),
             // A broker without a list knows its peers by nothing else.
             has_secret: grows || once_in(2),
             session_ms: pick(&[1_000, 1_000, 3_000]),
@@ -153,6 +159,25 @@ impl Plan {
         }
     }
 
+    /// The timeouts are the defaults, because those that no setting changes are made for them.
+    pub(super) fn progress() -> Self {
+        Self {
+            checks_progress: true,
+            memory: ByteSize::mib(pick(&[16, 16, 16, 24, 256, 1 << 20])),
+            session_ms: 3_000,
+            lag_ms: 5_000,
+            returns_leaders: once_in(2),
+            ..Self::together()
+        }
+    }
+
+    pub(super) fn least_memory() -> Self {
+        Self {
+            memory: ByteSize::mib(16),
+            ..Self::progress()
+        }
+    }
+
     pub(super) fn single_broker() -> Self {
         Self {
             nodes: 1,
@@ -209,6 +234,13 @@ impl Plan {
         config.journal_files = 2;
         config.journal_checkpoint_bytes = ByteSize::kib(pick(&[32, 256]));
         config.shard_mesh_messages = 16;
+        config.shard_memory_bytes = self.memory;
+        let half = ByteSize::bytes(self.memory.get() / 2);
+        config.socket_request_max_bytes = config.socket_request_max_bytes.min(half);
+        if self.checks_progress {
+            // Seldom, as by default: a checkpoint frees memory, and so hides a wait that would not end.
+            config.journal_checkpoint_bytes = ByteSize::mib(64);
+        }
         config.offsets_topic_num_partitions = self.ledgers_of_groups;
         config.transaction_state_log_num_partitions = 1;
         // And shorter, so that they run out within a story.

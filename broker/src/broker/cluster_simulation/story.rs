@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 use super::diary::Diary;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
-use super::{bad_disks, faults};
+use super::{bad_disks, faults, progress};
 use crate::runtime::sim::World;
 use crate::runtime::timeout;
 use crate::witness;
@@ -25,6 +25,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 const STEPS_A_SECOND_MAX: u64 = 30_000;
 /// And so many for each start, which takes little virtual time.
 const STEPS_A_START_MAX: u64 = 3_000;
+/// And so many for each 4 KiB, or part of it, of a batch of [`progress`].
+const STEPS_A_BLOCK_MAX: u64 = 1_000;
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Told {
@@ -38,6 +40,9 @@ pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
     play(seed, plan, async |cluster| {
         if cluster.plan.bad_disks > 0 {
             return bad_disks::tell(cluster).await;
+        }
+        if cluster.plan.checks_progress {
+            return progress::tell(cluster).await;
         }
         let _clients = clients::start(cluster).await;
         match cluster.plan.is_gentle {
@@ -108,7 +113,8 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     check_sound_disks(cluster);
     let (steps, age) = (cluster.world.steps(), cluster.world.age());
     let starts = cluster.model().counts.get("starts").copied().unwrap_or(0);
-    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts {
+    let of_load = STEPS_A_BLOCK_MAX * cluster.model().counts.get("blocks of load").unwrap_or(&0);
+    if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts + of_load {
         cluster.fail(format!("something spins: {steps} steps in {age:?}"));
     }
 }

@@ -30,6 +30,8 @@ const KEEPALIVE_WAITS: u32 = 4;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Route {
     pub(super) is_cut: bool,
+    /// Nothing passes of connections that were dialled this way.
+    pub(super) is_port_closed: bool,
     /// Added to what the weather takes.
     pub(super) delay: Duration,
 }
@@ -87,7 +89,10 @@ impl Routes {
         while core.now() < give_up {
             let both_ways = self.route(from, &to).delay + self.route(&to, from).delay;
             core.sleep_until(core.now() + both_ways).await;
-            if self.passes(from, &to) && self.passes(&to, from) {
+            if self.passes(from, &to)
+                && self.passes(&to, from)
+                && !self.route(from, &to).is_port_closed
+            {
                 return Ok(to);
             }
             core.sleep_until(next_try(core)).await;
@@ -226,7 +231,9 @@ impl Link {
     }
 
     fn passes(&self, core: &Core, from: usize) -> bool {
-        (core.network().routes).passes(&self.hosts[from], &self.hosts[1 - from])
+        let routes = &core.network().routes;
+        routes.passes(&self.hosts[from], &self.hosts[1 - from])
+            && !routes.route(&self.hosts[0], &self.hosts[1]).is_port_closed
     }
 
     pub(super) fn send(self: &Rc<Self>, from: usize, piece: Piece) {

@@ -121,6 +121,12 @@ impl World {
         routes.change(&from.host, &to.host, |route| route.is_cut = true);
     }
 
+    /// A firewall drops the connections that `from` dials to `to`, old and new. Those that `to` dials go on.
+    pub fn close_port(&self, from: &Machine, to: &Machine) {
+        let routes = &self.core.network().routes;
+        routes.change(&from.host, &to.host, |route| route.is_port_closed = true);
+    }
+
     /// What one sends to the other from now on takes so much longer.
     pub fn delay(&self, from: &Machine, to: &Machine, delay: Duration) {
         let routes = &self.core.network().routes;

@@ -16,7 +16,7 @@ use corelog_protocol::native::{
 use super::super::chance::{any, pause};
 use super::super::cluster::Cluster;
 use super::super::model::{Life, Place};
-use super::super::plan::{Node, node_of, rack_of};
+use super::super::plan::{Node, id_of, node_of, rack_of};
 use super::wire::Wire;
 use crate::runtime::timeout;
 
@@ -51,6 +51,9 @@ pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
     /// What its produces name as their time-out.
     pub(crate) timeout_ms: u32,
+    /// A request that is not answered by its deadline is a fault, unless it is so large that a broker may delay
+    /// reading it.
+    pub(crate) insists_on_answers: bool,
     /// It names the rack of each broker that it dials, so that followers serve its reads.
     is_in_every_rack: bool,
     wires: Rc<Wires>,
@@ -66,6 +69,7 @@ impl Client {
         Self {
             cluster: Rc::clone(cluster),
             timeout_ms: TIMEOUT_MS,
+            insists_on_answers: false,
             is_in_every_rack: false,
             wires,
             topics: None,
@@ -118,7 +122,14 @@ impl Client {
                 by,
             })
         });
-        asked.await.ok()?
+        let answer = asked.await;
+        if answer.is_err() && self.insists_on_answers && payload.len() < 1_000 {
+            let broker = id_of(node);
+            (self.cluster).fail(format!(
+                "broker {broker} does not answer a request by its deadline"
+            ));
+        }
+        answer.ok()?
     }
 
     /// Sends all requests before it reads an answer. Returns the answers that came in time, each in its request's place.

@@ -108,13 +108,25 @@ impl Batch {
         sequences: Option<&mut Sequences>,
         transaction: Option<(&'static str, Transaction)>,
     ) -> Self {
+        let sizes = (0..draw(1..3)).map(|_| if once_in(10) { 6_000 } else { 20 });
+        Self::of_sizes(client, place, sequences, transaction, sizes)
+    }
+
+    /// A record for each size of a value.
+    pub(crate) fn of_sizes(
+        client: &Client,
+        place: Place,
+        sequences: Option<&mut Sequences>,
+        transaction: Option<(&'static str, Transaction)>,
+        sizes: impl IntoIterator<Item = usize>,
+    ) -> Self {
         let mut batch = BatchBuilder::new(Compression::None, 128);
         let mut values = Vec::new();
-        for _ in 0..draw(1..3) {
+        for size in sizes {
             let number = transaction.map(|(_, number)| number);
             let value = client.cluster.model().records.send(place, number);
-            let mut bytes = value.to_le_bytes().to_vec();
-            bytes.resize(if once_in(10) { 6_000 } else { 20 }, 1);
+            let mut bytes = vec![1; size];
+            bytes[..size_of::<Value>()].copy_from_slice(&value.to_le_bytes());
             let time = Timestamp::new(unix_millis());
             batch
                 .append(time, Some(&[key_of(value)]), Some(&bytes), &[])

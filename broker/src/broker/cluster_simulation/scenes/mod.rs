@@ -11,10 +11,12 @@ mod leaders;
 mod lying_disks;
 mod quorum;
 mod stage;
+mod standstills;
 mod topics;
 
 use std::rc::Rc;
 
+pub(super) use self::stage::within;
 use super::cluster::Cluster;
 use super::plan::Plan;
 use super::{catch, story};
@@ -45,6 +47,18 @@ macro_rules! scenes {
 }
 
 scenes! {
+    standstills::many_partitions_get_a_record_each, least_memory:
+        log::IdleChunkKept => "stands still";
+    standstills::large_batches_come_from_several_leaders, least_memory:
+        log::MemoryTakenInParts => "stands still";
+    standstills::the_disk_of_a_leader_is_full, progress:
+        controller::DegradedBrokerLeads => "stands still";
+    standstills::all_disks_are_full, progress:
+        controller::DegradedSuccessor => "circles";
+    standstills::the_controller_cannot_dial_a_broker, progress:
+        controller::StalledMetadataIgnored => "stands still";
+    standstills::nobody_can_dial_the_controller, progress:
+        controller::UnreachableControllerStays => "stands still";
     in_sync::the_last_replica_loses_power, apart:
         controller::LostTailStaysInSets => "lacks committed records";
     in_sync::a_lonely_leader_dies, apart:

@@ -217,7 +217,11 @@ impl Stage {
 }
 
 /// A step that takes too long is a fault, which ends the story.
-pub(super) async fn within<T>(cluster: &Cluster, what: &str, step: impl Future<Output = T>) -> T {
+pub(in super::super) async fn within<T>(
+    cluster: &Cluster,
+    what: &str,
+    step: impl Future<Output = T>,
+) -> T {
     match timeout(PATIENCE, step).await {
         Ok(output) => output,
         Err(_) => {

@@ -1,0 +1,247 @@
+//! The story in which nothing may stand still.
+//!
+//! A seed draws its [`Load`] and one [`LastingFault`] of one broker of three. Before the fault and while it lasts,
+//! every partition must acknowledge a batch within three session timeouts, every small request must be answered by its
+//! deadline, and a stop must end.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::{Acks, PartitionIndex, TopicId};
+use futures_util::future::join_all;
+
+use super::chance::{any, draw, once_in, pause, pick};
+use super::clients::client::{Client, FOR_EVER, Target};
+use super::clients::producer::{self, Batch, Sequences};
+use super::clients::{admin, inspector};
+use super::cluster::Cluster;
+use super::plan::{Node, id_of};
+use super::scenes::within;
+use crate::runtime::{BLOCK, timeout};
+
+const TOPIC: &str = "lasting-sync";
+/// More than a batch has beside the value of its one record.
+const BATCH_OVERHEAD: usize = 200;
+/// The largest request at the least memory. Larger ones cost a seed too much time.
+pub(super) const LARGEST_VALUE: usize = (8 << 20) - BATCH_OVERHEAD;
+/// `controlled.shutdown.timeout.ms`, and time for the steps behind it.
+const STOP_TIMEOUT: Duration = Duration::from_secs(45);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Load {
+    pub(super) partitions: usize,
+    pub(super) connections: usize,
+    pub(super) value_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LastingFault {
+    FullDisk,
+    StalledDisk,
+    CannotSendTo(Node),
+    CannotHear(Node),
+    CannotDial(Node),
+    CannotBeDialledBy(Node),
+}
+
+/// Idempotent producers, each with connections of its own.
+pub(super) struct Producers {
+    cluster: Rc<Cluster>,
+    load: Load,
+    pub(super) topic: TopicId,
+    producers: Vec<(Client, Sequences)>,
+}
+
+pub(super) async fn tell(cluster: &Rc<Cluster>) {
+    let mut producers = Producers::start(cluster, Load::draw(cluster)).await;
+    let node = any(cluster.nodes()).unwrap();
+    if once_in(2) {
+        producers.must_progress().await;
+    }
+    // It may hit batches that are under way.
+    let harm = async {
+        pause(0..pick(&[1, 20])).await;
+        let (kind, faults) = LastingFault::draw(cluster, node);
+        cluster.model().count(kind);
+        faults
+            .into_iter()
+            .for_each(|fault| fault.begin(cluster, node));
+    };
+    futures_util::future::join(harm, producers.must_progress()).await;
+    for _ in 0..pick(&[1, 1, 2]) {
+        pause(0..pick(&[10, 10, 10, 6_000])).await;
+        producers.must_progress().await;
+    }
+    drop(producers);
+    if once_in(4) {
+        // No process ends while a write to its disk hangs.
+        cluster.machine(node).disk().resume();
+        must_stop(cluster, node).await;
+    }
+}
+
+async fn must_stop(cluster: &Cluster, node: Node) {
+    let server = &cluster.servers[node];
+    server.is_in_service.set(false);
+    cluster.ask_to_stop(node);
+    let stopping = async {
+        while cluster.is_running(node) {
+            pause(10..20).await;
+        }
+    };
+    if timeout(STOP_TIMEOUT, stopping).await.is_err() {
+        cluster.fail(format!("the stop of broker {} does not end", id_of(node)));
+    }
+    server.is_in_service.set(true);
+}
+
+impl Load {
+    /// Now and then one of the three is so large that it fills the least memory.
+    fn draw(cluster: &Cluster) -> Self {
+        let (kind, partitions, connections, value_bytes) = match draw(0..100) {
+            0 => ("loads of many partitions", 100..1_000, 30..60, 20..8_000),
+            1..3 => ("loads of many connections", 1..4, 50..200, 5_000..150_000),
+            3..7 => (
+                "loads of large batches",
+                1..4,
+                1..4,
+                1 << 20..LARGEST_VALUE as u64 + 1,
+            ),
+            _ => ("small loads", 1..7, 1..7, 20..pick(&[500, 16_000, 100_000])),
+        };
+        cluster.model().count(kind);
+        let (partitions, connections) = (draw(partitions) as usize, draw(connections) as usize);
+        Self {
+            partitions,
+            // A partition that waits for its turn at a connection would find the fault later than the others.
+            connections: connections.max(partitions.min(30)),
+            value_bytes: draw(value_bytes) as usize,
+        }
+    }
+}
+
+impl LastingFault {
+    /// Of the disk, of the link to one other broker, or of the links to both.
+    fn draw(cluster: &Cluster, node: Node) -> (&'static str, Vec<Self>) {
+        let (kind, of_link): (_, fn(Node) -> Self) = match draw(0..7) {
+            0..2 => return ("full disks", vec![Self::FullDisk]),
+            2 => return ("stalled disks", vec![Self::StalledDisk]),
+            3 => ("one-way cuts", Self::CannotSendTo),
+            4 => ("one-way cuts", Self::CannotHear),
+            5 => ("closed ports", Self::CannotDial),
+            _ => ("closed ports", Self::CannotBeDialledBy),
+        };
+        let spared = any(cluster.nodes());
+        let others = cluster
+            .nodes()
+            .filter(|it| *it != node && Some(*it) != spared);
+        (kind, others.map(of_link).collect())
+    }
+
+    /// It lasts until everything heals.
+    pub(super) fn begin(self, cluster: &Cluster, node: Node) {
+        let (world, here) = (&cluster.world, cluster.machine(node));
+        let there = |what, other| {
+            cluster.tell(node, format_args!("{what} {} from now on", id_of(other)));
+            cluster.machine(other)
+        };
+        match self {
+            Self::FullDisk => {
+                cluster.tell(node, "has a full disk from now on");
+                here.disk().leave_room(Some(0));
+            }
+            Self::StalledDisk => {
+                cluster.tell(node, "has a stalled disk from now on");
+                here.disk().stall();
+            }
+            Self::CannotSendTo(other) => world.cut_one_way(here, there("cannot send to", other)),
+            Self::CannotHear(other) => world.cut_one_way(there("cannot hear", other), here),
+            Self::CannotDial(other) => world.close_port(here, there("cannot dial", other)),
+            Self::CannotBeDialledBy(other) => {
+                world.close_port(there("cannot be dialled by", other), here)
+            }
+        }
+    }
+}
+
+impl Producers {
+    /// Creates the topic, whose segments are so small that most batches need room on the disk.
+    pub(super) async fn start(cluster: &Rc<Cluster>, load: Load) -> Self {
+        cluster.note(format_args!("{load:?}"));
+        let mut topic = admin::topic(TOPIC, load.partitions as i32, 3, &[]);
+        let bytes = (load.value_bytes + BATCH_OVERHEAD).max(16 << 10);
+        let configs =
+            ["segment.bytes", "max.message.bytes"].map(|key| (key.into(), bytes.to_string()));
+        topic.configs = configs.into();
+        let producers = within(cluster, "a topic and its producers", async {
+            admin::create(&mut Client::new(cluster), FOR_EVER, vec![topic]).await;
+            while inspector::whole_image(cluster).is_err()
+                || cluster.model().metadata.voters().len() < 3
+            {
+                pause(5..10).await;
+            }
+            let producers = (0..load.connections).map(async |_| {
+                let mut client = Client::new(cluster);
+                let sequences = producer::new_producer(&mut client).await;
+                (client.timeout_ms, client.insists_on_answers) = (1_500, true);
+                (client, sequences)
+            });
+            join_all(producers).await
+        });
+        let producers = producers.await;
+        let image = cluster.model().metadata.newest().unwrap();
+        Self {
+            cluster: Rc::clone(cluster),
+            load,
+            topic: image.topic(TOPIC).unwrap().id,
+            producers,
+        }
+    }
+
+    pub(super) async fn must_progress(&mut self) {
+        let stalled = self.send_to_all().await;
+        if let Some(&(index, _)) = stalled.first() {
+            let state = self.cluster.state((self.topic, index));
+            self.cluster.fail(format!(
+                "partition {index} stands still for three sessions: {state:?}"
+            ));
+        }
+    }
+
+    /// Sends a batch to each partition, and one over each connection. Returns the partitions and numbers of those that
+    /// are not acknowledged within three session timeouts.
+    pub(super) async fn send_to_all(&mut self) -> BTreeSet<(PartitionIndex, usize)> {
+        let (load, topic) = (self.load, self.topic);
+        let batches = load.partitions.max(load.connections);
+        let blocks = batches * load.value_bytes.div_ceil(BLOCK);
+        *self
+            .cluster
+            .model()
+            .counts
+            .entry("blocks of load")
+            .or_default() += blocks as u64;
+        let pending = RefCell::new(BTreeSet::new());
+        let producers = self.producers.iter_mut().enumerate();
+        let sending = producers.map(async |(first, (client, sequences))| {
+            for number in (first..batches).step_by(load.connections) {
+                let index = PartitionIndex::new((number % load.partitions) as i32);
+                let place = (topic, index);
+                let batch =
+                    Batch::of_sizes(client, place, Some(sequences), None, [load.value_bytes]);
+                pending.borrow_mut().insert((index, number));
+                if producer::send(client, FOR_EVER, Target::Leader(place), &batch, Acks::All).await
+                {
+                    pending.borrow_mut().remove(&(index, number));
+                }
+            }
+        });
+        let _ = timeout(
+            Duration::from_millis(3 * self.cluster.plan.session_ms),
+            join_all(sending),
+        )
+        .await;
+        pending.take()
+    }
+}

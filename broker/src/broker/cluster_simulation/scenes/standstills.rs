@@ -1,0 +1,80 @@
+//! Scenes in which a core, or the partitions of one broker, would stand still.
+
+use std::rc::Rc;
+
+use corelog_protocol::PartitionIndex;
+
+use super::super::cluster::Cluster;
+use super::super::progress::{LARGEST_VALUE, LastingFault, Load, Producers};
+
+/// Each broker leads a partition.
+const SMALL: Load = Load {
+    partitions: 3,
+    connections: 3,
+    value_bytes: 10_000,
+};
+
+/// The last chunks of the logs are more than the memory.
+pub(super) async fn many_partitions_get_a_record_each(cluster: &Rc<Cluster>) {
+    let load = Load {
+        partitions: 700,
+        connections: 50,
+        value_bytes: 5_000,
+    };
+    Producers::start(cluster, load).await.must_progress().await;
+}
+
+/// Each core has memory for one batch, and gets one from a producer and two from leaders.
+pub(super) async fn large_batches_come_from_several_leaders(cluster: &Rc<Cluster>) {
+    let load = Load {
+        value_bytes: LARGEST_VALUE,
+        ..SMALL
+    };
+    Producers::start(cluster, load).await.must_progress().await;
+}
+
+pub(super) async fn the_disk_of_a_leader_is_full(cluster: &Rc<Cluster>) {
+    let mut producers = Producers::start(cluster, SMALL).await;
+    LastingFault::FullDisk.begin(cluster, 1);
+    producers.must_progress().await;
+}
+
+/// Each broker finds out when it leads. Then the leaderships stay.
+pub(super) async fn all_disks_are_full(cluster: &Rc<Cluster>) {
+    let mut producers = Producers::start(
+        cluster,
+        Load {
+            partitions: 1,
+            ..SMALL
+        },
+    )
+    .await;
+    cluster
+        .nodes()
+        .for_each(|node| LastingFault::FullDisk.begin(cluster, node));
+    producers.send_to_all().await;
+    let state = cluster
+        .state((producers.topic, PartitionIndex::new(0)))
+        .unwrap();
+    if state.leader.is_none() || state.leader_epoch.get() > 2 {
+        cluster.fail(format!("the leadership circles, or ends: {state:?}"));
+    }
+}
+
+/// The controller hears that broker, which learns of no change of an ISR.
+pub(super) async fn the_controller_cannot_dial_a_broker(cluster: &Rc<Cluster>) {
+    let mut producers = Producers::start(cluster, SMALL).await;
+    let controller = cluster.model().metadata.controller().unwrap();
+    LastingFault::CannotDial((controller + 1) % 3).begin(cluster, controller);
+    producers.must_progress().await;
+}
+
+/// The quorum stands, because its leader dials. No heartbeat arrives.
+pub(super) async fn nobody_can_dial_the_controller(cluster: &Rc<Cluster>) {
+    let mut producers = Producers::start(cluster, SMALL).await;
+    let controller = cluster.model().metadata.controller().unwrap();
+    for other in cluster.nodes().filter(|it| *it != controller) {
+        LastingFault::CannotDial(controller).begin(cluster, other);
+    }
+    producers.must_progress().await;
+}
