@@ -64,6 +64,13 @@ impl ShardLog {
         }
         if let Some(log) = self.logs().put_to_rest(id) {
             let resources = self.resources();
+            if log.dirty_bytes() > 0 {
+                let (from, end) = (log.state().checkpointed().next_offset, log.log_end_offset());
+                tracing::error!(
+                    partition = folder,
+                    "the disk is full: the copy in quarantine may lack offsets {from} to {end}"
+                );
+            }
             let last_group = resources.commits.formed();
             log.mark_deleted();
             resources.commits.flush_through(last_group).await?;
@@ -77,6 +84,11 @@ impl ShardLog {
         }
         self.declare_empty(id).await?;
         Ok(to)
+    }
+
+    /// Also true of a log that could not be [set aside](Self::set_aside).
+    pub(crate) fn is_open(&self, id: TopicPartition) -> bool {
+        self.logs().get(id).is_some()
     }
 
     /// `decide` is given the name of the partition's folder of each damaged copy.
@@ -108,8 +120,8 @@ impl ShardLog {
                     tracing::error!(
                         partition = folder,
                         path = %kept.display(),
-                        "after an unclean election, a damaged replica may hold acknowledged records that its leader \
-                         lacks: its files stay in quarantine"
+                        "an unclean election or a reassignment came before a damaged replica was replaced, so it may \
+                         hold acknowledged records that its leader lacks: its files stay in quarantine"
                     );
                 }
             }

@@ -52,9 +52,10 @@ fn decide(shard: &ShardState, image: &MetadataImage, folder: &str) -> Option<Dam
 }
 
 fn by_state(state: &PartitionImage, broker: BrokerId) -> DamagedCopy {
-    if state.recovering_since.is_some() {
+    // A broker whose replica was moved away may have missed an unclean election.
+    if state.recovering_since.is_some() || !state.replicas.contains(&broker) {
         DamagedCopy::Keep
-    } else if state.in_sync_replicas.contains(&broker) || !state.replicas.contains(&broker) {
+    } else if state.in_sync_replicas.contains(&broker) {
         DamagedCopy::Remove
     } else {
         DamagedCopy::Wait
@@ -79,7 +80,7 @@ mod tests {
         for (mut state, expected) in [
             (behind, DamagedCopy::Wait),
             (in_sync, DamagedCopy::Remove),
-            (moved, DamagedCopy::Remove),
+            (moved, DamagedCopy::Keep),
         ] {
             assert_eq!(by_state(&state, own), expected);
             state.recovering_since = Some(LeaderEpoch::new(1));

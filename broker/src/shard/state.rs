@@ -221,7 +221,7 @@ impl ShardState {
         if new.compares_logs() {
             self.log.keep_manifests();
         }
-        let changes = self.owner().changes(&self.image(), &new);
+        let mut changes = self.owner().changes(&self.image(), &new);
         self.tell_replication(&new, &changes.deleted);
         self.leadership.go_by(&new);
         self.send_away(&new, &changes.deleted);
@@ -229,6 +229,12 @@ impl ShardState {
         stream::iter(changes.deleted)
             .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(&new, id))
             .await;
+        // A replica that comes back finds its old log open if the quarantine had no room. A folder has one log.
+        for owned in changes.opened.extract_if(.., |it| self.log.is_open(it.id)) {
+            self.damaged.note(owned.id, Harm::Diverged);
+            let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
+            self.partitions.insert(owned.id, slot);
+        }
         let suspects: HashMap<TopicPartition, &str> = start
             .iter()
             .flat_map(|start| &start.recovered.suspects)
