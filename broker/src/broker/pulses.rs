@@ -89,6 +89,7 @@ impl Pulses {
         Condition {
             trouble: self.first(|pulse| pulse.last.trouble.clone()),
             degradation: self.first(|pulse| pulse.degradation(patience)),
+            is_followed: self.shards.iter().any(|pulse| pulse.last.is_followed),
         }
     }
 

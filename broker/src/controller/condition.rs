@@ -3,7 +3,10 @@
 //! Time is counted in heartbeats: when the whole process was paused, no part of it is to blame.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use corelog_protocol::BrokerId;
 
 use super::canary::{Canary, is_planted};
 use super::member::Controller;
@@ -20,6 +23,8 @@ pub(crate) struct Condition {
     pub trouble: Option<String>,
     /// It does not append, and may still be read. It is to lead only what no sound replica can.
     pub degradation: Option<String>,
+    /// Some follower has confirmed one of its leaders within a session.
+    pub is_followed: bool,
 }
 
 /// For how long pending work has made no progress.
@@ -51,6 +56,8 @@ pub(super) struct SelfCheck {
     pub confirmed_at: Cell<Option<Instant>>,
     /// When a voter last held more than this node.
     pub behind_at: Cell<Option<Instant>>,
+    /// The nodes whose machines refused the last heartbeat: their processes do not run.
+    pub stopped: RefCell<BTreeSet<BrokerId>>,
     receiving: RefCell<Stall<i64>>,
     applying: RefCell<Stall<i64>>,
 }
@@ -70,6 +77,7 @@ impl Controller {
                 .or_else(|| self.metadata_failure())
                 .or(metadata.trouble),
             degradation: shards.degradation.or(metadata.degradation),
+            is_followed: shards.is_followed,
         };
         let before = self.self_check.condition.replace(condition.clone());
         if let (None, Some(why)) = (&before.trouble, &condition.trouble) {
@@ -114,6 +122,7 @@ impl Controller {
             }),
             degradation: (applying.length >= session * SESSIONS_TO_APPLY)
                 .then(|| "a shard does not apply new metadata".to_owned()),
+            ..Condition::default()
         }
     }
 
@@ -125,9 +134,23 @@ impl Controller {
                 .is_some_and(|at| at.elapsed() > self.own.config.broker_session_timeout + LEASE)
     }
 
-    /// Another voter has metadata that does not get here.
+    /// Another voter has metadata that does not get here. Or this broker reaches neither followers nor most voters,
+    /// and enough of those may be running to replace it.
     pub(super) fn is_outdated(&self) -> bool {
-        self.is_recent(self.self_check.behind_at.get()) && self.is_unconfirmed()
+        if !self.is_unconfirmed() {
+            return false;
+        }
+        let (check, members) = (&self.self_check, self.quorum.members());
+        let may_run = |node: &&_| {
+            let broker = members.nodes.get(*node).map(|it| it.broker);
+            broker.is_some_and(|it| {
+                it != self.own.config.broker_id && !check.stopped.borrow().contains(&it)
+            })
+        };
+        let may_have_quorum =
+            (members.voters.iter()).all(|it| it.iter().filter(may_run).count() * 2 > it.len());
+        self.is_recent(check.behind_at.get())
+            || may_have_quorum && !check.condition.borrow().is_followed
     }
 
     fn is_recent(&self, time: Option<Instant>) -> bool {

@@ -129,6 +129,7 @@ impl Controller {
                 let Condition {
                     trouble,
                     degradation,
+                    ..
                 } = self.check_self(vouch());
                 if let Some(trouble) = trouble.as_ref().filter(|_| self.own.progress.is_waiting()) {
                     let words = format!("this broker stays fenced: {trouble}");
@@ -208,6 +209,10 @@ impl Controller {
             match answer {
                 Ok(_) => self.unreached.borrow_mut().remove(&to),
                 Err(_) => self.unreached.borrow_mut().insert(to),
+            };
+            match answer {
+                Err(LinkError::Refused(_)) => self.self_check.stopped.borrow_mut().insert(to),
+                _ => self.self_check.stopped.borrow_mut().remove(&to),
             };
             if let Ok(Some(heard)) = answer {
                 let was_member = self

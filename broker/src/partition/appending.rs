@@ -40,6 +40,8 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         Err(not_appended_in_time())
     } else if let Some(failure) = shared.shard_log.failure() {
         Err(refuse_failed(&failure))
+    } else if let Err(refusal) = shared.check_not_replaced() {
+        Err(refusal)
     } else {
         let replica = shared.replica.borrow();
         let (epoch, acks) = (command.leader_epoch, command.acks);

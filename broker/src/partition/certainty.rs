@@ -29,7 +29,7 @@ use super::in_sync::InSync;
 use super::replica::Tenure;
 use super::reply::ProduceReply;
 use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
-use super::{Partition, Shared};
+use super::{Partition, PartitionAnswers, Shared, send};
 use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(1);
@@ -171,6 +171,15 @@ impl Partition {
         outcome
     }
 
+    /// Produces at acks=all would wait for their whole timeout at a leader that is cut off.
+    pub(crate) fn refuse_waiting_if_replaced(&self) {
+        if let Err(refusal) = self.shared.check_not_replaced() {
+            let mut answers = PartitionAnswers::default();
+            (self.shared.replica.borrow_mut()).refuse_waiting_produces(&refusal, &mut answers);
+            send(&mut answers);
+        }
+    }
+
     /// Returns when no earlier leader is certain any more.
     pub(crate) async fn quiet_is_over(&self) {
         if let Some(until) = self.shared.quiet_until() {
@@ -194,6 +203,16 @@ impl Shared {
         match self.confidence() {
             Confidence::Certain => Ok(()),
             Confidence::Wavering | Confidence::InDoubt => Err(self.in_doubt()),
+        }
+    }
+
+    /// Refuses if it has no lease, and its broker would not learn of another leader.
+    pub(super) fn check_not_replaced(&self) -> Result<(), Refusal> {
+        let is_outdated = |it: &Certainty| it.freshness.borrow().is_outdated(now);
+        let is_outdated = self.certainty.borrow().as_deref().is_some_and(is_outdated);
+        match is_outdated {
+            true => self.check_certain(),
+            false => Ok(()),
         }
     }
 

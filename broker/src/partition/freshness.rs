@@ -17,6 +17,8 @@ pub(crate) struct Freshness {
     waiting: VecDeque<(Instant, i64)>,
     /// Until then the node asks to be fenced.
     troubled_until: Option<Instant>,
+    /// Until then others may lead in the node's place without its knowing.
+    pub(crate) outdated_until: Option<Instant>,
 }
 
 impl Freshness {
@@ -43,6 +45,11 @@ impl Freshness {
     /// The node's heartbeats report trouble, for which its leaders are replaced at once. It may not get to know that.
     pub(crate) fn note_trouble(&mut self, until: Instant) {
         self.troubled_until = self.troubled_until.max(Some(until));
+    }
+
+    /// `now` is asked only if the node ever was.
+    pub(crate) fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
+        self.outdated_until.is_some_and(|until| now() < until)
     }
 
     /// Whether the answer to a question of that time gives a lease.

@@ -15,7 +15,7 @@ use super::messages::Lane;
 use crate::log::TopicPartition;
 use crate::metrics::Lags;
 use crate::partition::{Changed, InSyncChange, Partition, Watch};
-use crate::runtime::{Alarm, Notify, Task, now, spawn, yield_now};
+use crate::runtime::{Alarm, Instant, Notify, Task, now, spawn, yield_now};
 
 /// Between two reviews, unless `replica.lag.time.max.ms` asks for less.
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
@@ -25,6 +25,7 @@ const REVIEWS_PER_TURN: usize = 512;
 pub(super) struct Leading {
     pub(super) home: Rc<Home>,
     pub(super) far_reads: FarReads,
+    pub(super) last_echo: Cell<Option<Instant>>,
     led: RefCell<BTreeMap<TopicPartition, Rc<Led>>>,
     /// The same, by the numbers under which they are watched.
     numbered: RefCell<BTreeMap<u64, Rc<Led>>>,
@@ -69,6 +70,7 @@ impl Leading {
         Rc::new(Self {
             home,
             far_reads: FarReads::default(),
+            last_echo: Cell::default(),
             led: RefCell::default(),
             numbered: RefCell::default(),
             next_number: Cell::new(0),
@@ -202,6 +204,7 @@ impl Leading {
         if let Some(reason) = led.partition.take_damage() {
             self.home.note_damaged(led.id, &reason);
         }
+        led.partition.refuse_waiting_if_replaced();
         let image = self.home.image();
         let may_join = |broker, broker_epoch| {
             image.may_join(broker, broker_epoch)

@@ -56,7 +56,7 @@ use crate::metadata::MetadataImage;
 use crate::metrics::{Lags, ShardMetrics};
 use crate::partition::{InSyncChange, Partition};
 use crate::peer::{Peers, Stream};
-use crate::runtime::{ShutdownSignal, now};
+use crate::runtime::{Instant, ShutdownSignal, now};
 use following::Following;
 use leading::Leading;
 use lost_leaders::LostLeaders;
@@ -203,6 +203,11 @@ impl Replication {
     pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.running()
             .is_some_and(|it| it.home.lost_leaders.borrow().at(now()).any(matters))
+    }
+
+    /// When the latest stamp was sent that any follower has echoed.
+    pub(crate) fn last_echo(&self) -> Option<Instant> {
+        self.running()?.leading.last_echo.get()
     }
 
     /// Ends all streams, for good.

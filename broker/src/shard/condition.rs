@@ -9,6 +9,8 @@ pub(crate) struct ShardCondition {
     /// Why it should lead nothing. A full disk is no reason: it is still read, and made room on.
     pub(crate) trouble: Option<String>,
     pub(crate) is_disk_full: bool,
+    /// Some follower has lately confirmed one of its leaders.
+    pub(crate) is_followed: bool,
     /// While appends wait: a number that changes when any of them gets on.
     pub(crate) append_progress: Option<u64>,
     /// A partition that it should lead and has not opened, while other replicas are in the ISR.
@@ -26,6 +28,7 @@ impl ShardState {
                     .then(|| format!("its disk has not answered for {} ms", stalled.as_millis())),
             },
             is_disk_full: self.log.short_of_room_for().is_some(),
+            is_followed: (self.replication.last_echo()).is_some_and(|at| at.elapsed() < patience),
             append_progress: self.log.append_progress(),
             unserved: self.partitions.find_unusable(|id| {
                 let (topic, state) = image.partition(id.topic_id, id.partition)?;

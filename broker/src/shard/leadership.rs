@@ -1,7 +1,7 @@
 //! What a shard's leaders go by beside their assignments: how fresh the image is that gave them their roles, who could
 //! take their place, and to whom they are to hand over.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -22,7 +22,6 @@ pub(super) struct Leadership {
     pub(super) freshness: Rc<RefCell<Freshness>>,
     /// By which the open partitions have their roles. The shard's own follows when others are opened and deleted.
     image: RefCell<Option<Arc<MetadataImage>>>,
-    outdated_until: Cell<Option<Instant>>,
     pub(super) hand_overs: HandOvers,
 }
 
@@ -34,7 +33,7 @@ impl Leadership {
 
     /// Until then others may lead in this broker's place without its knowing.
     pub(super) fn note_trouble(&self, until: Instant, asks_to_be_fenced: bool) {
-        self.outdated_until.set(Some(until));
+        self.freshness.borrow_mut().outdated_until = Some(until);
         if asks_to_be_fenced {
             self.freshness.borrow_mut().note_trouble(until);
         }
@@ -112,7 +111,7 @@ impl Router {
     pub(crate) fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id)
             && partition.holders().nth(1).is_some()
-            && (self.shard.leadership.outdated_until.get()).is_some_and(|until| now() < until)
+            && self.shard.leadership.freshness.borrow().is_outdated(now)
     }
 
     /// As [`Router::image`], or newer while that is applied: it names the leader for whom a partition has just refused.

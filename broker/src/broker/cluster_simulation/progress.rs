@@ -200,6 +200,12 @@ impl Producers {
         }
     }
 
+    pub(super) fn set_timeout_ms(&mut self, timeout_ms: u32) {
+        for (client, _) in &mut self.producers {
+            client.timeout_ms = timeout_ms;
+        }
+    }
+
     pub(super) async fn must_progress(&mut self) {
         let stalled = self.send_to_all().await;
         if let Some(&(index, _)) = stalled.first() {

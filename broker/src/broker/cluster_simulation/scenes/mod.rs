@@ -50,13 +50,15 @@ scenes! {
     standstills::many_partitions_get_a_record_each, least_memory:
         log::IdleChunkKept => "stands still";
     standstills::large_batches_come_from_several_leaders, least_memory:
-        log::MemoryTakenInParts => "stands still";
+        log::MemoryTakenInParts => "not in sync";
     standstills::the_disk_of_a_leader_is_full, progress:
         controller::DegradedBrokerLeads => "stands still";
     standstills::all_disks_are_full, progress:
         controller::DegradedSuccessor => "circles";
     standstills::the_controller_cannot_dial_a_broker, progress:
         controller::StalledMetadataIgnored => "stands still";
+    standstills::a_leader_is_cut_off_under_a_patient_producer, progress:
+        partition::LeaderNeverDoubts => "stands still";
     standstills::nobody_can_dial_the_controller, progress:
         controller::UnreachableControllerStays => "stands still";
     in_sync::the_last_replica_loses_power, apart:

@@ -78,3 +78,13 @@ pub(super) async fn nobody_can_dial_the_controller(cluster: &Rc<Cluster>) {
     }
     producers.must_progress().await;
 }
+
+/// Producers allow 30 s, as Java's do, and another leader is elected after 3.
+pub(super) async fn a_leader_is_cut_off_under_a_patient_producer(cluster: &Rc<Cluster>) {
+    let mut producers = Producers::start(cluster, SMALL).await;
+    producers.set_timeout_ms(30_000);
+    for other in [0, 2] {
+        LastingFault::CannotHear(other).begin(cluster, 1);
+    }
+    producers.must_progress().await;
+}
