@@ -240,6 +240,8 @@ impl Plan {
         if self.checks_progress {
             // Seldom, as by default: a checkpoint frees memory, and so hides a wait that would not end.
             config.journal_checkpoint_bytes = ByteSize::mib(64);
+            // A group may carry a whole chunk of a large batch.
+            config.journal_file_bytes = ByteSize::mib(2);
         }
         config.offsets_topic_num_partitions = self.ledgers_of_groups;
         config.transaction_state_log_num_partitions = 1;

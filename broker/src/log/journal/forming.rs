@@ -68,7 +68,9 @@ impl FormingGroup {
             logs_in_line: commits.length_of_line(),
             inline_limit: GROUP_INLINE_BYTES.min(quarter),
         };
-        for note in commits.take_notes() {
+        while !group.is_full()
+            && let Some(note) = commits.next_note()
+        {
             group.push_note(note);
         }
         while !group.is_full()

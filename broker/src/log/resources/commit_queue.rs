@@ -260,8 +260,8 @@ impl Commits {
         self.wants_write.get()
     }
 
-    pub(crate) fn take_notes(&self) -> VecDeque<Note> {
-        self.notes.take()
+    pub(crate) fn next_note(&self) -> Option<Note> {
+        self.notes.borrow_mut().pop_front()
     }
 
     pub(crate) fn first_in_line(&self) -> Option<TopicPartition> {

@@ -8,9 +8,10 @@ use corelog_protocol::{Durability, Offset, Timestamp};
 use futures_util::future::join_all;
 
 use super::rig::{EPOCH, batch, small_options, start_with_pool, storage, synced};
+use crate::log::resources::Note;
 use crate::log::{AppendError, LogConfig, LogOptions, PartitionLog, Portion, Room};
 use crate::runtime::sim::{Fault, Operation};
-use crate::runtime::{BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
+use crate::runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Simulator, spawn, timeout};
 
 const MEMORY: usize = 4 << 20;
 const VALUE_BYTES: usize = 60 << 10;
@@ -374,8 +375,10 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
     let mut simulator = Simulator::new(10);
     let disk = storage(&simulator);
     simulator.run(async {
-        let configs = vec![LogConfig::default(); 3];
-        let rig = start_with_pool(disk, options(), &configs, BufferPool::new(MEMORY)).await;
+        let (configs, mut options) = (vec![LogConfig::default(); 3], options());
+        // A group may carry a whole chunk.
+        options.journal.file_bytes = 2 << 20;
+        let rig = start_with_pool(disk, options, &configs, BufferPool::new(MEMORY)).await;
         let largest = rig.shard.largest_batches();
         let loads = rig.logs.values().map(async |log| {
             for bytes in [largest - 100, 10, largest / 2] {
@@ -391,5 +394,32 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
         });
         join_all(loads).await;
         in_time("a clean stop", rig.shard.close()).await.unwrap();
+    });
+}
+
+/// Under memory pressure every partition puts its begun block into the journal at the same time.
+#[test]
+fn more_begun_blocks_than_a_journal_file_holds_are_recorded_in_several_groups() {
+    let mut simulator = Simulator::new(11);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let configs = [LogConfig::default()];
+        let rig = start_with_pool(disk, options(), &configs, BufferPool::new(MEMORY)).await;
+        let (commits, mut block) = (
+            &rig.shard.resources().commits,
+            AppendBuffer::unpooled(BLOCK),
+        );
+        block.pad_to(BLOCK - 1);
+        let recorded = (0..300).map(|_| {
+            commits.record_block(Note::Block {
+                log: rig.logs[&0].id(),
+                segment_base: Offset::ZERO,
+                position: 0,
+                bytes: block.slice(0..BLOCK - 1),
+            })
+        });
+        let recorded = in_time("a block", join_all(recorded)).await;
+        recorded.into_iter().for_each(Result::unwrap);
+        assert!(commits.flushed() > 1);
     });
 }
