@@ -32,6 +32,8 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures_util::future::join;
+
 pub(crate) use self::empty::EmptyStore;
 pub(crate) use self::entry::{ENTRY_BYTES_MAX, Entry, EntryId, EntryKind, Vote};
 pub(crate) use self::error::{MetadataError, SnapshotError};
@@ -138,7 +140,19 @@ impl MetadataStore {
             return Ok(());
         }
         self.begin_change();
-        let written = self.log.write(&items).await;
+        // Writes to a file that was removed succeed, and other members would count on them.
+        let (path, has_others) = (
+            log_path(self.log.number()),
+            self.state.members.nodes.len() > 1,
+        );
+        let is_gone = async { has_others && matches!(self.storage.exists(&path).await, Ok(false)) };
+        let written = match join(self.log.write(&items), is_gone).await {
+            (Ok(()), true) => {
+                let reason = format!("{} has disappeared", path.display());
+                Err(std::io::Error::new(std::io::ErrorKind::NotFound, reason))
+            }
+            (written, _) => written,
+        };
         self.end_change(written)?;
         self.unwritten_cut = None;
         for item in items {

@@ -167,6 +167,18 @@ pub(super) async fn the_metadata_goes_back(cluster: &Rc<Cluster>) {
     stage.start(node).await;
 }
 
+/// The log of the metadata is open, so writes to it go on to succeed.
+pub(super) async fn the_metadata_disappears(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [node, ..] = stage.cast();
+    BadDisk::new(cluster, node, Reach::Everything).lose(Path::new("metadata"));
+    let topic = admin::topic("later", 1, 3, &[]);
+    admin::create(&mut stage.client, FOR_EVER, vec![topic]).await;
+    let disk = cluster.machine(node).disk();
+    let is_back = |_: &_| disk.contents(Path::new("metadata/snapshot")).is_some();
+    stage.until("the metadata", is_back).await;
+}
+
 /// Those of the scene's partition, the oldest first.
 fn segments(cluster: &Cluster, node: Node) -> Vec<PathBuf> {
     let files = cluster.machine(node).disk().files().into_iter();

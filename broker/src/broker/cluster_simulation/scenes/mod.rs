@@ -170,3 +170,15 @@ fn a_new_disk_outlives_the_removal_of_the_old_one() {
             .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
     }
 }
+
+#[test]
+fn a_voter_notices_at_its_next_write_that_its_metadata_has_disappeared() {
+    for seed in seeds(1) {
+        story::play(
+            seed,
+            Plan::one_bad_disk,
+            lying_disks::the_metadata_disappears,
+        )
+        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
