@@ -145,7 +145,9 @@ impl LastRun {
         Ok(Some(LastRun {
             partitions: start.partitions,
             suspects: start.suspects,
-            is_all_committed: !has_high_watermarks,
+            // Those formats are older than replicas. The CRC leaves the format's number out, and a checkpoint without
+            // partitions can be read as any.
+            is_all_committed: !has_high_watermarks && !rules.has_replicas,
             ..LastRun::empty(start.generation)
         }))
     }

@@ -179,6 +179,23 @@ pub(super) async fn the_metadata_disappears(cluster: &Rc<Cluster>) {
     stage.until("the metadata", is_back).await;
 }
 
+/// A leader dies with records that no other has, and its first checkpoint then names a format without high watermarks.
+pub(super) async fn a_bit_flips_in_the_format_of_a_checkpoint(cluster: &Rc<Cluster>) {
+    let mut stage = Stage::set(cluster, "sync").await;
+    let [leader, second, third] = stage.cast();
+    stage.cut(leader, [second, third]);
+    stage.write_alone(leader, 1).await;
+    stage.kill(leader);
+    let (disk, path) = (
+        cluster.machine(leader).disk(),
+        Path::new("journal/start.checkpoint"),
+    );
+    disk.overwrite(path, 4, &[4]).unwrap();
+    cluster.model().lied(leader);
+    stage.heal();
+    stage.start(leader).await;
+}
+
 /// Those of the scene's partition, the oldest first.
 fn segments(cluster: &Cluster, node: Node) -> Vec<PathBuf> {
     let files = cluster.machine(node).disk().files().into_iter();

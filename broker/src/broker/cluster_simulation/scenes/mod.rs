@@ -182,3 +182,15 @@ fn a_voter_notices_at_its_next_write_that_its_metadata_has_disappeared() {
         .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
     }
 }
+
+#[test]
+fn a_damaged_format_number_commits_nothing() {
+    for seed in seeds(1) {
+        story::play(
+            seed,
+            Plan::apart,
+            lying_disks::a_bit_flips_in_the_format_of_a_checkpoint,
+        )
+        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}
