@@ -176,7 +176,7 @@ impl Partition {
         has_given_up: bool,
     ) {
         let _ = self.shared.with_followers(leader_epoch, |in_sync| {
-            in_sync.parted(follower, has_given_up);
+            in_sync.parted(follower, has_given_up, now());
             Ok(())
         });
     }

@@ -23,6 +23,9 @@ pub(super) use super::echo::Echo;
 use super::replication::{InSyncChange, Reached};
 use crate::runtime::Instant;
 
+/// Many times what lies between two echoes of a stream that works.
+const LONG_SILENCE: Duration = Duration::from_secs(3);
+
 /// The followers of one leader in one epoch.
 #[derive(Debug, Default)]
 pub(super) struct InSync {
@@ -152,10 +155,17 @@ impl InSync {
     }
 
     /// No stream carries the partition to a follower any more. One that has given up leaves the set at once.
-    pub(super) fn parted(&mut self, broker: BrokerId, has_given_up: bool) {
+    pub(super) fn parted(&mut self, broker: BrokerId, has_given_up: bool, now: Instant) {
         self.compared(broker, None);
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
-            follower.echo = None;
+            // The silence that ended the stream counts, or each idle partition would wait for it anew.
+            let heard = follower.echo.take().and_then(|it| it.get());
+            if let Some(heard) =
+                heard.filter(|at| follower.is_member && now.duration_since(*at) > LONG_SILENCE)
+            {
+                let (_, since) = follower.round.get_or_insert((Offset::ZERO, heard));
+                *since = heard.min(*since);
+            }
             follower.has_given_up |= has_given_up && follower.counts();
         }
     }

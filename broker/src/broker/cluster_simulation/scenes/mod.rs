@@ -194,3 +194,15 @@ fn a_damaged_format_number_commits_nothing() {
         .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
     }
 }
+
+#[test]
+fn a_silent_follower_leaves_the_isr_of_idle_partitions_too() {
+    for seed in seeds(1) {
+        story::play(
+            seed,
+            Plan::progress,
+            standstills::two_brokers_lose_each_other,
+        )
+        .unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+    }
+}

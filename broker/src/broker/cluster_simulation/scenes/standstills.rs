@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use corelog_protocol::PartitionIndex;
 
+use super::super::chance::pause;
 use super::super::cluster::Cluster;
 use super::super::progress::{LARGEST_VALUE, LastingFault, Load, Producers};
 
@@ -86,5 +87,19 @@ pub(super) async fn a_leader_is_cut_off_under_a_patient_producer(cluster: &Rc<Cl
     for other in [0, 2] {
         LastingFault::CannotHear(other).begin(cluster, 1);
     }
+    producers.must_progress().await;
+}
+
+/// Neither of the two is the controller, so neither is fenced. The producer comes to one partition after the other.
+pub(super) async fn two_brokers_lose_each_other(cluster: &Rc<Cluster>) {
+    let load = Load {
+        partitions: 6,
+        connections: 1,
+        ..SMALL
+    };
+    let mut producers = Producers::start(cluster, load).await;
+    let controller = cluster.model().metadata.controller().unwrap();
+    pause(500..600).await;
+    LastingFault::CannotHear((controller + 1) % 3).begin(cluster, (controller + 2) % 3);
     producers.must_progress().await;
 }
