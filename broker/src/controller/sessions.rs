@@ -15,9 +15,9 @@ use crate::config::BrokerConfig;
 use crate::metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use crate::runtime::Instant;
 
-/// For so many sessions after it was degraded, a broker is given no leadership that another can keep. A broker may be
-/// well only for lack of load.
-const SESSIONS_AVOIDED: u32 = 20;
+/// A broker that was degraded may be well only for lack of load. So it gets no leadership that another can keep for two
+/// sessions, and for twice as long after each relapse, up to so many sessions.
+const MOST_SESSIONS_AVOIDED: u32 = 64;
 
 pub(super) struct Sessions {
     /// `broker.session.timeout.ms`
@@ -38,6 +38,8 @@ pub(super) struct Session {
     is_gone: bool,
     /// When a heartbeat last reported a degradation.
     degraded_at: Option<Instant>,
+    /// So long after that it is avoided.
+    avoided_for: Duration,
     /// When it was last given time to hand over.
     demoted_at: Option<Instant>,
 }
@@ -112,6 +114,7 @@ impl Sessions {
                 .filter(|it| it.beat.incarnation == beat.incarnation);
             let degraded_at = beat.degradation.as_ref().map(|_| now);
             let session = Session {
+                avoided_for: self.avoidance_after(last, &beat, now),
                 degraded_at: degraded_at.or(last.and_then(|it| it.degraded_at)),
                 demoted_at: last.and_then(|it| it.demoted_at),
                 beat,
@@ -168,13 +171,27 @@ impl Sessions {
             .collect()
     }
 
+    fn avoidance_after(&self, last: Option<&Session>, beat: &Heartbeat, now: Instant) -> Duration {
+        let longest = self.timeout * MOST_SESSIONS_AVOIDED;
+        let is_remembered = |it: &&Session| {
+            it.degraded_at
+                .is_some_and(|at| now.duration_since(at) < longest * 2)
+        };
+        match last.filter(is_remembered) {
+            None => self.timeout * 2,
+            Some(last) if last.beat.degradation.is_none() && beat.degradation.is_some() => {
+                longest.min(last.avoided_for * 2)
+            }
+            Some(last) => last.avoided_for,
+        }
+    }
+
     /// The brokers that are degraded, or were a short time ago.
     pub(super) fn avoided(&self, now: Instant) -> Vec<BrokerId> {
-        let is_recent = |last| now.duration_since(last) < self.timeout * SESSIONS_AVOIDED;
-        let sessions = self
-            .heard
-            .values()
-            .filter(|it| it.degraded_at.is_some_and(is_recent));
+        let sessions = self.heard.values().filter(|it| {
+            it.degraded_at
+                .is_some_and(|at| now.duration_since(at) < it.avoided_for)
+        });
         let avoided = sessions.map(|it| it.beat.broker);
         avoided
             .filter(|_| !is_planted(Canary::DegradedSuccessor))

@@ -177,9 +177,13 @@ fn a_degraded_controller_resigns_only_to_voters_that_have_been_sound_for_a_while
         sessions.reason_to_resign(ONE, &[ONE, TWO], at).is_some()
     };
     assert!(resigns(false, start));
-    assert!(!resigns(true, start));
-    assert!(!resigns(false, start + SESSION * (SESSIONS_AVOIDED - 1)));
-    assert!(resigns(false, start + SESSION * SESSIONS_AVOIDED));
+    let mut at = start;
+    for sessions in [2, 4, 8, 16, 32, 64, 64] {
+        assert!(!resigns(true, at));
+        at += SESSION * sessions;
+        assert!(!resigns(false, at - SESSION));
+        assert!(resigns(false, at));
+    }
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn trouble(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
     Some(Finding {
         what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
-        remedy: "look at its log, its `/ready` and its disk; it leads its partitions again when that is over"
+        remedy: "look at its log, its `/ready` and its disk; until that is over, a partition takes records only if another replica can lead it"
             .to_owned(),
     })
 }
