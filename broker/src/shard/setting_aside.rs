@@ -19,7 +19,7 @@ use crate::log::{Aside, TopicPartition};
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Refusal;
 use crate::replication::Harm;
-use crate::runtime::{Event, spawn, timeout};
+use crate::runtime::{Event, sleep, spawn, timeout};
 
 /// Before the second look at what is left to do; twice as long before each that follows, and this at most.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -42,14 +42,19 @@ pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
     while !shard.log.is_closing() {
         let found = shard.damaged.found();
         let ids = shard.damaged.ids();
+        let mut has_failed = false;
         if !ids.is_empty() {
             match shard.report_damaged(&ids).await {
-                Ok(released) => shard.copy_anew(released, &has_copies).await,
+                Ok(released) => has_failed = !shard.copy_anew(released, &has_copies).await,
                 Err(ControllerError::Stopping) => return,
                 Err(error) => tracing::warn!(%error, "damaged replicas stay as they are for now"),
             }
         }
-        if shard.damaged.ids().is_empty() {
+        if has_failed {
+            // The failure was noted as news, and each report begins a leader epoch.
+            sleep(pause).await;
+            pause = LONGEST_PAUSE.min(pause * 2);
+        } else if shard.damaged.ids().is_empty() {
             found.await;
             pause = PAUSE;
         } else if timeout(pause, found).await.is_err() {
@@ -85,7 +90,9 @@ impl ShardState {
         Ok(released.map(|(id, _)| *id).collect())
     }
 
-    async fn copy_anew(self: &Rc<Self>, released: Vec<TopicPartition>, has_copies: &Event) {
+    /// False if one could not be set aside.
+    async fn copy_anew(self: &Rc<Self>, released: Vec<TopicPartition>, has_copies: &Event) -> bool {
+        let mut are_all_moved = true;
         for id in released {
             let _turn = self.changing.acquire(1).await;
             let image = self.image();
@@ -108,8 +115,11 @@ impl ShardState {
                 has_copies.set();
                 self.open(&image, vec![(None, owned)]).await;
                 self.look_after_postponed();
+            } else {
+                are_all_moved = false;
             }
         }
+        are_all_moved
     }
 
     /// Nobody counts on the replica here, and another one leads.
