@@ -188,6 +188,9 @@ impl Overview {
             .clone()
             .filter(|it| replication::is_below_minimum(*it))
             .count();
+        // The ISRs may have shrunk since the topics were described.
+        let behind = partitions.clone().filter(|it| it.behind().next().is_some());
+        self.partitions_not_in_sync = self.partitions_not_in_sync.max(behind.count());
         self.partitions_on_the_move = partitions.filter(|it| it.is_moving()).count();
         for broker in &mut self.brokers {
             broker.copies = Copies::of(BrokerId::new(broker.id), broker.state, replicas);
