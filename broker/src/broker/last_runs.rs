@@ -226,24 +226,39 @@ mod tests {
 
     #[test]
     fn a_stop_whose_checkpoints_have_gone_back_counts_as_a_power_cut() {
-        for (replaced, end) in [
-            (&["shard-0"][..], RunEnd::PowerLost),
+        for (start_at_stop, start_later, end) in [
+            (Some(7), 7, RunEnd::PowerLost),
+            // The older copy brings back a file that was lost, or damaged, while the broker ran.
+            (None, 7, RunEnd::PowerLost),
+            (Some(3), 7, RunEnd::PowerLost),
             // A later start has replayed, and ended before it was noted.
-            (&["shard-0", "start"][..], RunEnd::Stopped),
+            (Some(7), 8, RunEnd::Stopped),
         ] {
             let disk = SimulatedDisk::new(0);
-            let put = |name: &&str, bytes: &[u8]| {
+            let put = |name: &str, generation: u64, content: u8| {
+                let header = [
+                    &b"CLCP\x06\0\0\0"[..],
+                    &[content; 4],
+                    &generation.to_le_bytes(),
+                    &[0; 8],
+                ];
                 let path = format!("journal/{name}.checkpoint");
-                disk.put(Path::new(&path), bytes).unwrap();
+                disk.put(Path::new(&path), &header.concat()).unwrap();
             };
-            ["start", "shard-0"].iter().for_each(|it| put(it, b"a"));
+            put("shard-0", 7, 2);
+            if let Some(generation) = start_at_stop {
+                put("start", generation, 0);
+            }
             start(&disk, 1, 0, true);
-            let noted = String::from_utf8(disk.contents(Path::new(FILE)).unwrap()).unwrap();
-            assert_eq!(
-                noted,
-                "0000000000000001 00000001 stopped c1d04330:c1d04330\n"
-            );
-            replaced.iter().for_each(|it| put(it, b"b"));
+            if start_at_stop == Some(7) {
+                let noted = disk.contents(Path::new(FILE)).unwrap();
+                assert_eq!(
+                    noted,
+                    b"0000000000000001 00000001 stopped 00000007:0b764817\n"
+                );
+            }
+            put("shard-0", 7, 1);
+            put("start", start_later, 0);
             assert_eq!(start(&disk, 2, 1, false), [(1, end)]);
         }
     }

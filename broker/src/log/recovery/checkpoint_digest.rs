@@ -9,15 +9,16 @@ use std::path::Path;
 use crc32c::crc32c_append;
 
 use crate::log::ShardFile;
-use crate::log::checkpoint::format::{HEADER_BYTES, start_checkpoint_path};
+use crate::log::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
 use crate::log::paths::JOURNAL_FOLDER;
 use crate::runtime::Storage;
 
-/// CRCs of checkpoint headers. A header holds the CRC of its file.
+/// Of the headers of all checkpoints. A header holds the CRC of its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CheckpointDigest {
-    start: u32,
-    shards: u32,
+    /// The newest that a header names; 0 if none does.
+    generation: u64,
+    crc: u32,
 }
 
 impl CheckpointDigest {
@@ -28,35 +29,39 @@ impl CheckpointDigest {
         let mut paths: Vec<_> = entries.iter().map(|it| folder.join(&it.name)).collect();
         paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
         paths.sort();
-        let crc_of = async |paths: Vec<_>| {
+        let (mut generation, mut crc) = (0, 0);
+        for paths in [vec![start_checkpoint_path()], paths] {
             let parts = paths.into_iter().map(|path| (path, 0, HEADER_BYTES));
-            let headers = storage.read_parts(parts.collect()).await;
-            let headers = headers.into_iter().flatten();
-            headers.fold(0, |crc, (header, _)| crc32c_append(crc, &header))
-        };
-        Self {
-            start: crc_of(vec![start_checkpoint_path()]).await,
-            shards: crc_of(paths).await,
+            for (bytes, _) in storage
+                .read_parts(parts.collect())
+                .await
+                .into_iter()
+                .flatten()
+            {
+                generation = generation.max(header(&bytes).map_or(0, |(_, it)| it.number));
+                crc = crc32c_append(crc, &bytes);
+            }
         }
+        Self { generation, crc }
     }
 
-    /// Whether `other` has no `start.checkpoint`, or is of the same run and a shard's checkpoint differs.
+    /// Whether the checkpoints have changed, and no later start is known to have done that.
     pub(crate) fn contradicts(self, other: Self) -> bool {
-        self != other && [self.start, 0].contains(&other.start)
+        self != other && !(1..other.generation).contains(&self.generation)
     }
 
     /// The inverse of [`fmt::Display`].
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (start, shards) = text.split_once(':')?;
+        let (generation, crc) = text.split_once(':')?;
         Some(Self {
-            start: u32::from_str_radix(start, 16).ok()?,
-            shards: u32::from_str_radix(shards, 16).ok()?,
+            generation: u64::from_str_radix(generation, 16).ok()?,
+            crc: u32::from_str_radix(crc, 16).ok()?,
         })
     }
 }
 
 impl fmt::Display for CheckpointDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}:{:08x}", self.start, self.shards)
+        write!(f, "{:08x}:{:08x}", self.generation, self.crc)
     }
 }
