@@ -167,6 +167,7 @@ impl ShardState {
         new: &MetadataImage,
         id: TopicPartition,
         folder: &str,
+        has_failed_before: bool,
     ) -> bool {
         let (old, me) = (self.image(), self.broker_id);
         let states = [&*old, new].map(|it| it.partition(id.topic_id, id.partition));
@@ -177,7 +178,7 @@ impl ShardState {
         // itself takes one epoch.
         let was_away = new.brokers.get(&me).is_some_and(|it| it.fenced)
             && after.leader_epoch.get() - before.leader_epoch.get() > 1;
-        if !was_away && !may_be_last_copy(me, before, after) {
+        if !has_failed_before && !was_away && !may_be_last_copy(me, before, after) {
             return false;
         }
         let found =

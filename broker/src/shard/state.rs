@@ -428,12 +428,20 @@ impl ShardState {
             (Some(topic), slot) => {
                 let folder = topic.partition_folder(id.partition);
                 let is_empty = matches!(&slot, Slot::Open(it) if it.log_end_offset().get() == 0);
-                if !is_empty && self.quarantine_if_last_copy(new, id, &folder).await {
+                let has_failed_before = matches!(slot, Slot::Unusable(_)) && self.log.is_open(id);
+                if !is_empty
+                    && self
+                        .quarantine_if_last_copy(new, id, &folder, has_failed_before)
+                        .await
+                {
                     return;
                 }
                 self.log.give_up_partition(id, &folder).await
             }
             (None, Slot::Open(_)) => self.log.delete_partition(id).await,
+            (None, Slot::Unusable(_)) if self.log.is_open(id) => {
+                self.log.delete_partition(id).await
+            }
             // The image still is the one that knows the topic.
             (None, Slot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
