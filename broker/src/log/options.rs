@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use corelog_protocol::Durability;
 
+use super::partition::LARGEST_CHUNK;
 use super::{FlushPace, LogError};
 use crate::config::TopicConfig;
+use crate::runtime::BLOCK;
 
 /// The smallest journal file: four groups, each with room for the largest append that does not
 /// bypass the journal.
@@ -166,6 +168,13 @@ impl LogOptions {
             )));
         }
         Ok(())
+    }
+
+    /// The largest chunk of a tail. One group may carry two partial chunks beside half a journal
+    /// file of other bytes, and must fit one file.
+    pub(crate) fn largest_chunk(&self) -> usize {
+        let eighth = usize::try_from(self.journal.file_bytes / 8).unwrap_or(usize::MAX);
+        LARGEST_CHUNK.min(eighth - eighth % BLOCK)
     }
 
     /// A partition that holds this much memory is written out even if little of it is dirty: a few

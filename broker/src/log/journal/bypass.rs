@@ -14,10 +14,10 @@ use corelog_protocol::{Durability, LeaderEpoch, Offset};
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
 use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, Member};
-use crate::log::TopicPartition;
 use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::{Chunk, LARGE_APPEND, LARGEST_CHUNK, LogState, Mark, PartitionLog};
 use crate::log::segments::Segment;
+use crate::log::{LogOptions, TopicPartition};
 use crate::runtime::BLOCK;
 
 /// Where many partitions wait, one must bring this much to be worth a write of its own.
@@ -30,7 +30,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let id = log.id();
     let log_end = state.tail().end();
     let first_bypassing = group.bypassing.len();
-    let bypass_bytes = bypass_bytes(log.resources.options.bypass_bytes, group.logs_in_line);
+    let bypass_bytes = bypass_bytes(&log.resources.options, group.logs_in_line);
     let mut mark = state.grouped().clone();
     let awaits_flush = log.awaits_flush_from(state, mark.end_offset());
     let mut takes_bytes = false;
@@ -108,10 +108,12 @@ fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
 
 /// The bytes from which one log of so many in line bypasses the journal: a write and a sync of its own
 /// must be worth more than its place in the common ones.
-fn bypass_bytes(alone: u64, logs_in_line: usize) -> u64 {
+fn bypass_bytes(options: &LogOptions, logs_in_line: usize) -> u64 {
+    let alone = options.bypass_bytes;
     alone
         .saturating_mul(logs_in_line as u64)
         .min(BYPASS_IN_A_CROWD.max(alone))
+        .min(options.journal.file_bytes / 4)
 }
 
 /// What one pass of a group takes of one segment of one log.

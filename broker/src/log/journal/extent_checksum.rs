@@ -84,7 +84,7 @@ mod tests {
                 .append(Timestamp::new(1), None, Some(&value), &[])
                 .unwrap();
             let batch = batch.finish(None);
-            let plan = tail.plan(batch.len());
+            let plan = tail.plan(batch.len(), 1 << 20);
             let buffers = plan.sizes.iter().map(|size| pool.append_buffer(*size));
             let buffers = buffers.collect::<Result<_, _>>().unwrap();
             tail.add_chunks(plan.replaces_last, buffers, &segment);

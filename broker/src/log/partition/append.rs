@@ -260,7 +260,8 @@ impl PartitionLog {
     async fn take_memory(&self, bytes: usize) -> Result<(), AppendError> {
         self.resources.check()?;
         let tails = &self.resources.memory.tails;
-        let mut plan = self.state_mut().plan_memory(bytes);
+        let largest_chunk = self.resources.options.largest_chunk();
+        let mut plan = self.state_mut().plan_memory(bytes, largest_chunk);
         let at_once = plan.sizes.iter().map(|size| tails.append_buffer(*size));
         let buffers = match at_once.collect::<Result<Vec<_>, _>>() {
             Ok(buffers) => buffers,
@@ -268,7 +269,7 @@ impl PartitionLog {
                 // Seldom, and every append would carry its size around.
                 let mut charge = Box::pin(self.wait_for_memory(Plan::most_for(bytes))).await?;
                 // The tail may have shrunk meanwhile.
-                plan = self.state_mut().plan_memory(bytes);
+                plan = self.state_mut().plan_memory(bytes, largest_chunk);
                 let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);
                 plan.sizes.iter().map(take).collect()
             }

@@ -62,7 +62,7 @@ impl PartitionLog {
     /// A berth for `length` bytes that are to be appended after `ahead` others. Never waits: there is none for
     /// other [lengths](Berth::LENGTHS), and none while memory is short.
     pub(crate) fn berth(&self, ahead: usize, length: usize) -> Option<Berth> {
-        if !Berth::LENGTHS.contains(&length) {
+        if !Berth::LENGTHS.contains(&length) || length > self.resources.options.largest_chunk() {
             return None;
         }
         let position = self.state().active().size() + ahead as u64;

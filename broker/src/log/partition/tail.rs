@@ -204,7 +204,7 @@ impl Tail {
     }
 
     /// What `length` more bytes need beyond the room left.
-    pub(crate) fn plan(&mut self, length: usize) -> Plan {
+    pub(crate) fn plan(&mut self, length: usize, largest_chunk: usize) -> Plan {
         let mut left = length;
         let mut replaces_last = false;
         let was_idle = self.chunks.back().is_none_or(Chunk::is_compact);
@@ -228,7 +228,7 @@ impl Tail {
                 _ if was_idle && left <= BLOCK => BLOCK,
                 ..LARGE_APPEND => SMALL_CHUNK,
                 _ if left < BLOCK => BLOCK,
-                _ => (left - left % BLOCK).min(LARGEST_CHUNK),
+                _ => (left - left % BLOCK).min(largest_chunk),
             };
             sizes.push(size);
             left = left.saturating_sub(size);

@@ -375,9 +375,7 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
     let mut simulator = Simulator::new(10);
     let disk = storage(&simulator);
     simulator.run(async {
-        let (configs, mut options) = (vec![LogConfig::default(); 3], options());
-        // A group may carry a whole chunk.
-        options.journal.file_bytes = 2 << 20;
+        let (configs, options) = (vec![LogConfig::default(); 3], options());
         let rig = start_with_pool(disk, options, &configs, BufferPool::new(MEMORY)).await;
         let largest = rig.shard.largest_batches();
         let loads = rig.logs.values().map(async |log| {

@@ -106,8 +106,8 @@ impl LogState {
     }
 
     /// The memory that so many more bytes need.
-    pub(crate) fn plan_memory(&mut self, bytes: usize) -> Plan {
-        self.tail.plan(bytes)
+    pub(crate) fn plan_memory(&mut self, bytes: usize, largest_chunk: usize) -> Plan {
+        self.tail.plan(bytes, largest_chunk)
     }
 
     /// Takes the memory that was planned, for bytes of the active segment.

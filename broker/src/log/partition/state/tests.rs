@@ -55,7 +55,7 @@ impl Rig {
             .append(Timestamp::new(1), None, Some(b"value"), &[])
             .unwrap();
         let batch = batch.finish(None);
-        let plan = self.state.plan_memory(batch.len());
+        let plan = self.state.plan_memory(batch.len(), 1 << 20);
         let buffers = plan.sizes.iter().map(|size| self.pool.append_buffer(*size));
         let buffers = buffers.collect::<Result<_, _>>().unwrap();
         self.state.add_memory(plan.replaces_last, buffers);
