@@ -28,4 +28,5 @@ mod witness;
 /// The simulations do little but allocate.
 #[cfg(test)]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: runtime::sim::MeteredAllocator<mimalloc::MiMalloc> =
+    runtime::sim::MeteredAllocator(mimalloc::MiMalloc);

@@ -172,6 +172,23 @@ impl<F: Framing> FrameBuffer<F> {
         }
     }
 
+    /// Called after a read. A frame keeps its whole allocation alive but is charged only for its
+    /// length, so the bytes of a short read are copied to an allocation of their own size. Longer
+    /// copies are worth their time only while many requests hold memory.
+    pub(super) fn fit_short_read(&mut self, is_budget_busy: bool) {
+        let longest = if is_budget_busy {
+            READ_STEP / 2
+        } else {
+            SMALL_REMAINDER
+        };
+        let length = self.buffer.len();
+        if self.frame_length.unwrap_or(0).max(length) < longest
+            && self.buffer.capacity() > 2 * length
+        {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+    }
+
     /// Bytes of a frame that is not whole yet.
     pub(super) fn unread(&self) -> usize {
         self.buffer.len()

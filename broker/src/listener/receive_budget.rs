@@ -15,6 +15,7 @@ use std::rc::Rc;
 use super::frame_buffer::HEAD_STEP;
 use crate::metrics::ShardMetrics;
 use crate::runtime::{Permit, Semaphore};
+use crate::shard::canary::{Canary, is_planted};
 
 /// The longest frame that does not wait behind large ones.
 const SMALL_FRAME: usize = 256 << 10;
@@ -64,6 +65,11 @@ impl ReceiveBudget {
         }
     }
 
+    /// Whether more than a sixteenth of the budget is in use.
+    pub(super) fn is_busy(&self) -> bool {
+        self.in_use.get() > self.largest_reservation / 8
+    }
+
     /// Frames wait for memory.
     pub(super) fn is_spent(&self) -> bool {
         [&self.main, &self.small, &self.tiny, &self.huge]
@@ -77,7 +83,10 @@ impl ReceiveBudget {
             _ if length <= self.longest_small => &self.small,
             _ => &self.main,
         };
-        let bytes = length.min(self.largest_reservation);
+        let bytes = match is_planted(Canary::RequestsNotCharged) {
+            true => 1,
+            false => length.min(self.largest_reservation),
+        };
         match own
             .try_acquire(bytes)
             .or_else(|| self.main.try_acquire(bytes))

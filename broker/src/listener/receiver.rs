@@ -180,6 +180,8 @@ impl<F: Framing> Receiver<F> {
             if poll.is_pending() {
                 *turn = 0;
                 frames.release_unused_memory();
+            } else {
+                frames.fit_short_read(budget.is_busy());
             }
             poll
         }));
@@ -214,10 +216,11 @@ impl<F: Framing> Receiver<F> {
 /// to the peer: tcp(7), RFC 1122 section 4.2.2.13.
 pub(super) async fn discard_input(socket: &mut ReadHalf, limit: Duration) {
     let discarded = runtime::timeout(limit, async {
-        let mut chunk = vec![0; DISCARD_CHUNK];
         let mut total = 0;
         while total < MAX_DISCARDED_BYTES {
-            match socket.read(&mut chunk).await {
+            // On the stack: thousands of connections may wait here during a shutdown.
+            let read = poll_fn(|context| pin!(socket.read(&mut [0; DISCARD_CHUNK])).poll(context));
+            match read.await {
                 Ok(0) | Err(_) => return,
                 Ok(count) => total += count,
             }

@@ -284,6 +284,15 @@ impl Connection {
         self.stream.peer_addr()
     }
 
+    /// Bytes written that the peer has not read. Only a simulated connection knows.
+    #[doc(hidden)]
+    pub fn bytes_unread_by_peer(&self) -> Option<usize> {
+        match &*self.stream {
+            Stream::Real(..) => None,
+            Stream::Simulated(stream) => Some(stream.bytes_unread_by_peer()),
+        }
+    }
+
     /// The address at which the peer reached this machine; `None` where nobody can say.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         match &*self.stream {

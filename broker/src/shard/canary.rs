@@ -9,4 +9,6 @@ canaries! {
     LeadsBeforeRegistration,
     /// A coordinator loads what is below the high watermark that its partition has when it takes over.
     GroupsLoadedShort,
+    /// A request is received without waiting for its memory.
+    RequestsNotCharged,
 }

@@ -8,6 +8,7 @@ use std::rc::{Rc, Weak};
 use super::chance::{once_in, pause, pick};
 use super::clients::client::Wires;
 use super::diary::Diary;
+use super::load::Load;
 use super::model::{Ending, Model, Place};
 use super::plan::{Node, PORT, Plan, id_of};
 use super::process::Process;
@@ -22,6 +23,8 @@ pub(super) struct Cluster {
     pub(super) world: World,
     pub(super) plan: Plan,
     pub(super) servers: Vec<Server>,
+    /// Set where progress and memory are checked.
+    pub(super) load: Cell<Option<Load>>,
     model: RefCell<Model>,
     pub(super) diary: Diary,
     /// Those of all clients.
@@ -35,6 +38,7 @@ pub(super) struct Cluster {
 
 pub(super) struct Server {
     pub(super) machine: Machine,
+    pub(super) shards: Cell<u16>,
     /// Not before it has joined the story, and not after it has left it.
     pub(super) is_in_service: Cell<bool>,
     /// It has a reason not to start, or to end: a disk that fails, or that is not the one the cluster knows.
@@ -54,6 +58,7 @@ impl Cluster {
     pub(super) fn new(world: World, plan: Plan, diary: Diary) -> Rc<Self> {
         let server = |node| Server {
             machine: world.add_machine(),
+            shards: Cell::new(0),
             is_in_service: Cell::new(node == 0 || !plan.grows),
             may_fail: Cell::new(false),
             will_lose_power: Cell::new(false),
@@ -64,9 +69,11 @@ impl Cluster {
         };
         let mut model = Model::default();
         model.records.are_moves_planned = plan.is_gentle;
+        model.metadata.drops_old_images = plan.checks_progress;
         Rc::new(Self {
             servers: (0..plan.nodes).map(server).collect(),
             model: RefCell::new(model),
+            load: Cell::new(None),
             world,
             plan,
             diary,
@@ -124,6 +131,8 @@ impl Cluster {
         let incarnation = Incarnation::draw();
         self.model().lives.begin(node, incarnation);
         let shards = pick(&[1, 1, 2]);
+        server.shards.set(shards);
+        server.machine.reset_heap_meter();
         self.tell(node, format_args!("starts with {shards} shards"));
         let list = self.list_of(node);
         let process = Process {
@@ -222,6 +231,7 @@ impl Cluster {
             Ending::Kill => ("is killed", "kills"),
             Ending::PowerCut => ("loses power", "power cuts"),
         };
+        self.check_memory(node);
         self.tell(node, told);
         self.model().count(counted);
         self.model().end(node, ending);
@@ -232,6 +242,22 @@ impl Cluster {
         match ending {
             Ending::Stop | Ending::Kill => server.machine.kill(),
             Ending::PowerCut => server.machine.cut_power(),
+        }
+    }
+
+    /// Fails if the heap of the node's current process has ever exceeded its budget.
+    pub(super) fn check_memory(&self, node: Node) {
+        let Some(load) = self.load.get() else { return };
+        let server = &self.servers[node];
+        let peak = server.machine.peak_heap_bytes();
+        assert!(peak > 0, "the global allocator measures the heap");
+        let budget = load.memory_budget(&self.plan, server.shards.get().into());
+        self.tell(node, format_args!("has used {peak} of {budget} bytes"));
+        if peak > budget {
+            let broker = id_of(node);
+            self.fail(format!(
+                "broker {broker} exceeds its memory budget: {peak} of {budget} bytes"
+            ));
         }
     }
 

@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer, registry};
 
-use crate::runtime::sim::World;
+use crate::runtime::sim::{World, unmetered};
 
 /// So often the same warning of one machine is written down.
 const REPEATS_MAX: u32 = 3;
@@ -81,6 +81,12 @@ impl Diary {
 
 impl<S: Subscriber> Layer<S> for Diary {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        unmetered(|| self.record(event));
+    }
+}
+
+impl Diary {
+    fn record(&self, event: &Event<'_>) {
         let Some((_, machine)) = World::here() else {
             return;
         };

@@ -18,6 +18,7 @@ mod cluster;
 mod diary;
 mod faults;
 mod lies;
+mod load;
 mod model;
 mod plan;
 mod process;

@@ -190,6 +190,12 @@ impl Plan {
         }
     }
 
+    /// `socket.request.max.bytes`: its default, or the most that the memory allows.
+    pub(super) fn largest_request(&self) -> ByteSize {
+        let half = ByteSize::bytes(self.memory.get() / 2);
+        BrokerConfig::default().socket_request_max_bytes.min(half)
+    }
+
     /// The same for all nodes, but for the id and what is about the machine. No `list`: a single broker.
     pub(super) fn config(&self, node: Node, address: IpAddr, list: &[IpAddr]) -> BrokerConfig {
         let listed = list.iter().enumerate();
@@ -235,13 +241,10 @@ impl Plan {
         config.journal_checkpoint_bytes = ByteSize::kib(pick(&[32, 256]));
         config.shard_mesh_messages = 16;
         config.shard_memory_bytes = self.memory;
-        let half = ByteSize::bytes(self.memory.get() / 2);
-        config.socket_request_max_bytes = config.socket_request_max_bytes.min(half);
+        config.socket_request_max_bytes = self.largest_request();
         if self.checks_progress {
             // Seldom, as by default: a checkpoint frees memory, and so hides a wait that would not end.
             config.journal_checkpoint_bytes = ByteSize::mib(64);
-            // A group may carry a whole chunk of a large batch.
-            config.journal_file_bytes = ByteSize::mib(2);
         }
         config.offsets_topic_num_partitions = self.ledgers_of_groups;
         config.transaction_state_log_num_partitions = 1;

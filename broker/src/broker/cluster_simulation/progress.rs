@@ -1,8 +1,9 @@
-//! The story in which nothing may stand still.
+//! The scenario that checks progress.
 //!
-//! A seed draws its [`Load`] and one [`LastingFault`] of one broker of three. Before the fault and while it lasts,
-//! every partition must acknowledge a batch within three session timeouts, every small request must be answered by its
-//! deadline, and a stop must end.
+//! A seed draws a [`Load`] and one [`LastingFault`] of one broker of three. Before the fault and
+//! while it lasts, every partition must acknowledge a batch within three session timeouts, every
+//! request must get its response by its deadline, each broker's heap must stay within its budget,
+//! and a shutdown must end.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -17,24 +18,14 @@ use super::clients::client::{Client, FOR_EVER, Target};
 use super::clients::producer::{self, Batch, Sequences};
 use super::clients::{admin, inspector};
 use super::cluster::Cluster;
+use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
 use super::scenes::within;
 use crate::runtime::{BLOCK, timeout};
 
 const TOPIC: &str = "lasting-sync";
-/// More than a batch has beside the value of its one record.
-const BATCH_OVERHEAD: usize = 200;
-/// The largest request at the least memory. Larger ones cost a seed too much time.
-pub(super) const LARGEST_VALUE: usize = (8 << 20) - BATCH_OVERHEAD;
 /// `controlled.shutdown.timeout.ms`, and time for the steps behind it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Load {
-    pub(super) partitions: usize,
-    pub(super) connections: usize,
-    pub(super) value_bytes: usize,
-}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LastingFault {
@@ -52,10 +43,14 @@ pub(super) struct Producers {
     load: Load,
     pub(super) topic: TopicId,
     producers: Vec<(Client, Sequences)>,
+    /// All are connected to the first broker.
+    bystanders: Vec<Client>,
 }
 
 pub(super) async fn tell(cluster: &Rc<Cluster>) {
-    let mut producers = Producers::start(cluster, Load::draw(cluster)).await;
+    let (kind, load) = Load::draw(&cluster.plan);
+    cluster.model().count(kind);
+    let mut producers = Producers::start(cluster, load).await;
     let node = any(cluster.nodes()).unwrap();
     if once_in(2) {
         producers.must_progress().await;
@@ -95,31 +90,6 @@ async fn must_stop(cluster: &Cluster, node: Node) {
         cluster.fail(format!("the stop of broker {} does not end", id_of(node)));
     }
     server.is_in_service.set(true);
-}
-
-impl Load {
-    /// Now and then one of the three is so large that it fills the least memory.
-    fn draw(cluster: &Cluster) -> Self {
-        let (kind, partitions, connections, value_bytes) = match draw(0..100) {
-            0 => ("loads of many partitions", 100..1_000, 30..60, 20..8_000),
-            1..3 => ("loads of many connections", 1..4, 50..200, 5_000..150_000),
-            3..7 => (
-                "loads of large batches",
-                1..4,
-                1..4,
-                1 << 20..LARGEST_VALUE as u64 + 1,
-            ),
-            _ => ("small loads", 1..7, 1..7, 20..pick(&[500, 16_000, 100_000])),
-        };
-        cluster.model().count(kind);
-        let (partitions, connections) = (draw(partitions) as usize, draw(connections) as usize);
-        Self {
-            partitions,
-            // A partition that waits for its turn at a connection would find the fault later than the others.
-            connections: connections.max(partitions.min(30)),
-            value_bytes: draw(value_bytes) as usize,
-        }
-    }
 }
 
 impl LastingFault {
@@ -170,6 +140,7 @@ impl Producers {
     /// Creates the topic, whose segments are so small that most batches need room on the disk.
     pub(super) async fn start(cluster: &Rc<Cluster>, load: Load) -> Self {
         cluster.note(format_args!("{load:?}"));
+        cluster.load.set(Some(load));
         let mut topic = admin::topic(TOPIC, load.partitions as i32, 3, &[]);
         let bytes = (load.value_bytes + BATCH_OVERHEAD).max(16 << 10);
         let configs =
@@ -192,11 +163,30 @@ impl Producers {
         });
         let producers = producers.await;
         let image = cluster.model().metadata.newest().unwrap();
-        Self {
+        let bystander = |_| {
+            let mut client = Client::new(cluster);
+            client.insists_on_answers = true;
+            client
+        };
+        let mut started = Self {
+            bystanders: (0..load.bystanders).map(bystander).collect(),
             cluster: Rc::clone(cluster),
             load,
             topic: image.topic(TOPIC).unwrap().id,
             producers,
+        };
+        started.ping_bystanders().await;
+        started
+    }
+
+    async fn ping_bystanders(&mut self) {
+        for group in self.bystanders.chunks_mut(25) {
+            let served = join_all(group.iter_mut().map(|client| client.ping(0))).await;
+            if served.contains(&false) {
+                return self
+                    .cluster
+                    .fail("a connection below max.connections is closed".into());
+            }
         }
     }
 
@@ -207,13 +197,16 @@ impl Producers {
     }
 
     pub(super) async fn must_progress(&mut self) {
+        self.cluster.note("a round of produces begins");
         let stalled = self.send_to_all().await;
+        self.cluster.note("the round ends");
         if let Some(&(index, _)) = stalled.first() {
             let state = self.cluster.state((self.topic, index));
             self.cluster.fail(format!(
                 "partition {index} stands still for three sessions: {state:?}"
             ));
         }
+        self.ping_bystanders().await;
     }
 
     /// Sends a batch to each partition, and one over each connection. Returns the partitions and numbers of those that
@@ -221,7 +214,7 @@ impl Producers {
     pub(super) async fn send_to_all(&mut self) -> BTreeSet<(PartitionIndex, usize)> {
         let (load, topic) = (self.load, self.topic);
         let batches = load.partitions.max(load.connections);
-        let blocks = batches * load.value_bytes.div_ceil(BLOCK);
+        let blocks = batches * load.value_bytes.div_ceil(BLOCK) + load.bystanders;
         *self
             .cluster
             .model()

@@ -15,7 +15,7 @@ use super::diary::Diary;
 use super::model::Counts;
 use super::plan::{Plan, id_of};
 use super::{bad_disks, faults, progress};
-use crate::runtime::sim::World;
+use crate::runtime::sim::{World, unmetered};
 use crate::runtime::timeout;
 use crate::witness;
 
@@ -64,7 +64,7 @@ pub(super) fn play(
         World::run(seed, async |world| {
             let cluster = Cluster::new(world.clone(), plan(), diary.clone());
             let seeing = Rc::clone(&cluster);
-            let _watching = witness::watch(move |sight| seeing.see(sight));
+            let _watching = witness::watch(move |sight| unmetered(|| seeing.see(sight)));
             select(pin!(tell(&cluster, middle)), pin!(cluster.failed())).await;
             let mut counts = std::mem::take(&mut cluster.model().counts);
             counts.insert("steps", world.steps());
@@ -97,7 +97,10 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     faults::heal(cluster);
 
     let waits_for = RefCell::default();
-    let inspected = timeout(PATIENCE, async {
+    // The inspector visits one partition after the other.
+    let partitions = cluster.load.get().map_or(0, |load| load.partitions as u32);
+    let inspection_timeout = PATIENCE + partitions * Duration::from_millis(20);
+    let inspected = timeout(inspection_timeout, async {
         let may_have_lost = cluster.model().bad_disks.are_several();
         match may_have_lost {
             true => auditor::audit(cluster).await,
@@ -106,7 +109,7 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     });
     if inspected.await.is_err() {
         cluster.fail(format!(
-            "{PATIENCE:?} after the healing, {}",
+            "{inspection_timeout:?} after the healing, {}",
             waits_for.take()
         ));
     }

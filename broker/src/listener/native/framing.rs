@@ -208,6 +208,17 @@ mod tests {
     }
 
     #[test]
+    fn a_short_frame_does_not_keep_the_whole_read_buffer_alive() {
+        for (payload, is_budget_busy) in [(0, false), (3000, false), (20_000, true)] {
+            let (mut reader, bytes) = (reader(&[]), frame(1, payload));
+            reader.buffer_with_room().extend_from_slice(&bytes);
+            reader.fit_short_read(is_budget_busy);
+            assert_eq!(reader.capacity(), bytes.len());
+            assert_eq!(reader.next_frame().unwrap().unwrap().payload.len(), payload);
+        }
+    }
+
+    #[test]
     fn silence_costs_no_buffer() {
         let mut reader = reader(&[]);
         reader.buffer_with_room();

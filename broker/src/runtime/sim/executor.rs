@@ -127,7 +127,7 @@ impl Core {
     pub(super) fn on<T>(&self, host: &Rc<Host>, act: impl FnOnce() -> T) -> T {
         let before = self.host.replace(Rc::clone(host));
         let thread = self.thread.take();
-        let output = act();
+        let output = super::heap::metered(host.number, act);
         self.host.replace(before);
         self.thread.set(thread);
         output

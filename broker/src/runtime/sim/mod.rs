@@ -12,6 +12,7 @@
 
 mod disk;
 mod executor;
+mod heap;
 mod host;
 mod image;
 mod links;
@@ -27,6 +28,8 @@ mod world;
 pub use disk::{DiskCounters, Fault, FolderCopy, Operation, SimulatedDisk};
 pub(super) use disk::{SimulatedCachedFile, SimulatedFile};
 pub(super) use executor::{Core, Task};
+pub use heap::MeteredAllocator;
+pub(crate) use heap::unmetered;
 pub use network::{SimulatedNetwork, Weather};
 pub(super) use network::{SimulatedSocket, SimulatedStream};
 pub(super) use ports::{SimulatedListener, SimulatedPort};

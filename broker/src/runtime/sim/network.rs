@@ -261,10 +261,14 @@ impl SimulatedStream {
         while !rest.is_empty() {
             let most = LARGEST_PIECE.min(rest.len() as u64) as usize;
             let (piece, behind) = rest.split_at(self.part_of(most));
-            self.link.send(self.end, Piece::Bytes(piece.to_vec()));
+            super::unmetered(|| self.link.send(self.end, Piece::Bytes(piece.to_vec())));
             rest = behind;
         }
         Poll::Ready(Ok(count))
+    }
+
+    pub(in crate::runtime) fn bytes_unread_by_peer(&self) -> usize {
+        self.outgoing().borrow().taken
     }
 
     pub(in crate::runtime) fn shutdown_write(&self) {

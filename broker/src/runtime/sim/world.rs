@@ -240,6 +240,19 @@ impl Machine {
         self.host.skew.set(self.host.skew.get() + millis);
     }
 
+    /// The most heap memory that its tasks have held since the last reset. Zero unless the global
+    /// allocator is a `MeteredAllocator`.
+    #[doc(hidden)]
+    pub fn peak_heap_bytes(&self) -> usize {
+        super::heap::peak(self.host.number)
+    }
+
+    /// Measures the heap from zero, for a new process.
+    #[doc(hidden)]
+    pub fn reset_heap_meter(&self) {
+        super::heap::reset(self.host.number);
+    }
+
     fn end_tasks(&self) {
         // From here on the disk ignores what destructors do to it.
         self.disk().detach_handles();

@@ -51,8 +51,7 @@ pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
     /// What its produces name as their time-out.
     pub(crate) timeout_ms: u32,
-    /// A request that is not answered by its deadline is a fault, unless it is so large that a broker may delay
-    /// reading it.
+    /// A request without a response by its deadline is a fault.
     pub(crate) insists_on_answers: bool,
     /// It names the rack of each broker that it dials, so that followers serve its reads.
     is_in_every_rack: bool,
@@ -112,6 +111,9 @@ impl Client {
         request: &impl EncodeMessage,
         payload: &[u8],
     ) -> Option<Answer<A>> {
+        if self.insists_on_answers {
+            return self.ask_by_deadline(node, request, payload).await;
+        }
         let asked = timeout(self.patience(), async {
             let (mut wire, by) = self.take_wire(node).await?;
             let (message, payload) = wire.ask(request, payload).await?;
@@ -122,14 +124,60 @@ impl Client {
                 by,
             })
         });
-        let answer = asked.await;
-        if answer.is_err() && self.insists_on_answers && payload.len() < 1_000 {
-            let broker = id_of(node);
-            (self.cluster).fail(format!(
-                "broker {broker} does not answer a request by its deadline"
-            ));
-        }
-        answer.ok()?
+        asked.await.ok()?
+    }
+
+    /// As in Kafka, a produce's timeout runs from when the broker has read it, which back-pressure
+    /// may delay. A small request must be read at once.
+    async fn ask_by_deadline<A: Message>(
+        &mut self,
+        node: Node,
+        request: &impl EncodeMessage,
+        payload: &[u8],
+    ) -> Option<Answer<A>> {
+        let allowed = self.patience();
+        let Ok(connected) = timeout(allowed, self.take_wire(node)).await else {
+            return self.miss_deadline(node);
+        };
+        let (mut wire, by) = connected?;
+        wire.send(request, payload).await?;
+        let (_, message, payload) = loop {
+            let is_due = payload.len() < 1_000 || wire.is_read_by_broker();
+            let wait = if is_due {
+                allowed
+            } else {
+                Duration::from_millis(20)
+            };
+            match timeout(wait, wire.receive()).await {
+                Ok(response) => break response?,
+                Err(_) if is_due => return self.miss_deadline(node),
+                Err(_) => {}
+            }
+        };
+        self.wires.borrow_mut().insert(node, (wire, by));
+        Some(Answer {
+            message,
+            payload,
+            by,
+        })
+    }
+
+    fn miss_deadline<T>(&self, node: Node) -> Option<T> {
+        let broker = id_of(node);
+        self.cluster.fail(format!(
+            "broker {broker} does not answer a request by its deadline"
+        ));
+        None
+    }
+
+    /// Whether the broker responds to a Metadata request.
+    pub(crate) async fn ping(&mut self, node: Node) -> bool {
+        let request = MetadataRequest {
+            topics: Some(Vec::new()),
+        };
+        self.ask_node::<MetadataResponse>(node, &request, &[])
+            .await
+            .is_some()
     }
 
     /// Sends all requests before it reads an answer. Returns the answers that came in time, each in its request's place.
@@ -194,7 +242,7 @@ impl Client {
             Target::Node(node) => return Some(node),
             Target::Leader((id, index)) => {
                 let topic = self.topics().await?.iter().find(|it| it.id == id)?;
-                let partition = topic.partitions.iter().find(|it| it.index == index)?;
+                let partition = topic.partitions.get(index.get() as usize)?;
                 return partition.leader.map(node_of);
             }
             Target::Group(group) => {

@@ -54,6 +54,8 @@ pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell
         Some(_) => committer::fetch(&mut client, FOR_EVER, Target::Group(group), group).await,
         None => None,
     };
+    // Before the comparison, which copies the logs on the brokers' machines.
+    cluster.nodes().for_each(|node| cluster.check_memory(node));
     for topic in image.topics() {
         for (index, _) in topic.indexed_partitions() {
             let name = topic.partition_folder(index);

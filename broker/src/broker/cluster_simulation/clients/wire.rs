@@ -62,11 +62,18 @@ impl Wire {
         Some(self.last_id)
     }
 
+    pub(super) fn is_read_by_broker(&self) -> bool {
+        self.socket.bytes_unread_by_peer() == Some(0)
+    }
+
     /// The next answer, with its correlation id.
     pub(super) async fn receive<A: Message>(&mut self) -> Option<(u32, A, Bytes)> {
+        let limits = FrameLimits {
+            max_metadata: FrameLimits::REPLY_METADATA_BYTES,
+            ..FrameLimits::default()
+        };
         let frame = loop {
-            if let Some(frame) = decode_frame(&mut self.received, &FrameLimits::default()).unwrap()
-            {
+            if let Some(frame) = decode_frame(&mut self.received, &limits).unwrap() {
                 break frame;
             }
             self.received.reserve(1 << 10);

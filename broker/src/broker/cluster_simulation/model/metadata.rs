@@ -14,6 +14,10 @@ use crate::metadata::MetadataImage;
 pub(crate) struct Metadata {
     /// All that a shard has applied or a start has found, by their offsets, with their digests.
     images: BTreeMap<i64, (u32, Arc<MetadataImage>)>,
+    /// Set where heaps are measured, because an image counts for the broker that built it.
+    pub(crate) drops_old_images: bool,
+    /// The digests of the dropped images, by offset.
+    dropped: BTreeMap<i64, u32>,
     /// The newest that a shard has applied on the disk that the node has now.
     applied: BTreeMap<Node, Arc<MetadataImage>>,
     /// Who led each term, and whether with its second disk.
@@ -59,6 +63,10 @@ impl Metadata {
             return Ok(false);
         }
         let (offset, digest) = (image.offset, image.digest());
+        if let Some(known) = self.dropped.get(&offset) {
+            ensure!(*known == digest, "two images at offset {offset}");
+            return Ok(false);
+        }
         if let Some((known, other)) = self.images.get(&offset) {
             ensure!(
                 *known == digest,
@@ -75,6 +83,10 @@ impl Metadata {
             self.check_sequel(image, later)?;
         }
         self.images.insert(offset, (digest, Arc::clone(image)));
+        if self.drops_old_images && self.images.len() > 2 {
+            let (offset, (digest, _)) = self.images.pop_first().unwrap();
+            self.dropped.insert(offset, digest);
+        }
         Ok(true)
     }
 

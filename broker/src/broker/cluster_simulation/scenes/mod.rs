@@ -51,6 +51,8 @@ scenes! {
         log::IdleChunkKept => "stands still";
     standstills::large_batches_come_from_several_leaders, least_memory:
         log::MemoryTakenInParts => "not in sync";
+    standstills::many_producers_send_at_once, least_memory:
+        shard::RequestsNotCharged => "memory budget";
     standstills::the_disk_of_a_leader_is_full, progress:
         controller::DegradedBrokerLeads => "stands still";
     standstills::all_disks_are_full, progress:

@@ -6,12 +6,14 @@ use corelog_protocol::PartitionIndex;
 
 use super::super::chance::pause;
 use super::super::cluster::Cluster;
-use super::super::progress::{LARGEST_VALUE, LastingFault, Load, Producers};
+use super::super::load::Load;
+use super::super::progress::{LastingFault, Producers};
 
 /// Each broker leads a partition.
 const SMALL: Load = Load {
     partitions: 3,
     connections: 3,
+    bystanders: 0,
     value_bytes: 10_000,
 };
 
@@ -21,6 +23,7 @@ pub(super) async fn many_partitions_get_a_record_each(cluster: &Rc<Cluster>) {
         partitions: 700,
         connections: 50,
         value_bytes: 5_000,
+        ..SMALL
     };
     Producers::start(cluster, load).await.must_progress().await;
 }
@@ -28,7 +31,18 @@ pub(super) async fn many_partitions_get_a_record_each(cluster: &Rc<Cluster>) {
 /// Each core has memory for one batch, and gets one from a producer and two from leaders.
 pub(super) async fn large_batches_come_from_several_leaders(cluster: &Rc<Cluster>) {
     let load = Load {
-        value_bytes: LARGEST_VALUE,
+        value_bytes: Load::largest_value(&cluster.plan),
+        ..SMALL
+    };
+    Producers::start(cluster, load).await.must_progress().await;
+}
+
+/// Together the requests are larger than the memory of the leader.
+pub(super) async fn many_producers_send_at_once(cluster: &Rc<Cluster>) {
+    let load = Load {
+        partitions: 1,
+        connections: 60,
+        value_bytes: 1_000_000,
         ..SMALL
     };
     Producers::start(cluster, load).await.must_progress().await;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::super::super::fs::{Device, DirEntry, FreeSpace, OpenMode};
 use super::super::image::Change;
 use super::super::namespace::Entry;
+use super::super::{heap, unmetered};
 use super::{DIRECTORY, Operation, SimulatedDisk, trace};
 
 /// A file that is open on a simulated disk.
@@ -205,9 +206,11 @@ impl SimulatedCachedFile {
         self.0.check_life()?;
         let fault = disk.fault(Operation::Write, &self.0.path);
         trace(position, bytes);
-        let bytes = bytes.into();
-        let change = Change::Write { position, bytes };
-        disk.0.borrow_mut().finish_change(*inode, change, fault)
+        unmetered(|| {
+            let bytes = bytes.into();
+            let change = Change::Write { position, bytes };
+            disk.0.borrow_mut().finish_change(*inode, change, fault)
+        })
     }
 }
 
@@ -250,10 +253,12 @@ impl SimulatedFile {
     ) -> io::Result<Vec<u8>> {
         self.check_life()?;
         let inode = self.inode;
+        let reader = heap::current();
         self.disk
             .operate(Operation::Read, &self.path, move |state| {
                 state.counters.reads += 1;
-                Ok(state.inode(inode).current.read(position, len))
+                let file = &state.inode(inode).current;
+                Ok(heap::metered(reader, || file.read(position, len)))
             })
             .await
     }
@@ -262,7 +267,10 @@ impl SimulatedFile {
         let written = bytes.len() as u64;
         trace(position, bytes);
         self.check_life()?;
-        let bytes = (self.disk).bytes_kept((&self.path, self.inode), position, bytes);
+        let bytes = unmetered(|| {
+            self.disk
+                .bytes_kept((&self.path, self.inode), position, bytes)
+        });
         self.change(Operation::Write, Change::Write { position, bytes })
             .await?;
         let counters = &mut self.disk.0.borrow_mut().counters;

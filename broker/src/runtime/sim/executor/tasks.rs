@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use futures_util::FutureExt;
+
 use super::super::super::sync::oneshot;
 use super::{Core, Host};
 
@@ -23,10 +25,10 @@ impl Core {
     ) -> Task<T> {
         let (sender, output) = oneshot::channel();
         let id = self.fresh_id();
-        let future = Box::pin(async move {
+        let future = Box::pin(future.map(|output| {
             // The handle may have been detached.
-            let _ = sender.send(future.await);
-        });
+            let _ = sender.send(output);
+        }));
         let (waker, host) = (self.ready.waker_of(id), self.host());
         let task = Spawned {
             future,
