@@ -1,13 +1,14 @@
-//! Names the commit in `--version`, as in `0.1.0 (b8d87f6a1c2d 2026-12-21)`, or `b8d87f6a1c2d-dirty` where the sources are not
-//! those of the commit.
+//! Adds the commit to `--version`, as in `0.1.0 (b8d87f6a1c2d 2026-12-21)`, or `b8d87f6a1c2d-dirty`
+//! if the sources have uncommitted changes.
 //!
-//! This file is the broker's; the load test and the command line have links to it. Without git, or in an archive of the
-//! sources, the version stands alone. A build for tests is not made anew for every commit, so it names none.
+//! The load test and the command line symlink to this file. Without git, or in a source archive,
+//! only the version is shown. Debug builds omit the commit, so that a commit does not force a
+//! rebuild.
 
 use std::path::Path;
 use std::process::Command;
 
-/// Where a packed crate says what it was packed from.
+/// Where `cargo package` records the commit.
 const PACKED: &str = ".cargo_vcs_info.json";
 
 fn main() {
@@ -21,7 +22,8 @@ fn main() {
         Some(origin) => format!("{version} ({origin})"),
         None => version,
     };
-    // No name that begins with CORELOG_: cargo gives it to what tests start, and a broker takes that for a setting.
+    // Avoid the CORELOG_ prefix: processes started by tests inherit the variable, and a broker
+    // would parse it as a setting.
     println!("cargo::rustc-env=BUILT_VERSION={version}");
 }
 
@@ -35,16 +37,17 @@ fn packed() -> Option<String> {
     Some(behind.split('"').nth(1)?.chars().take(12).collect())
 }
 
-/// What a package here may be made of besides its own sources.
+/// The workspace crates that a package may depend on.
 const CRATES: [&str; 3] = ["protocol", "client", "broker"];
 
-/// The commit that is checked out and its day, and the script runs again when that or a source changes.
+/// Returns the checked-out commit and its date. Tells cargo to rerun this script when HEAD or a
+/// source changes.
 fn checked_out() -> Option<String> {
-    // Unpacked inside of somebody else's repository, this is none of its files.
+    // Ignore an unrelated repository that the sources were unpacked into.
     git(&["ls-files", "--error-unmatch", "Cargo.toml"])?;
     for path in ["logs/HEAD", "HEAD"] {
         let path = git(&["rev-parse", "--git-path", path])?;
-        // Cargo takes a file that is missing for one that has changed.
+        // Cargo treats a missing file as changed.
         if Path::new(&path).exists() {
             println!("cargo::rerun-if-changed={path}");
         }
@@ -64,7 +67,7 @@ fn checked_out() -> Option<String> {
     git(&["log", "-1", "--abbrev=12", "--date=short", &format])
 }
 
-/// What the package is compiled from, so that only what compiles it anew in any case has this script run again.
+/// The package's inputs. Watching only these causes no additional rebuilds.
 fn sources() -> Vec<String> {
     let manifest = std::fs::read_to_string("Cargo.toml").unwrap_or_default();
     let used = manifest

@@ -1,3 +1,5 @@
+//! The broker's command line, and how it combines with the configuration file and the environment.
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -64,7 +66,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// The configuration of file, environment and flags.
+    /// Merges the file, the environment and the flags, in rising order of precedence.
     pub(crate) fn configuration(
         &self,
         variables: impl Iterator<Item = (OsString, OsString)>,
@@ -78,7 +80,7 @@ impl Arguments {
         }
         let mut texts = Vec::new();
         for (name, value) in variables {
-            // A name that is not text is not one of ours.
+            // A name that is not UTF-8 cannot be a setting.
             let Some(name) = name.to_str().filter(|name| name.starts_with("CORELOG_")) else {
                 continue;
             };

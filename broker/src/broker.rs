@@ -1,42 +1,43 @@
-//! The broker as a whole: what is started, in which order, and how it is stopped.
+//! Broker startup and shutdown, and the reasons for their order.
 //!
-//! # Start
-//! Before anything is opened, `resources` shares out files, memory and cores: what cannot suffice is
-//! refused here, with what it takes.
-//! 1. **The data folder is locked and its identity checked.** Everything below relies on being
-//!    alone in there, so the lock is taken first and given back last.
-//! 2. **The machine is probed.** What io_uring or the folder's file system lacks is told in one
-//!    sentence, before an executor fails for it.
-//! 3. **The listening sockets are bound,** so that a port in use is an error of the start and the
-//!    metadata can name the port. Nobody is accepted yet.
-//! 4. **The control thread serves** `/metrics` and `/health`, which tells how far the start has come.
-//! 5. **The executors start,** the shards' and the metadata thread's. From here on other nodes are
-//!    answered.
-//! 6. **The metadata thread reads the metadata.** An empty folder founds a cluster, or joins one. In a
-//!    cluster it then catches up with the controller: the folder's own metadata may be older than its partitions.
-//! 7. **Shard 0 replays all journals,** whatever the number of shards that wrote them. The
-//!    metadata comes first, because it says which topic ids were deleted. What another broker wrote and
-//!    somebody put into `import/` joins the partitions here.
-//! 8. **Every shard starts its log and opens its partitions.** It leads none of them yet.
-//! 9. **The broker registers this start,** and is unfenced when its shards have applied that. This
-//!    raises the leader epoch of every partition that it leads: a leader's epoch must be committed before
-//!    its first append. A broker that is alone does this before step 7.
-//! 10. **The broker serves:** clients, then `ports.json`, whose presence means that all of this is done.
+//! # Startup
+//! Before anything is opened, `resources` budgets file descriptors, memory and cores. If they do
+//! not suffice, startup fails with an error that states the requirement.
+//! 1. **Lock the data directory and check its identity.** Every later step needs exclusive access,
+//!    so the lock is acquired first and released last.
+//! 2. **Probe the machine.** A missing io_uring or file system feature gets a clear message before
+//!    an executor fails on it.
+//! 3. **Bind the listening sockets,** so that a port in use fails startup and the registration can
+//!    carry the port. No connection is accepted yet.
+//! 4. **Start the HTTP thread** for `/metrics` and `/health`, which reports startup progress.
+//! 5. **Start the executors** of the shards and the metadata thread. From here on the node responds
+//!    to peers.
+//! 6. **Load the metadata.** With an empty data directory, the node bootstraps or joins a cluster.
+//!    In a cluster it then catches up with the controller, because the local metadata may be older
+//!    than the local partitions.
+//! 7. **Replay all journals on shard 0,** however many shards wrote them. This needs the metadata,
+//!    which lists the deleted topic ids. Partitions in `import/` are imported here.
+//! 8. **Start each shard's log and open its partitions,** none of them as leader.
+//! 9. **Register this incarnation.** The broker is unfenced once its shards have applied the
+//!    registration. That bumps the leader epoch of every partition it leads: an epoch must be
+//!    committed before its first append. A standalone broker registers before step 7.
+//! 10. **Accept clients,** then write `ports.json`, whose presence signals that startup is
+//!     complete.
 //!
-//! A dedicated controller has no shards, and serves once it has read the metadata.
+//! A dedicated controller has no shards, and is ready once it has loaded the metadata.
 //!
-//! # Stop
-//! Every shard finishes a step before any begins the next, because a connection on one shard uses
-//! partitions of another.
-//! 1. **Leaders.** Other brokers take over the partitions that they can. Clients are served meanwhile.
-//! 2. **Connections.** No more are accepted; those there are told, their requests answered,
-//!    and closed. From here on no client asks for anything.
-//! 3. **Logs.** The broker asks to be fenced, so that no leader waits for its replicas. Partitions are
-//!    closed, logs written out, synced, cut to their length and checkpointed: the next start has nothing
-//!    to replay.
-//! 4. **The metadata thread,** on which a shard may wait until now, **and the shards' executors.**
-//! 5. **The control thread,** which has shown the stop in `/health` until now, `ports.json`, and
-//!    the lock on the folder.
+//! # Shutdown
+//! All shards finish a phase before any begins the next, because a connection on one shard uses
+//! partitions on others.
+//! 1. **Leaders.** Controlled shutdown transfers leadership to other brokers where possible.
+//!    Clients are still served.
+//! 2. **Connections.** Stop accepting. Notify open connections, respond to their pending requests,
+//!    and close them.
+//! 3. **Logs.** The broker asks to be fenced, so that no leader waits for its replicas. Partitions
+//!    are closed, and logs are written out, fsynced, truncated to their length and checkpointed,
+//!    which leaves nothing to replay.
+//! 4. **Stop the metadata thread,** which shards may need until now, **and the shards' executors.**
+//! 5. **Stop the HTTP thread,** remove `ports.json`, and unlock the data directory.
 
 #[cfg(test)]
 mod cluster_simulation;
@@ -76,9 +77,9 @@ use resources::Resources;
 pub use shard_thread::ShardError;
 use threads::Threads;
 
-/// A broker that serves. Dropped, it stops cleanly.
+/// A running broker. Dropping it shuts it down cleanly.
 ///
-/// `start` and `stop` block the calling thread; in async code call them where blocking is allowed.
+/// `start` and `stop` block the calling thread; in async code, call them where blocking is allowed.
 #[must_use = "a dropped broker stops"]
 pub struct Broker {
     addresses: Addresses,
@@ -125,21 +126,21 @@ pub enum StartError {
     ShardEnded,
 }
 
-/// What went wrong while a broker stopped. It has stopped all the same.
+/// Errors during shutdown. The broker has stopped regardless.
 #[derive(Debug, thiserror::Error)]
 #[error("the broker did not stop cleanly: {}", .0.join("; "))]
 pub struct StopError(Vec<String>);
 
 impl Broker {
-    /// Starts a broker and returns when it serves. In a cluster that waits for the other nodes, however long
-    /// they take: start each on a thread of its own.
+    /// Starts a broker and returns once it serves clients. In a cluster this waits indefinitely for
+    /// the other nodes, so start each on its own thread.
     pub fn start(config: BrokerConfig) -> Result<Self, StartError> {
         let started = Self::start_unless(config, || false)?;
         Ok(started.expect("nobody gave the start up"))
     }
 
-    /// As [`Broker::start`], but while it waits for other nodes it asks `is_unwanted` now and then. Once that is
-    /// true it stops what it has started, and returns `None`.
+    /// Like [`Broker::start`], but polls `should_cancel` while waiting for other nodes. If that
+    /// returns true, shuts down what has started and returns `None`.
     pub fn start_unless(
         mut config: BrokerConfig,
         is_unwanted: impl Fn() -> bool,
@@ -230,8 +231,8 @@ impl Broker {
         }))
     }
 
-    /// The settings that a start on this machine would take: those that nobody set may be lower where
-    /// there is little memory. As they are where it would be refused.
+    /// Returns the effective settings on this machine: defaults may be lowered to fit its memory.
+    /// Returns `config` unchanged if the machine's resources do not suffice.
     pub fn settings_in_force(config: BrokerConfig) -> BrokerConfig {
         let mut fitted = config.clone();
         match Resources::of_this_machine(&mut fitted) {
@@ -244,11 +245,12 @@ impl Broker {
         self.addresses
     }
 
-    /// Resolves, with the reason, when this node of a cluster cannot write because files in its data folder have
-    /// disappeared. Stop it and start it again: the start copies what is missing from the other nodes.
+    /// Resolves, with the reason, when this cluster node cannot write because files have
+    /// disappeared from its data directory. Restart it to copy the missing data from the other
+    /// nodes.
     ///
-    /// Never resolves if `meta.properties` is gone too: the disk may be unmounted, and a start would fill the one
-    /// below it. Only the future of the first call resolves.
+    /// Never resolves if `meta.properties` is gone too: the disk may be unmounted, and a restart
+    /// would fill the file system under the mount point. Only the first call's future resolves.
     pub fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
         let running = self.running.as_mut().expect("it runs until it is dropped");
         let folder = running.data_dir.path().to_owned();
@@ -262,7 +264,7 @@ impl Broker {
         }
     }
 
-    /// Stops cleanly. The broker has stopped also when this fails.
+    /// Shuts down cleanly. The broker has stopped even if this returns an error.
     pub fn stop(mut self) -> Result<(), StopError> {
         match self.running.take() {
             Some(running) => running.stop(),
@@ -281,7 +283,7 @@ impl Drop for Broker {
     }
 }
 
-/// How the control thread reaches the others.
+/// Queries the shards and the metadata thread over the mesh, for the HTTP thread.
 struct ByMesh {
     mesh: MeshSender<ShardMessage>,
     metadata_seat: usize,
@@ -337,7 +339,8 @@ impl Running {
         }
     }
 
-    /// Stops what has started of a start that comes to nothing. Why it does is the error to tell, not this one.
+    /// Cleans up after a failed or cancelled startup. Errors are only logged, so that they do not
+    /// mask the original one.
     fn abandon(self) {
         if let Err(stop) = self.stop() {
             tracing::error!("{stop}");
@@ -377,7 +380,8 @@ fn bind<T>(
     bind(resolved).map_err(listen_error(address))
 }
 
-/// Binds a socket for each node as which the broker is shown: on ports that follow each other, or on free ones.
+/// Binds one socket for each Kafka node that the broker advertises, on consecutive or ephemeral
+/// ports.
 fn bind_kafka(
     config: &BrokerConfig,
     shards: u16,

@@ -1,8 +1,8 @@
-//! Planted bugs. The tests that look for crashes, lost records and wrong owners are worth something only if
-//! they catch code that cheats. So a test build can make it cheat; every other build compiles the question
-//! whether it shall to `false`.
+//! Canaries: deliberate bugs that prove that the simulations can fail. A test plants one and
+//! expects to detect data loss or another violation. Outside test builds, `is_planted` is a
+//! constant `false`.
 
-/// The bugs that a test build can plant in one module, one at a time, on its thread.
+/// Declares a module's canaries. At most one of them is planted at a time, per thread.
 macro_rules! canaries {
     ($($(#[$what:meta])* $bug:ident,)+) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]

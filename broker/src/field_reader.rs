@@ -2,7 +2,7 @@
 
 use corelog_protocol::Offset;
 
-/// Takes fields from the front of some bytes. `None`: there are not enough left, or the value cannot be.
+/// A cursor over bytes. Methods return `None` if the input is too short or the value is invalid.
 pub(crate) struct FieldReader<'a>(&'a [u8]);
 
 impl<'a> FieldReader<'a> {
@@ -10,7 +10,7 @@ impl<'a> FieldReader<'a> {
         Self(bytes)
     }
 
-    /// What was not taken yet.
+    /// The unread bytes.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.0
     }

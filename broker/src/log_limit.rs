@@ -1,4 +1,4 @@
-//! Keeps strangers from filling the log: so many lines a window, the rest is only counted.
+//! Rate-limits log lines that untrusted clients can trigger. Suppressed lines are counted.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(crate) struct LogLimit {
 }
 
 impl LogLimit {
-    /// Whether a line may be written now; if so, how many were not since the last one.
+    /// If a line may be logged now, returns how many were suppressed since the last one.
     pub(crate) fn allow(&mut self, now: Instant) -> Option<u64> {
         let is_over = |window: Instant| now.duration_since(window) >= WINDOW;
         if self.window.is_none_or(is_over) {

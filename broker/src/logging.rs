@@ -1,5 +1,5 @@
-//! What the process logs, on standard error. How much can be changed while it runs: Kafka's tools know that as
-//! the levels of "loggers".
+//! Logging to standard error. Levels can be changed at run time, and appear to Kafka's tools as
+//! broker loggers.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -9,13 +9,13 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 const NAME_BYTES_MAX: usize = 100;
-/// Levels of one request, and of all together.
+/// The limit on level overrides, both per request and in total.
 const LEVELS_MAX: usize = 100;
 
-/// The name of what holds for everything that has no level of its own.
+/// The logger whose level applies wherever no other is set.
 pub const ROOT: &str = "root";
 
-/// The crates and modules whose levels are shown; others below them may be set, too.
+/// The loggers that are always listed. Their submodules can be set too.
 const LOGGERS: [&str; 9] = [
     "corelog_broker",
     "corelog_broker::broker",
@@ -28,20 +28,20 @@ const LOGGERS: [&str; 9] = [
     "corelog_broker::shard",
 ];
 
-/// openraft tells of every step, and of every call to a node that is down. The quorum says what matters;
-/// `RUST_LOG=info,openraft=info` shows the rest.
+/// openraft logs every step, and every call to a node that is down. The quorum module logs the
+/// important events; `RUST_LOG=info,openraft=info` shows the rest.
 const QUIET: &str = "openraft=off";
 
 static LOGGING: OnceLock<Logging> = OnceLock::new();
 
 struct Logging {
-    /// What `RUST_LOG` says, or `info`.
+    /// The value of `RUST_LOG`, or `info`.
     started_with: String,
     changed: Mutex<BTreeMap<String, LevelFilter>>,
     reload: Box<dyn Fn(EnvFilter) -> bool + Send + Sync>,
 }
 
-/// Why a level was refused.
+/// Why a level change was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LevelError {
     #[error("there is no logger `{0}`: there are `{ROOT}`, `corelog_broker` and its modules")]
@@ -56,7 +56,7 @@ pub enum LevelError {
     NotOurs,
 }
 
-/// Starts to log, by `RUST_LOG` or from `info` on.
+/// Installs the global logger, filtered by `RUST_LOG` (default: `info`).
 pub fn start() {
     let started_with = std::env::var(EnvFilter::DEFAULT_ENV).ok();
     let valid = started_with.filter(|it| !it.is_empty() && EnvFilter::try_new(it).is_ok());
@@ -75,7 +75,7 @@ pub fn start() {
     });
 }
 
-/// The loggers and their levels, in Kafka's words.
+/// Returns the loggers and their levels, with Kafka's level names.
 pub fn levels() -> Vec<(String, &'static str)> {
     let changed = LOGGING.get().map(|logging| {
         let changed = logging.changed.lock();
@@ -89,7 +89,7 @@ pub fn levels() -> Vec<(String, &'static str)> {
     let root = set.get(ROOT).copied().unwrap_or(LevelFilter::ERROR);
     let mut levels = BTreeMap::from([(ROOT.to_owned(), root)]);
     for logger in LOGGERS {
-        // The nearest above it that has one decides.
+        // Inherit from the nearest ancestor that has a level.
         let above = set.iter().rev().find(|(name, _)| is_below(logger, name));
         levels.insert(logger.to_owned(), above.map_or(root, |(_, level)| *level));
     }
@@ -100,7 +100,7 @@ pub fn levels() -> Vec<(String, &'static str)> {
         .collect()
 }
 
-/// Sets the levels of loggers, all or none; `None` returns one to what it started with.
+/// Sets loggers' levels atomically. `None` resets a logger to its initial level.
 pub fn set_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
     check_levels(levels)?;
     let logging = LOGGING.get().ok_or(LevelError::NotOurs)?;
@@ -134,7 +134,7 @@ pub fn set_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
     }
 }
 
-/// What `RUST_LOG` says of loggers, as far as it is levels.
+/// Extracts the plain `logger=level` directives from `RUST_LOG`.
 fn directives(started_with: &str) -> BTreeMap<String, LevelFilter> {
     let directives = started_with.split(',').filter_map(|directive| {
         let (logger, level) = directive.split_once('=').unwrap_or((ROOT, directive));
@@ -143,9 +143,9 @@ fn directives(started_with: &str) -> BTreeMap<String, LevelFilter> {
     directives.collect()
 }
 
-/// Refuses what [`set_levels`] would refuse, whatever process this is.
+/// Validates the arguments of [`set_levels`] without applying them.
 pub fn check_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
-    // Every line that is logged is measured against all of them.
+    // Every log event is matched against all directives.
     if levels.len() > LEVELS_MAX {
         return Err(LevelError::TooMany);
     }
@@ -155,7 +155,7 @@ pub fn check_levels(levels: &[(&str, Option<&str>)]) -> Result<(), LevelError> {
 }
 
 fn check_level(logger: &str, level: Option<&str>) -> Result<(), LevelError> {
-    // The filter's language knows more than names.
+    // Keep filter syntax out of logger names.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == ':';
     if logger.len() > NAME_BYTES_MAX || !logger.chars().all(is_plain) {
         let beginning = logger.chars().take(NAME_BYTES_MAX).collect();
@@ -178,7 +178,7 @@ fn is_below(logger: &str, above: &str) -> bool {
 fn parse(level: &str) -> Option<LevelFilter> {
     Some(match level.trim().to_ascii_uppercase().as_str() {
         "OFF" => LevelFilter::OFF,
-        // Kafka's highest; here nothing is worse than an error.
+        // `tracing` has no level above ERROR.
         "FATAL" | "ERROR" => LevelFilter::ERROR,
         "WARN" => LevelFilter::WARN,
         "INFO" => LevelFilter::INFO,

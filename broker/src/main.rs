@@ -1,9 +1,9 @@
-//! The broker's process: reads the configuration, starts the broker, waits for a signal, stops it. It restarts
-//! a node of a cluster that has lost files.
+//! The broker binary: reads the configuration, starts the broker, and shuts it down on a signal. A
+//! cluster node that has lost files is restarted in-process.
 //!
-//! Standard output carries only where the broker listens, once it does; everything else goes to
-//! standard error. Exit codes: 0 after a clean stop, 1 when the broker could not start or stop, 2 when
-//! the command line or the configuration is wrong.
+//! Standard output carries only the listener addresses, once the broker serves; everything else
+//! goes to standard error. Exit codes: 0 after a clean shutdown, 1 if startup or shutdown failed, 2
+//! for an invalid command line or configuration.
 
 mod arguments;
 
@@ -23,8 +23,7 @@ use tokio::sync::mpsc;
 
 use crate::arguments::Arguments;
 
-/// Puts memory into huge pages. The disk takes a megabyte of them in one piece, and of small ones in
-/// hundreds.
+/// mimalloc uses huge pages, so a 1 MiB direct write is one DMA segment, not hundreds.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -53,7 +52,7 @@ fn main() -> ExitCode {
 fn run(config: BrokerConfig) -> Result<()> {
     logging::start();
 
-    // Before the start, so that a signal that arrives during it is not lost.
+    // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = listen_for_signals()?;
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     loop {
@@ -82,7 +81,7 @@ fn run(config: BrokerConfig) -> Result<()> {
 
 fn print_addresses(addresses: Addresses) {
     let kafka = addresses.kafka.map(|kafka| format!("kafka {kafka}\n"));
-    // A reader that is gone is no reason to stop.
+    // A closed standard output is not fatal.
     let _ = writeln!(
         io::stdout(),
         "native {}\n{}http {}",
@@ -92,8 +91,8 @@ fn print_addresses(addresses: Addresses) {
     );
 }
 
-/// The first SIGTERM or SIGINT comes out of the channel; the second ends the process at once, for
-/// those who cannot wait. Then the next start replays the journal, as after a crash.
+/// Delivers the first SIGTERM or SIGINT on the channel. A second one exits immediately, and the
+/// next startup replays the journal as after a crash.
 fn listen_for_signals() -> Result<mpsc::Receiver<&'static str>> {
     let (arrived, signals) = mpsc::channel(1);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -109,7 +108,7 @@ fn listen_for_signals() -> Result<mpsc::Receiver<&'static str>> {
     let wait = move || {
         runtime.block_on(async {
             let first = next_signal(&mut terminate, &mut interrupt).await;
-            // Nobody listens any more when the broker could not start.
+            // The receiver is gone if startup failed.
             let _ = arrived.try_send(first);
             next_signal(&mut terminate, &mut interrupt).await;
             eprintln!("corelog-broker: second signal, ending without a clean stop");
@@ -130,7 +129,7 @@ async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) -> &'static
 }
 
 fn complain(error: &anyhow::Error, code: u8) -> ExitCode {
-    // Every error's text holds those of its causes.
+    // Each error's message already includes its causes.
     eprintln!("corelog-broker: {error}");
     ExitCode::from(code)
 }

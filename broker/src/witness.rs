@@ -1,5 +1,5 @@
-//! What a broker shows of its insides to a test that watches on its thread, at the moment at which it happens.
-//! Only test builds have this module, and the lines that call it.
+//! Test hooks: the broker reports internal events synchronously to an observer on the same thread.
+//! Release builds do not emit them.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -15,34 +15,35 @@ use crate::metadata::MetadataImage;
 use crate::partition::Marks;
 
 pub(crate) enum Sight {
-    /// A start has found this image on its own disk.
+    /// Startup has loaded this image from the local disk.
     Opened(Arc<MetadataImage>),
-    /// A shard acts on this image.
+    /// A shard applies this image.
     Applied(Arc<MetadataImage>),
-    /// A shard gives a partition a role: it leads in this epoch, or does not lead.
+    /// A replica becomes the leader in this epoch, or a non-leader (`None`).
     Role(TopicPartition, Option<LeaderEpoch>),
-    /// A replica's marks may have moved; nobody was answered by them yet. It `leads` once its epoch has begun.
+    /// A replica's offsets may have changed. Emitted before any response depends on them. `leads`
+    /// is true once its leader epoch has begun.
     Marks {
         log: Rc<PartitionLog>,
         marks: Marks,
-        /// Only a start up to this is told to readers.
+        /// The highest log start offset that may be reported to consumers.
         told_start: Offset,
         leads: bool,
     },
-    /// A log takes a batch, from a producer or from its leader.
+    /// A log appends a batch from a producer or from its leader.
     Batch(SeenBatch),
-    /// A log ends earlier than it did.
+    /// A log was truncated.
     Cut,
-    /// The node takes itself for the elected leader of this term.
+    /// The node considers itself the Raft leader of this term.
     LeadsTerm(u64),
-    /// These vote, by the committed entry with this index; no change is under way.
+    /// The voter set as of the committed entry at this index, with no change in progress.
     Voters(u64, BTreeSet<BrokerId>),
-    /// The node has taken over the leader's snapshot.
+    /// The node has installed the Raft leader's snapshot.
     SnapshotInstalled,
 }
 
 pub(crate) struct SeenBatch {
-    /// The name of its partition's folder.
+    /// The name of the partition's directory.
     pub(crate) folder: String,
     pub(crate) base_offset: Offset,
     pub(crate) leader_epoch: Option<LeaderEpoch>,
@@ -61,7 +62,8 @@ pub(crate) fn show(sight: Sight) {
     }
 }
 
-/// Shows a batch that goes to this segment, where it has that offset, and that epoch or its own.
+/// Reports a batch appended to `segment` at `base_offset`. `epoch` overrides the batch's own leader
+/// epoch.
 pub(crate) fn show_batch(
     segment: &Path,
     batch: &BatchView<'_>,
@@ -80,7 +82,7 @@ pub(crate) fn show_batch(
     }
 }
 
-/// The witness is shown all that happens on this thread until the result is dropped.
+/// Installs an observer on this thread until the guard is dropped.
 pub(crate) fn watch(witness: impl Fn(Sight) + 'static) -> Watching {
     WITNESS.set(Some(Rc::new(witness)));
     Watching

@@ -1,11 +1,12 @@
-//! Partitions that Kafka wrote. Whoever puts their folders into `import/` finds them served after the next
-//! start, under the same topics and offsets.
+//! Imports partitions written by Apache Kafka. Partition directories placed in `import/` are served
+//! after the next startup, with the same topic names and offsets.
 //!
-//! A topic is taken over whole or not at all: one of which folders are missing, or cannot move, stays where it
-//! is. The topics are made first. Then the folders move to `data/`, and the shards read them once as they open
-//! them (`log/adoption.rs`). A crash in between takes nothing along: a folder that is still in `import/` while
-//! its partition has none moves at the next start. What belongs to a topic that is there already moves to
-//! `import/refused/`: it must not come to life when somebody deletes that topic.
+//! A topic is imported entirely or not at all: it stays in `import/` if one of its directories is
+//! missing or cannot be moved. Topics are created first. Then their directories move to `data/`,
+//! and the shards scan them once on opening (`log/adoption.rs`). This is crash safe: a directory
+//! still in `import/` whose partition has none in `data/` moves at the next startup. Directories of
+//! an existing topic move to `import/refused/`, so that deleting that topic does not trigger their
+//! import.
 
 mod kafka_metadata;
 mod leftovers;
@@ -31,28 +32,30 @@ use crate::runtime::{Behind, Storage};
 use crate::shard::OffsetsTopicOptions;
 
 const LARGEST_METADATA: usize = 4096;
-/// Topics of Kafka's own that mean nothing here.
+/// Kafka's internal topics that are not imported.
 const OF_KAFKA_ALONE: [&str; 3] = [METADATA, TRANSACTIONS_TOPIC, "__share_group_state"];
-/// Kafka deletes by its broker's settings where a topic has none, and those are not in its data folder.
+/// The default for imported topics. Kafka falls back on the broker's retention settings, which are
+/// not in its data directory.
 const KEEP_ALL: [(&str, &str); 2] = [("retention.ms", "-1"), ("retention.bytes", "-1")];
-/// Where in `import/` the folders lie whose topics are there already.
+/// The subdirectory of `import/` for partitions of topics that already exist.
 const REFUSED: &str = "refused";
-/// A line of the log names so many folders.
+/// The most directories listed in one log line.
 const MOST_NAMED: usize = 20;
 
-/// What lies in `import/`.
+/// The contents of `import/`.
 #[derive(Debug, Default)]
 pub(super) struct Import {
     topics: BTreeMap<String, Topic>,
     kafka: KafkaMetadata,
-    /// Where the logs begin of which Kafka had deleted records.
+    /// Log start offsets from Kafka's checkpoint files.
     log_starts: LogStarts,
 }
 
 #[derive(Debug, Default)]
 struct Topic {
     partitions: BTreeSet<PartitionIndex>,
-    /// Its id there, which offsets of groups name. A folder may come without; then the topic gets a new one.
+    /// The topic id in Kafka, which committed offsets refer to. Without one, the topic gets a new
+    /// id.
     id: Option<TopicId>,
 }
 
@@ -71,7 +74,8 @@ impl Import {
                 folders.push(entry.name);
             } else if entry.name.starts_with(LOG_START_CHECKPOINT) && !entry.name.ends_with(".tmp")
             {
-                // One of each log folder that Kafka had: `cp --backup=numbered` keeps them apart.
+                // Kafka has one such file per log directory; `cp --backup=numbered` preserves them
+                // all.
                 let starts = match read_log_starts(storage, &import.join(entry.name)).await {
                     Ok(starts) => starts,
                     Err(error) => {
@@ -118,7 +122,7 @@ impl Import {
         }
     }
 
-    /// Makes the topics that are not there yet.
+    /// Creates the topics that do not exist yet.
     pub(super) async fn make_topics(
         &mut self,
         storage: &Storage,
@@ -170,7 +174,8 @@ impl Import {
         }
     }
 
-    /// In a cluster the controller would place the partitions on brokers that do not have their folders.
+    /// Skips the import. In a cluster, the controller would assign partitions to brokers that lack
+    /// their directories.
     pub(super) fn leave(&mut self) {
         if !std::mem::take(&mut self.topics).is_empty() {
             tracing::error!(
@@ -180,7 +185,7 @@ impl Import {
         }
     }
 
-    /// How many partitions the topic has, if all its folders are there and can move.
+    /// Returns the topic's partition count if all its directories are present and movable.
     async fn can_be_made(&self, storage: &Storage, topic: &str) -> Option<i32> {
         let found = &self.topics[topic].partitions;
         let last = found.last().expect("a topic has a partition").get();
@@ -214,8 +219,8 @@ impl Import {
         Some(partitions)
     }
 
-    /// Gives the folders to their partitions. Before any of these is opened, and behind the recovery, which
-    /// knows nothing of them.
+    /// Moves the directories to `data/`. Must run after recovery, which does not know them, and
+    /// before partitions are opened.
     pub(super) async fn move_folders(
         self,
         storage: &Storage,
@@ -274,8 +279,9 @@ impl Import {
         Ok(())
     }
 
-    /// Has the folders hold what they are to hold in `data/`, durably. With a topic's id in it, a folder would
-    /// pass there for one whose journal was lost; and whoever copied the segments may not have synced them.
+    /// Removes `partition.metadata`, writes the log start offset, and fsyncs. In `data/`, a
+    /// directory with a topic id would look like a partition whose journal was lost; and the copied
+    /// segments may never have been fsynced.
     async fn make_ready(&self, storage: &Storage, folders: &[String]) -> io::Result<()> {
         let path = |folder: &String| Path::new(IMPORT).join(folder);
         let (mut files, mut starts, mut empty) = (Vec::new(), Vec::new(), Vec::new());
@@ -308,7 +314,7 @@ impl Import {
     }
 }
 
-/// Puts folders aside whose partitions are there already.
+/// Moves the directories of existing partitions to `import/refused/`.
 async fn refuse(storage: &Storage, folders: &[String]) {
     let refused = Path::new(IMPORT).join(REFUSED);
     let mut moved = storage.create_dir_all(&refused).await;
@@ -334,7 +340,7 @@ async fn refuse(storage: &Storage, folders: &[String]) {
     }
 }
 
-/// The name, or one with a number behind it that nothing has.
+/// Returns `wanted`, with a numeric suffix if it exists.
 async fn free_name(storage: &Storage, wanted: &Path) -> io::Result<PathBuf> {
     let mut free = wanted.to_owned();
     let mut number = 1;
@@ -345,7 +351,7 @@ async fn free_name(storage: &Storage, wanted: &Path) -> io::Result<PathBuf> {
     Ok(free)
 }
 
-/// What to do about a folder that cannot move.
+/// Advice for the operator when a directory cannot be moved.
 fn cure(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
@@ -356,7 +362,7 @@ fn cure(error: &io::Error) -> &'static str {
     }
 }
 
-/// Names for a line of the log.
+/// Joins names for a log line, up to `LOGGED_NAMES_MAX` of them.
 fn named(mut names: impl Iterator<Item = String>) -> String {
     let mut told: Vec<String> = names.by_ref().take(MOST_NAMED).collect();
     if names.next().is_some() {
@@ -365,7 +371,7 @@ fn named(mut names: impl Iterator<Item = String>) -> String {
     told.join(", ")
 }
 
-/// The topic and the number in the name of a partition's folder, as Kafka names it.
+/// Parses a Kafka partition directory name, `<topic>-<partition>`.
 fn partition_of(folder: &str) -> Option<(&str, PartitionIndex)> {
     let (topic, number) = folder.rsplit_once('-')?;
     let partition = PartitionIndex::try_from(number.parse::<i32>().ok()?).ok()?;

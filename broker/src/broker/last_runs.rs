@@ -1,9 +1,11 @@
-//! The file `last_runs`, by which a start tells the controller how the one before it ended. That decides whether
-//! replicas below `sync` still hold all that they had acknowledged. `broker/docs/on_disk_format.md` shows it.
+//! The `last_runs` file records how earlier runs of this broker ended. The broker reports that when
+//! it registers, and the controller infers whether replicas with a durability below `sync` still
+//! hold all they acknowledged. The format is in `broker/docs/on_disk_format.md`.
 //!
-//! A run is noted before it registers, and the controller believes only a report on the start that is registered.
-//! So a folder whose file lacks that start is older than it, or passes for that: whatever goes wrong with the file, a
-//! run never passes for a better one. A broker that is the only one of its cluster keeps no such file.
+//! A run is recorded before it registers, and the controller only trusts a report about the
+//! registered incarnation. If the file lacks that incarnation, the data directory is treated as
+//! rolled back. So a lost or corrupt file never makes a shutdown look cleaner than it was. A
+//! standalone broker does not keep the file.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -15,12 +17,13 @@ use crate::runtime::Storage;
 
 const FILE: &str = "last_runs";
 const FILE_BYTES_MAX: u64 = 4096;
-/// So many runs are remembered beside the registered one. Each may have asked to be registered before it ended.
+/// How many runs are kept besides the registered one. Any of them may have a registration in
+/// flight.
 const UNREGISTERED_MAX: usize = 16;
 
 pub(super) struct LastRuns {
     storage: Storage,
-    /// What the file holds, this run first. Empty until that is noted.
+    /// The file's contents, current run first. Empty until `begin`.
     runs: RefCell<Vec<Run>>,
 }
 
@@ -30,7 +33,7 @@ struct Run {
     /// [`Storage::boot`]
     boot: Option<u32>,
     has_stopped: bool,
-    /// Of the checkpoints that its stop has left.
+    /// The digest of the checkpoints written by its clean shutdown.
     checkpoints: Option<CheckpointDigest>,
 }
 
@@ -40,9 +43,9 @@ impl LastRuns {
         Self { storage, runs }
     }
 
-    /// Notes this run, and returns how earlier ones ended: the one that is `registered`, and those after it,
-    /// whose registration may still be on its way. After a failure of the disk, what was only
-    /// written is as uncertain as after a power cut.
+    /// Records this run. Returns how the `registered` run ended, and the later ones, whose
+    /// registration may still be in flight. A disk failure counts as a power loss, because writes
+    /// that were not fsynced may be gone.
     pub(super) async fn begin(
         &self,
         own: Incarnation,
@@ -67,13 +70,15 @@ impl LastRuns {
         earlier.map(|it| it.seen_from(this.boot)).collect()
     }
 
-    /// The replay removes the mark of a failed disk, and this start may end before it [begins](Self::begin).
+    /// Call before journal replay, which removes the disk failure marker: the process may die
+    /// before [`begin`](Self::begin).
     pub(super) async fn note_disk_failure(&self) {
         let runs = self.read(true).await;
         self.write(text_of(&runs)).await;
     }
 
-    /// Before the replay: a stop counts as a power cut if the checkpoints that it left have been replaced.
+    /// Downgrades a clean shutdown to a power loss if its checkpoints have been replaced. Call
+    /// before journal replay.
     pub(super) async fn verify_stop(&self) {
         let found = CheckpointDigest::read(&self.storage).await;
         let mut runs = self.read(false).await;
@@ -93,7 +98,7 @@ impl LastRuns {
         !self.runs.borrow().is_empty()
     }
 
-    /// All logs are flushed and closed.
+    /// Call once all logs are fsynced and closed.
     pub(super) async fn note_stop(&self) {
         if !self.has_begun() {
             return;
@@ -185,7 +190,7 @@ mod tests {
     use super::*;
     use crate::runtime::{SimulatedDisk, Simulator};
 
-    /// The `own`th start, and what it reports.
+    /// Starts incarnation `own`, and returns its report on earlier runs.
     fn start(disk: &SimulatedDisk, own: u64, registered: u64, stops: bool) -> Vec<(u64, RunEnd)> {
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
         Simulator::new(0).run(async move {
@@ -228,10 +233,10 @@ mod tests {
     fn a_stop_whose_checkpoints_have_gone_back_counts_as_a_power_cut() {
         for (start_at_stop, start_later, end) in [
             (Some(7), 7, RunEnd::PowerLost),
-            // The older copy brings back a file that was lost, or damaged, while the broker ran.
+            // The rollback restores a file that was lost or corrupted while the broker ran.
             (None, 7, RunEnd::PowerLost),
             (Some(3), 7, RunEnd::PowerLost),
-            // A later start has replayed, and ended before it was noted.
+            // A later run replayed the journals, and died before it was recorded.
             (Some(7), 8, RunEnd::Stopped),
         ] {
             let disk = SimulatedDisk::new(0);
@@ -287,7 +292,8 @@ mod tests {
         assert_eq!(start(&disk, 3, 1, false), [(1, RunEnd::PowerLost)]);
     }
 
-    /// What the killed run had not flushed goes with the power, also while later starts come to nothing.
+    /// A power loss still takes the killed run's unsynced writes, even after several failed
+    /// startups.
     #[test]
     fn the_registered_run_is_remembered_over_starts_that_never_register() {
         let disk = SimulatedDisk::new(0);

@@ -1,7 +1,7 @@
-//! What the metadata thread does, from its start to its end.
+//! The metadata thread's startup, request loop and shutdown.
 //!
-//! It is no shard, and has no core of its own: a shard under load comes late to its timers, and a late heartbeat
-//! is an election.
+//! The thread is separate from the shards and is not pinned to a core. A loaded shard fires its
+//! timers late, and a late heartbeat causes an election.
 
 use std::io;
 use std::pin::pin;
@@ -25,24 +25,23 @@ use crate::runtime::latest::Publisher;
 use crate::runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
 use crate::shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
 
-/// Everything the metadata thread is given.
 pub(super) struct MetadataSetup {
     pub(super) own: Own,
     pub(super) mesh: MeshPort<ShardMessage>,
     pub(super) start: Start,
-    /// Where only other nodes come: `peer.listen`, and the port of a dedicated controller.
+    /// Sockets for peers only: `peer.listen`, and a dedicated controller's port.
     pub(super) sockets: Vec<ListeningSocket>,
     pub(super) door: Door,
-    /// Dropped when the start is given up.
+    /// The sender is dropped to cancel startup.
     pub(super) go_on: remote::ReplyReceiver<()>,
-    /// From each shard before the last step of the stop, if it has flushed all that its logs held.
+    /// Each shard signals here, before the last shutdown phase, if it has fsynced all its logs.
     pub(super) logs_flushed: Vec<remote::ReplyReceiver<()>>,
     pub(super) started: remote::ReplySender<Result<(), StartError>>,
     /// See [`super::Broker::restart_needed`].
     pub(super) restart: remote::ReplySender<String>,
 }
 
-/// What its start uses up.
+/// The inputs that startup consumes.
 pub(super) struct Start {
     pub(super) cluster_id: Option<String>,
     /// `None` on a dedicated controller.
@@ -50,15 +49,15 @@ pub(super) struct Start {
     pub(super) arrivals: Arrivals,
     pub(super) publisher: Publisher<MetadataImage>,
     pub(super) known: remote::ReplySender<Known>,
-    /// From shard 0: nothing is left on the disk of the topics deleted at or below this offset.
+    /// From shard 0: topics deleted at or below this metadata offset are gone from the disk.
     pub(super) deletions_finished: remote::ReplyReceiver<Option<i64>>,
 }
 
 /// What shard 0 needs before it replays the journals.
 pub(super) struct Known {
-    /// It knows all that any shard of an earlier start had applied.
+    /// At least as new as any image that a shard applied in an earlier run.
     pub(super) image: Arc<MetadataImage>,
-    /// Other nodes stand behind the image: what it does not know does not exist.
+    /// Other nodes have confirmed the image, so a topic missing from it does not exist.
     pub(super) is_confirmed: bool,
     pub(super) import: Import,
 }
@@ -128,7 +127,7 @@ pub(super) async fn run(setup: MetadataSetup, storage: io::Result<Storage>) {
     let _ = done.send(closed.map_err(|error| error.to_string()));
 }
 
-/// Returns when the node serves.
+/// Runs startup, and returns once the node is ready to serve.
 async fn begin(
     node: &Rc<Node>,
     storage: Storage,
@@ -145,8 +144,8 @@ async fn begin(
     let controller = node.catch_up(&storage).await?;
     let import = Import::find(&storage).await;
     let mut import = import.map_err(|error| at_start(ShardError::Import(error)))?;
-    // Nobody waits for the partitions of a broker that is alone, so it need not be ready before it leads. Its
-    // shards are spared a change of role.
+    // A standalone broker can register before it is ready, since no other could lead meanwhile.
+    // That saves its shards a role change.
     let is_alone = controller.is_alone();
     if is_alone {
         controller.register_alone(registration.clone()).await?;
@@ -157,7 +156,7 @@ async fn begin(
     } else {
         import.leave();
     }
-    // Before the replay, which removes the mark.
+    // Check before journal replay, which removes the marker.
     let has_disk_failed = !is_alone && failure_mark::exists(&storage).await.unwrap_or(true);
     if has_disk_failed {
         last_runs.note_disk_failure().await;
@@ -174,14 +173,14 @@ async fn begin(
         import,
     });
 
-    // The shard that fails says why.
+    // A failing shard reports its own error.
     let deletions_finished = start.deletions_finished.await;
     let deletions_finished = deletions_finished.map_err(|_| StartError::ShardEnded)?;
     controller.applied_by_all(opened).await;
     let (to_shards, shards) = (mesh.clone(), usize::from(own.shards));
     controller.pass_vouchers_on(move |at, offset| {
         for shard in 0..shards {
-            // One that is too busy for it takes the next.
+            // A shard whose queue is full gets the next confirmation.
             let _ = to_shards.try_send(shard, ShardMessage::Vouched { at, offset });
         }
     });
@@ -215,8 +214,8 @@ async fn begin(
     Ok(())
 }
 
-/// Notes this run, and returns what the data folder knows of earlier ones. It knows the registered one unless it has
-/// gone back to a time before that.
+/// Records this run, and returns how earlier runs ended. They include the registered run unless the
+/// data directory was rolled back.
 async fn note_run(
     own: &Own,
     controller: &Controller,
@@ -230,7 +229,7 @@ async fn note_run(
     let mut earlier = noted.await;
     let is_known = earlier.iter().any(|it| Some(it.incarnation) == incarnation);
     match registered.filter(|_| !is_known) {
-        // A broker that was alone has kept no such file.
+        // A standalone broker kept no `last_runs` file.
         Some(it) if image.brokers.len() == 1 || it.incarnation == Incarnation::UNKNOWN => {
             earlier.push(LastRun {
                 incarnation: it.incarnation,
@@ -243,11 +242,12 @@ async fn note_run(
     earlier
 }
 
-/// A dedicated controller serves before it has caught up: it has no partitions that old metadata could harm.
+/// A dedicated controller serves before it has caught up, because it has no partitions that stale
+/// metadata could harm.
 async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
     let caught_up = node.catch_up(storage).await;
     match (node.controller(), caught_up) {
-        // What keeps it from catching up is in its log and in `/health`.
+        // A failure to catch up is already logged and shown in `/health`.
         (Some(controller), _) => {
             controller.publish(drop);
             controller.send_heartbeats(None, Condition::default);
@@ -257,7 +257,7 @@ async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
     }
 }
 
-/// A broker that has started alone has nobody to tell how it ends, until a second node joins.
+/// A standalone broker starts keeping `last_runs` when a second node joins.
 async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
     let own = node.own();
     if let Some(controller) = node.controller().filter(|_| !last_runs.has_begun()) {
@@ -267,7 +267,8 @@ async fn note_run_once_joined(node: &Node, last_runs: &LastRuns) {
     }
 }
 
-/// Until the last step of the stop, whose answer is left to the caller. The shards' forwarders bound the tasks.
+/// Handles mesh requests until `StopPhase::Exit`, which the caller must acknowledge. The shards'
+/// forwarders bound the number of spawned tasks.
 pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) -> StopReply {
     loop {
         let (from, message) = mesh.recv().await;
@@ -282,7 +283,7 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
             (ShardMessage::Stop { phase, done }, controller) => {
                 spawn(take_step(controller.cloned(), phase, done)).detach();
             }
-            // No shard runs yet, and nobody else asks.
+            // No shard is running yet, and no other thread sends requests.
             (_, None) => {}
             (ShardMessage::Applied { offset }, Some(controller)) => {
                 let shard = u16::try_from(from).expect("shards sit first");
@@ -327,7 +328,7 @@ fn answer<T: Send + 'static>(
     spawn(async move { drop(reply.send(work(controller).await)) }).detach();
 }
 
-/// Without the metadata, shard 0 is the first that cannot start.
+/// Attributes the error to shard 0, the first that cannot start without metadata.
 fn at_start(source: ShardError) -> StartError {
     let shard = ShardId::new(0);
     StartError::Shard { shard, source }

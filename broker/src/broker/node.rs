@@ -1,5 +1,6 @@
-//! All of a broker but its threads and its machine: what each thread is given, and who takes them through the
-//! start and the stop. A process runs the parts on threads, a simulation as tasks.
+//! Wires a node together: the inputs of each thread, and the `Lifecycle` that drives startup and
+//! shutdown. Spawning is left to the caller: a real process uses threads, and a simulation uses
+//! tasks.
 
 use std::io;
 use std::path::PathBuf;
@@ -26,43 +27,41 @@ use crate::peer;
 use crate::runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
 use crate::shard::{ShardMessage, StopPhase, metadata_seat};
 
-/// Messages that all queues of the mesh hold together, for each participant. A queue's memory is
-/// allocated at the start, and there are as many as pairs of participants; what does not fit
-/// waits in the queue of its sender.
+/// The total capacity of one participant's mesh queues. Queues are preallocated, one per pair of
+/// participants. Excess messages wait at the sender.
 const MESH_MESSAGES_PER_PARTICIPANT: usize = 4096;
 /// The shortest queue that still lets a sender run ahead of its receiver.
 const SHORTEST_MESH_QUEUE: usize = 16;
 
-/// What a node is made of.
 pub(super) struct Parts {
     pub(super) config: Arc<BrokerConfig>,
-    /// None for a dedicated controller.
+    /// Zero for a dedicated controller.
     pub(super) shards: u16,
     pub(super) files: Files,
-    /// Only to be named in messages.
+    /// Used only in messages.
     pub(super) data_dir: PathBuf,
     pub(super) directory: DirectoryId,
-    /// `None`: whichever the listed nodes belong to.
+    /// `None` adopts the id of the cluster in `cluster.nodes`.
     pub(super) cluster_id: Option<String>,
     pub(super) incarnation: Incarnation,
     pub(super) native: ListeningSocket,
-    /// One for each of this broker's nodes; none if the protocol is not served.
+    /// One per advertised Kafka node; empty if the Kafka listener is disabled.
     pub(super) kafka: Vec<ListeningSocket>,
     /// `peer.listen`
     pub(super) peer: Option<ListeningSocket>,
     pub(super) progress: Progress,
 }
 
-/// Each setup is for the `run` of its module.
+/// The arguments for `metadata_thread::run` and `shard_thread::run`.
 pub(super) struct Assembled {
     pub(super) metadata: MetadataSetup,
     pub(super) shards: Vec<ShardSetup>,
     pub(super) conductor: Conductor,
 }
 
-/// Takes the threads through the start and the stop. It needs no executor of ours.
+/// Drives the threads through startup and shutdown. Works on any executor.
 pub(super) struct Conductor {
-    /// From the control thread's seat.
+    /// Sends from the HTTP thread's mesh port.
     mesh: MeshSender<ShardMessage>,
     metadata_seat: usize,
     /// The shards that have started, and so must be stopped.
@@ -77,7 +76,7 @@ struct Start {
     shards: Vec<remote::ReplyReceiver<Result<(), ShardError>>>,
     metadata: remote::ReplyReceiver<Result<(), StartError>>,
     go_on: remote::ReplySender<()>,
-    /// Lets shard 0 take clients.
+    /// Tells shard 0 to accept clients.
     serve: remote::ReplySender<()>,
 }
 
@@ -222,8 +221,8 @@ impl Conductor {
         self.mesh.clone()
     }
 
-    /// Resolves, with the reason, when a thread has lost files that a start would copy from other nodes. Only the
-    /// first call's future does.
+    /// Resolves, with the reason, when a thread has lost files that a restart would copy from other
+    /// nodes. Only the first call's future resolves.
     pub(super) fn restart_needed(&mut self) -> impl Future<Output = String> + Send + use<> {
         let mut threads: FuturesUnordered<_> = self.restarts.drain(..).collect();
         async move {
@@ -236,8 +235,8 @@ impl Conductor {
         }
     }
 
-    /// True when the node serves, false when `give_up` came first. Whatever comes out, [`Conductor::stop`] ends
-    /// the threads.
+    /// Returns true once the node serves, or false if `cancelled` resolves first. In every case,
+    /// the caller must end the threads with [`Conductor::stop`].
     pub(super) async fn start(
         &mut self,
         give_up: impl Future<Output = ()>,
@@ -265,7 +264,7 @@ impl Conductor {
                     self.ready.push(shard);
                     continue;
                 }
-                // That follows from what shard 0, or the metadata thread, tells.
+                // Shard 0 or the metadata thread reports the root cause.
                 Some((_, Ok(Err(ShardError::FirstShardFailed)))) => continue,
                 Some((shard, Ok(Err(source)))) => StartError::Shard { shard, source },
                 Some((_, Err(_))) => StartError::ShardEnded,
@@ -289,12 +288,13 @@ impl Conductor {
         Ok(true)
     }
 
-    /// Takes all threads through every step of the stop; they end with the last. Returns what went wrong.
-    /// `begins` is told each step.
+    /// Runs every shutdown phase on all threads, which exit in the last one. Calls `begins` before
+    /// each phase, and returns the errors.
     pub(super) async fn stop(self, begins: impl Fn(StopPhase)) -> Vec<String> {
         let shards = self.ready.iter().map(|shard| usize::from(shard.get()));
         let (shards, metadata): (Vec<usize>, _) = (shards.collect(), [self.metadata_seat]);
-        // A start that came to nothing leads nothing, whatever the metadata says of the one before.
+        // Skip controlled shutdown after a failed startup: any leadership in the metadata belongs
+        // to the previous incarnation.
         let serving = &metadata[..usize::from(self.has_served)];
         let steps = [
             (StopPhase::Leaders, serving),
@@ -314,7 +314,8 @@ impl Conductor {
         errors
     }
 
-    /// A thread that has ended has nothing to report.
+    /// Runs one phase on one thread, and returns its error. A thread that has already exited yields
+    /// none.
     async fn step(&self, seat: usize, phase: StopPhase) -> Option<String> {
         let (done, report) = remote::channel();
         self.mesh

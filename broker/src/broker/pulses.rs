@@ -1,4 +1,5 @@
-//! What a broker's heartbeats vouch for: every shard takes its turns, its disk answers, and its appends get on.
+//! Shard health for broker heartbeats: each shard must be responsive, its disk must complete I/O,
+//! and its appends must make progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::controller::{Condition, Stall};
 use crate::runtime::{MeshSender, remote};
 use crate::shard::{ShardCondition, ShardMessage};
 
-/// Feels each shard's pulse once a heartbeat, and never waits for it.
+/// Probes every shard once per heartbeat, without waiting for the responses.
 pub(super) struct Pulses {
     mesh: MeshSender<ShardMessage>,
     config: Arc<BrokerConfig>,
@@ -21,7 +22,8 @@ pub(super) struct Pulses {
 #[derive(Default)]
 struct Pulse {
     asked: Option<remote::ReplyReceiver<ShardCondition>>,
-    /// Heartbeats since the last answer. Not time: when the whole process was paused, no shard is to blame.
+    /// Heartbeats since the last response. Counting heartbeats, not time, avoids blaming a shard
+    /// for a pause of the whole process.
     missed: u32,
     last: ShardCondition,
     appends: Stall<u64>,
@@ -59,7 +61,8 @@ impl Pulses {
         }
     }
 
-    /// What is wrong with the first shard that is not well.
+    /// Collects responses, sends new probes, and reports the first faulty and the first degraded
+    /// shard.
     pub(super) fn feel(&mut self) -> Condition {
         let patience = self.config.broker_session_timeout;
         for (seat, pulse) in self.shards.iter_mut().enumerate() {

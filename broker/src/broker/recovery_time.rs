@@ -1,4 +1,5 @@
-//! `journal.recovery.ms`: what it leaves for unflushed bytes on this disk, and whether it can be kept at all.
+//! Enforces `journal.recovery.ms`: measures the disk, and derives how many unsynced bytes recovery
+//! can afford.
 
 use std::io;
 use std::path::Path;
@@ -8,12 +9,13 @@ use crate::config::{BrokerConfig, ByteSize};
 use crate::log::FlushPace;
 use crate::runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
 
-/// It has this name only for a moment.
+/// Unlinked right after it is opened.
 const SAMPLE: &str = "journal/sample.tmp";
-/// More than the smallest flush that nobody waits for.
+/// Larger than the smallest background fsync.
 const SAMPLE_BYTES: u64 = 16 << 20;
 
-/// The pace that keeps the limit, or comes as near as the disk allows and says so.
+/// Returns the fsync pacing that meets the limit. If the disk is too slow, warns and gets as close
+/// as possible.
 pub(super) async fn flush_pace(storage: &Storage, config: &BrokerConfig, shards: u16) -> FlushPace {
     let Some(limit) = config.journal_recovery else {
         return FlushPace::default();
@@ -43,11 +45,11 @@ pub(super) async fn flush_pace(storage: &Storage, config: &BrokerConfig, shards:
             (replay + sample).as_millis() + 1,
         );
     }
-    // What was not flushed is read, and then flushed.
+    // Halved, because recovery reads the unsynced bytes and then fsyncs them.
     FlushPace::within(limit.saturating_sub(replay) / 2, rate)
 }
 
-/// How long the disk takes to write and flush [`SAMPLE_BYTES`].
+/// Measures how long it takes to write and fsync [`SAMPLE_BYTES`].
 async fn write_sample(storage: &Storage) -> io::Result<Duration> {
     let path = Path::new(SAMPLE);
     let file = storage.open(path, OpenMode::CreateOrOpen).await?;

@@ -1,18 +1,18 @@
-//! What the broker may take of its machine, and who gets how much of it.
+//! Budgets the machine's file descriptors, memory and cores.
 //!
-//! Decided once, before anything is opened: a shortage that shows later shows where nobody can help it
-//! any more. What somebody set is kept, or the start is refused with what it needs; what nobody set is
-//! fitted to what there is.
+//! This happens once, before anything is opened, because a shortage at run time cannot be handled
+//! well. Explicit settings are honoured, or startup fails and states the requirement. Defaults are
+//! lowered to fit.
 //!
-//! **Files.** The process may open so many. What the broker cannot do without comes first: rings,
-//! journals, the metadata, `/metrics` and `/health`. Of the rest a quarter is for segments, and clients
-//! have what remains: a connection more is refused, and takes no file from the log.
+//! **File descriptors.** Essentials come first: rings, journals, the metadata, `/metrics` and
+//! `/health`. Segments get a quarter of the rest, and clients the remainder. Excess connections are
+//! rejected, so they never starve the log.
 //!
-//! **Memory.** A container that uses more than it may is killed, and the machine's own ends as well. So
-//! the shards' memory is fitted to what is left beside the rest of the process and the kernel's part.
+//! **Memory.** Exceeding the container's or machine's memory gets the process killed. The shards
+//! get what is left after the rest of the process and a reserve for the kernel.
 //!
-//! **Cores.** With `cores=all` there are no more shards than the container has time for, and no more than
-//! files and memory suffice for.
+//! **Cores.** With `cores=all`, the shard count is capped by the CPU quota, the file descriptors
+//! and the memory.
 
 use crate::config::{BrokerConfig, ByteSize, Cores, CoresError};
 use crate::control::most_http_connections;
@@ -23,72 +23,72 @@ use crate::runtime::{
     Allowance, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
 };
 
-/// A shard's executor: its rings and what wakes it up.
+/// Descriptors per executor, for its rings and wake-ups.
 const EXECUTOR_FILES: u64 = 8;
-/// What the process opens beside shards, sockets and clients: the control thread's, the metadata thread's,
-/// and the kernel's own files when they are read.
+/// Descriptors for the HTTP thread, the metadata thread, and reads of `/proc` and `/sys`.
 const PROCESS_FILES: u64 = 16 + EXECUTOR_FILES;
-/// Other nodes, which seldom need all that they could, are given one file in so many at most.
+/// Caps the peers' fraction of all descriptors. They seldom need their theoretical maximum.
 const PEERS_SHARE: u64 = 8;
-/// Of the files that are left, one in so many is for segments.
+/// The segments' fraction of the remaining descriptors.
 const SEGMENT_SHARE: u64 = 4;
-/// Segments of a shard: what it can work with, and what gains nothing more.
+/// Open segments per shard: the workable minimum, and the most that is useful.
 const LEAST_SEGMENTS: usize = 16;
 const MOST_SEGMENTS: usize = 4096;
-/// Where the kernel does not tell how many files a process may open.
+/// Assumed if `RLIMIT_NOFILE` cannot be read or raised.
 const USUAL_LIMIT: u64 = 1024;
-/// A broker that takes fewer clients is of no use.
+/// The fewest client connections worth starting for.
 const LEAST_CONNECTIONS: usize = 16;
 
-/// Of the memory that there is, one byte in so many is left to the kernel, for sockets and rings, and to
-/// what was freed and not given back.
+/// The fraction of memory left for kernel sockets and rings, and for freed memory that the
+/// allocator retains.
 const KERNEL_SHARE: u64 = 4;
-/// One byte in so many is for idle connections, ...
+/// The fraction of memory for idle connections.
 const CONNECTIONS_SHARE: u64 = 8;
-/// ... of which each takes so much, the kernel's part included.
+/// Memory per idle connection, including the kernel's.
 const CONNECTION_BYTES: u64 = 16 << 10;
-/// The process beside its shards.
+/// The process's overhead, excluding shards.
 const PROCESS_BYTES: u64 = 32 << 20;
-/// A shard beside `shard.memory.bytes` and `shard.io.memory.bytes`: journal groups, indexes, producers.
+/// A shard's overhead beyond `shard.memory.bytes` and `shard.io.memory.bytes`: journal groups,
+/// indexes, producer state.
 const SHARD_BYTES: u64 = 24 << 20;
-/// A shard's memory for I/O is at most this part of its whole.
+/// Caps the I/O fraction of a shard's memory.
 const IO_SHARE: u64 = 8;
-/// The least that is chosen for a shard.
+/// The floor when `shard.memory.bytes` is lowered to fit.
 const LEAST_SHARD_MEMORY: ByteSize = ByteSize::mib(16);
 
-/// With less memory than this for each shard, huge pages are too dear: under small records they take half
-/// as much again as what is used.
+/// Huge pages are disabled below this much memory per shard: with small records they add 50 %
+/// overhead.
 const HUGE_PAGES_FROM: u64 = 320 << 20;
 
-/// What there is.
+/// The resources available to the process.
 #[derive(Clone, Debug)]
 struct Machine {
     cpus: Vec<usize>,
     allowance: Allowance,
-    /// Files that this process may open, and those that it has open already.
+    /// `RLIMIT_NOFILE`, and the descriptors already open.
     open_files_limit: u64,
     open_files: u64,
 }
 
-/// Who gets what.
+/// The resulting budget.
 #[derive(Debug, PartialEq)]
 pub(super) struct Resources {
-    /// The core of each shard; `None` leaves it to the kernel.
+    /// The core that each shard is pinned to, if any.
     pub(super) cpus: Vec<Option<usize>>,
     pub(super) files: Files,
 }
 
-/// Files, of those that this process may open.
+/// The file descriptor budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Files {
     /// Segments that each shard may have open.
     pub(super) segments: usize,
-    /// Connections of clients, all shards together.
+    /// Client connections across all shards.
     connections: usize,
     limit: u64,
 }
 
-/// There is too little for what was asked of the broker.
+/// The machine's resources do not suffice for the configuration.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub enum ResourceError {
     #[error(transparent)]
@@ -109,7 +109,7 @@ pub enum ResourceError {
     )]
     Memory {
         shards: usize,
-        /// The setting that asks for it, if somebody set one that does.
+        /// Names the setting that causes the requirement; empty if none does.
         because: String,
         needed: u64,
         allowed: u64,
@@ -128,7 +128,7 @@ impl Machine {
 }
 
 impl Resources {
-    /// Shares out this machine, and fits what `config` leaves open to it.
+    /// Budgets this machine, and lowers the defaults in `config` to fit.
     pub(super) fn of_this_machine(config: &mut BrokerConfig) -> Result<Self, ResourceError> {
         let machine = Machine::this();
         let resources = Self::of(&machine, config)?;
@@ -154,7 +154,7 @@ impl Resources {
                 Err(error) => return Err(error),
             }
         };
-        // With a part of the cores' time, no core is the process's own: the kernel finds a free one.
+        // With fewer shards than cores, as under a CPU quota, let the kernel pick idle cores.
         let is_pinned = shards == cores.len();
         if !is_pinned {
             tracing::info!(shards, cores = cores.len(), "not every core runs a shard");
@@ -170,7 +170,7 @@ impl Resources {
 }
 
 impl Files {
-    /// For a simulated machine, which counts none.
+    /// For simulated machines, which have no descriptor limit.
     #[cfg(test)]
     pub(super) fn plenty() -> Self {
         Self {
@@ -194,7 +194,8 @@ impl Files {
             Some(_) => Nodes::count(config, u16::try_from(shards).unwrap_or(u16::MAX)),
             None => 0,
         };
-        // Between this node and each other one that it lists: to and from every shard, and the metadata thread.
+        // Per listed node and direction: one connection per pair of shards, plus the metadata
+        // thread's.
         let of_peers = (2 * config.cluster_nodes.len() * (shards * shards + 2)) as u64;
         let of_peers = of_peers.min(limit / PEERS_SHARE) + u64::from(config.peer_listen.is_some());
         let others = |limit| {
@@ -205,7 +206,7 @@ impl Files {
         let clients = (LEAST_CONNECTIONS + refused_politely(LEAST_CONNECTIONS)) as u64;
         let least = |limit| others(limit) + of_shards(LEAST_SEGMENTS) + clients;
         if limit < least(limit) {
-            // A higher limit has room for more of HTTP, which must fit as well.
+            // The HTTP budget grows with the limit, so iterate to a fixed point.
             let mut needed = least(limit);
             while needed < least(needed) {
                 needed = least(needed);
@@ -229,7 +230,7 @@ impl Files {
         })
     }
 
-    /// Has the listeners take no more connections than there are files for.
+    /// Caps `max_connections` at the descriptor budget.
     pub(super) fn bound(&self, options: &mut ListenerOptions) {
         if self.connections < options.max_connections {
             options.max_connections = self.connections;
@@ -237,7 +238,7 @@ impl Files {
         }
     }
 
-    /// Tells where somebody asked for more connections than there will be.
+    /// Warns if an explicit `max.connections` exceeds the budget.
     fn tell(&self, config: &BrokerConfig) {
         if self.connections < config.max_connections && config.is_chosen("max.connections") {
             tracing::warn!(
@@ -251,7 +252,7 @@ impl Files {
     }
 }
 
-/// What each of so many shards may have for `shard.memory.bytes`.
+/// Computes `shard.memory.bytes` for the given shard count.
 fn shard_memory(
     machine: &Machine,
     config: &BrokerConfig,
@@ -288,7 +289,7 @@ fn shard_memory(
         }
         needed
     };
-    // A request takes half of it at most.
+    // One request may use at most half of a shard's memory.
     let message = config.topic_defaults.max_message_bytes;
     let request = match config.is_chosen("socket.request.max.bytes") {
         true => ("socket.request.max.bytes", config.socket_request_max_bytes),
@@ -304,7 +305,7 @@ fn shard_memory(
     Ok(ByteSize::bytes(each).min(config.shard_memory_bytes))
 }
 
-/// Lowers what nobody set to what the shards' memory allows.
+/// Lowers defaults to fit the shards' memory.
 fn fit_memory(machine: &Machine, config: &mut BrokerConfig, memory: ByteSize) {
     let allowed = machine.allowance.memory;
     if memory < config.shard_memory_bytes {

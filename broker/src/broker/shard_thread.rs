@@ -1,4 +1,4 @@
-//! What one shard's thread does, from its start to its end.
+//! A shard thread's startup and shutdown. Shard 0 also runs recovery and accepts connections.
 
 use std::io;
 use std::path::PathBuf;
@@ -35,12 +35,11 @@ use crate::shard::{
     ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopRequest,
 };
 
-/// The part of a shard's memory that its readers may hold: one byte in so many.
+/// The fraction of a shard's memory that fetches may hold.
 const LENT_SHARE: usize = 4;
-/// Beside it, indexes of closed segments may take one byte for so many of it.
+/// Indexes of closed segments may use this fraction on top of a shard's memory.
 const INDEX_SHARE: usize = 16;
 
-/// Everything a shard's thread is given.
 pub(super) struct ShardSetup {
     pub(super) id: ShardId,
     pub(super) shards: u16,
@@ -49,20 +48,20 @@ pub(super) struct ShardSetup {
     pub(super) files: Files,
     pub(super) data_dir: PathBuf,
     pub(super) mesh: MeshPort<ShardMessage>,
-    /// Connections of other brokers.
+    /// Incoming peer connections.
     pub(super) arrivals: Arrivals,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) progress: Progress,
     pub(super) role: Role,
     pub(super) started: remote::ReplySender<Result<(), ShardError>>,
-    /// Tells the metadata thread that the stop has flushed all that the logs held.
+    /// Tells the metadata thread that shutdown has fsynced all logs.
     pub(super) flushed: remote::ReplySender<()>,
     /// See [`super::Broker::restart_needed`].
     pub(super) restart: remote::ReplySender<String>,
 }
 
-/// A start that reads the journals for longer says how to shorten that.
+/// A journal replay that takes longer logs tuning advice.
 const LONG_RECOVERY: Duration = Duration::from_secs(10);
 
 pub(super) enum Role {
@@ -70,23 +69,24 @@ pub(super) enum Role {
     Other(remote::ReplyReceiver<Arc<Found>>),
 }
 
-/// What only shard 0 does: recovery, and accepting connections.
+/// Inputs for shard 0's extra work: recovery and accepting connections.
 pub(super) struct FirstShard {
     pub(super) known: remote::ReplyReceiver<Known>,
-    /// Nothing is left on the disk of the topics deleted at or below this metadata offset: no
-    /// journal that counts names them, and their folders are gone. Ids of topics deleted later are kept until
-    /// the next start: files of this run's journals hold their entries until they are written again.
+    /// Reports that topics deleted at or below this metadata offset are gone from the disk: no live
+    /// journal refers to them, and their directories are removed. Ids of topics deleted later are
+    /// kept until the next startup, because this run's journal files hold their entries until
+    /// overwritten.
     pub(super) deletions_finished: remote::ReplySender<Option<i64>>,
     pub(super) others: Vec<remote::ReplySender<Arc<Found>>>,
     pub(super) door: Door,
     pub(super) native: ListeningSocket,
-    /// One for each of the broker's nodes.
+    /// One per advertised Kafka node.
     pub(super) kafka: Vec<ListeningSocket>,
-    /// Answered when the broker serves.
+    /// Resolves when startup is complete.
     pub(super) serve: remote::ReplyReceiver<()>,
 }
 
-/// What shard 0 found on disk, for all shards.
+/// The result of recovery, which shard 0 passes to all shards.
 pub(super) struct Found {
     image: Arc<MetadataImage>,
     recovered: Recovered,
@@ -145,7 +145,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
                 (found, None)
             }
         };
-        // What the listener may hold of frames, and a follower of shares, comes out of the same budget.
+        // Receive buffers for requests and for replication come out of the same budget.
         let mut memory = config.shard_memory_bytes.as_usize();
         if config.cluster_nodes.len() > 1 || found.image.brokers.len() > 1 {
             memory -= share_budget_of(&config);
@@ -188,7 +188,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     let (shard, first, throttles) = match start.await {
         Ok(running) => running,
         Err(error) => {
-            // Nobody listens any more when another shard failed first.
+            // The receiver may be gone if another shard failed first.
             let _ = started.send(Err(error));
             return;
         }
@@ -212,7 +212,7 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
         ),
         kafka: KafkaListener::start(router, options, config, budget, kafka_nodes),
     };
-    // It is open to other nodes until the thread ends.
+    // Keeps accepting peers until the thread exits.
     let _entrance = first.map(|first| {
         let entrance = Rc::new(first.entrance);
         let sockets = (Rc::clone(&entrance), first.kafka);
@@ -256,14 +256,15 @@ pub(super) async fn run(setup: ShardSetup, storage: io::Result<Storage>) {
     }
 }
 
-/// What is left for shard 0 to do once it has found out what there is.
+/// The sockets on which shard 0 accepts clients once startup is complete.
 struct Begun {
     entrance: Entrance,
     kafka: Vec<ListeningSocket>,
     serve: remote::ReplyReceiver<()>,
 }
 
-/// Lets other nodes in, waits for the metadata, replays the journals, and tells the other shards.
+/// Starts accepting peers, waits for the metadata, replays the journals, and passes the result to
+/// the other shards.
 async fn begin_broker(
     storage: &Storage,
     config: &BrokerConfig,
@@ -317,7 +318,7 @@ async fn begin_broker(
         throttles: Arc::default(),
     });
     for other in first.others {
-        // A shard that failed meanwhile has told the broker itself.
+        // A shard that has failed meanwhile has reported its own error.
         let _ = other.send(Arc::clone(&found));
     }
     let begun = Begun {
@@ -328,14 +329,14 @@ async fn begin_broker(
     Ok((found, begun))
 }
 
-/// What speaks with clients on one shard, a listener for each dialect.
+/// A shard's client listeners, one per protocol.
 #[derive(Clone)]
 struct Listeners {
     native: NativeListener,
     kafka: KafkaListener,
 }
 
-/// Takes clients once the broker serves, and until the listeners stop.
+/// Accepts clients from the end of startup until the listeners stop.
 async fn serve_clients(
     serve: remote::ReplyReceiver<()>,
     (entrance, kafka): (Rc<Entrance>, Vec<ListeningSocket>),
@@ -395,7 +396,7 @@ fn recovery_rules(image: &MetadataImage, config: &BrokerConfig) -> RecoveryRules
     let mut held = partitions
         .filter(|it| it.replicas.contains(&config.broker_id))
         .peekable();
-    // A broker of a cluster that holds nothing has nothing to lose.
+    // A cluster member without replicas has nothing to lose.
     let has_others = image.brokers.len() > 1 || config.cluster_nodes.len() > 1;
     let is_spare = has_others && held.peek().is_none();
     RecoveryRules {
@@ -404,7 +405,7 @@ fn recovery_rules(image: &MetadataImage, config: &BrokerConfig) -> RecoveryRules
     }
 }
 
-/// Compaction's memory and its bytes a second are the broker's, and its shards share them evenly.
+/// The log cleaner's memory and I/O rate are broker-wide settings, divided evenly among the shards.
 fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOptions {
     let shards = u64::from(shards.max(1));
     let rate = config.log_cleaner_io_max_bytes_per_second;

@@ -1,4 +1,4 @@
-//! A node's threads in a process, and the waits of the thread that starts and stops them.
+//! Runs a node on OS threads, and blocks the caller during startup and shutdown.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -17,14 +17,14 @@ use crate::config::BrokerConfig;
 use crate::runtime::{ExecutorOptions, Progress, ShardThread, Storage, launch_shard, remote};
 use crate::shard::StopPhase;
 
-/// A start that takes longer than this says in the log how far it has come, again and again.
+/// How often a slow startup logs its progress.
 const START_REPORT_INTERVAL: Duration = Duration::from_secs(3);
-/// A stop that takes longer than this is reported, again and again.
+/// How often a slow shutdown logs its phase.
 const STOP_REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// How often a start asks whether it is still wanted.
+/// How often startup checks for cancellation.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The metadata thread writes little, and one thing at a time.
+/// The metadata thread's writes are small and sequential.
 const METADATA_IO_MEMORY: usize = 1 << 20;
 const METADATA_RING_DEPTH: usize = 32;
 
@@ -34,7 +34,7 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// None begins before all stand.
+    /// Spawns the threads. None does any work until all executors have started.
     pub(super) fn launch(
         node: Assembled,
         config: &BrokerConfig,
@@ -77,7 +77,8 @@ impl Threads {
         Ok(Self { threads, conductor })
     }
 
-    /// True when the node serves. A start is given up only while it waits for other nodes: all else ends by itself.
+    /// Returns true once the node serves. Startup can be cancelled only while it waits for other
+    /// nodes; every other step terminates by itself.
     pub(super) fn start(
         &mut self,
         progress: &Progress,
@@ -95,7 +96,7 @@ impl Threads {
         self.conductor.restart_needed()
     }
 
-    /// Returns what went wrong, when all threads have ended.
+    /// Joins all threads, and returns the errors.
     pub(super) fn stop(self) -> Vec<String> {
         let step = Cell::new(StopPhase::Leaders);
         let report = || tracing::warn!(phase = ?step.get(), "still stopping");

@@ -1,9 +1,11 @@
+//! Derives the `/health` and `/ready` responses from shard and cluster snapshots.
+
 use serde::Serialize;
 
 use super::snapshots::Collected;
 use crate::metrics::ClusterSnapshot;
 
-/// What `/health` and `/ready` answer.
+/// The response body of `/health` and `/ready`.
 #[derive(Serialize, PartialEq, Debug)]
 pub(super) struct Health {
     status: &'static str,
@@ -11,9 +13,9 @@ pub(super) struct Health {
     reasons: Vec<String>,
 }
 
-/// A broker is healthy when every shard answers and may write. One that has no room to write to, or does
-/// not serve some of its partitions, or misses other nodes or their replicas, is degraded: a restart would not help it, so it still
-/// answers 200.
+/// A broker is healthy if every shard responds and can write. A full disk, offline partitions, or
+/// missing nodes or replicas only make it degraded: a restart would not help, so the status stays
+/// 200.
 pub(super) fn judge(collected: &Collected, cluster: Option<ClusterSnapshot>) -> Health {
     let cluster = cluster.unwrap_or_else(|| ClusterSnapshot {
         failures: vec!["the metadata thread does not answer".to_owned()],
@@ -61,7 +63,8 @@ pub(super) fn judge(collected: &Collected, cluster: Option<ClusterSnapshot>) -> 
     }
 }
 
-/// A node is ready when the cluster can rely on it again: the next one of a rolling restart may then be stopped.
+/// A node is ready once the cluster can rely on it again, so that a rolling restart may stop the
+/// next node.
 pub(super) fn judge_readiness(
     collected: &Collected,
     mut cluster: Option<ClusterSnapshot>,
@@ -82,7 +85,7 @@ pub(super) fn judge_readiness(
 }
 
 impl Health {
-    /// The broker does not serve yet. `progress` says what it is doing.
+    /// The status during startup. `progress` describes the current step.
     pub(super) fn starting(progress: String) -> Health {
         Health {
             status: "starting",

@@ -1,3 +1,5 @@
+//! Limits the number and the lifetime of HTTP connections.
+
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -13,16 +15,14 @@ use tokio::time::{Sleep, sleep};
 
 use crate::runtime::raise_open_files_limit;
 
-/// HTTP connections open at a time, of a process that may open so many files. At the bound, further ones
-/// wait in the socket's backlog.
+/// The limit on concurrent HTTP connections. Further ones wait in the socket's backlog.
 pub(crate) fn most_http_connections(open_files_limit: u64) -> usize {
     (open_files_limit / 16).clamp(4, 64) as usize
 }
 
-/// The longest life of an HTTP connection, so that one that says nothing gives its place back.
+/// Keeps an idle connection from holding its permit forever.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Accepts a bounded number of connections of a bounded life.
 pub(super) struct BoundedListener {
     listener: TcpListener,
     places: Arc<Semaphore>,
@@ -47,7 +47,7 @@ impl Listener for BoundedListener {
             .acquire_owned()
             .await
             .expect("the semaphore is never closed");
-        // Waits out passing errors such as too many open files.
+        // Retries transient errors such as EMFILE.
         let (stream, address) = Listener::accept(&mut self.listener).await;
         let stream = BoundedStream {
             stream,
@@ -62,7 +62,7 @@ impl Listener for BoundedListener {
     }
 }
 
-/// A connection that holds one of the places, until its time is over.
+/// A connection that holds a permit, and times out after `CONNECTION_LIFETIME`.
 pub(super) struct BoundedStream {
     stream: TcpStream,
     end: Pin<Box<Sleep>>,

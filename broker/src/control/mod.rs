@@ -1,9 +1,9 @@
-//! The control thread: HTTP for people and monitoring, off the path of every record.
+//! The HTTP server for operators and monitoring, off the data path.
 //!
-//! One thread with a tokio runtime of its own serves `/metrics` (Prometheus text), `/health` and `/ready`. It
-//! owns nothing of the shards: each request asks them for their counts and waits for a bounded time, so
-//! that a shard that hangs shows up as silent instead of hanging the request too. It serves before the
-//! shards do: as long as the broker starts, it asks nobody and tells how far the start has come.
+//! One thread with its own tokio runtime serves `/metrics` (Prometheus text), `/health` and
+//! `/ready`. It shares no state with the shards. Each request queries them with a timeout, so a
+//! hung shard is reported as unresponsive and cannot hang the request. The server starts before the
+//! shards; during startup it only reports progress.
 
 mod health;
 mod listener;
@@ -37,18 +37,18 @@ use crate::runtime::Progress;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// How long a stop waits for requests under way.
+/// How long shutdown waits for requests in flight.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
-/// The running control thread. Dropped, it stops.
+/// A handle to the HTTP thread, which stops when this is dropped.
 pub(crate) struct Control {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Control {
-    /// Serves on `listener` until [`Control::stop`]. No shard is asked before `start`, the broker's, is over.
-    /// `series_max` is `metrics.series.max`.
+    /// Serves on `listener` until stopped. Shards are not queried until `start` shows that startup
+    /// is complete. `series_max` is `metrics.series.max`.
     pub(crate) fn start(
         listener: TcpListener,
         shards: usize,
@@ -71,7 +71,7 @@ impl Control {
             .name("control".to_owned())
             .spawn(move || {
                 runtime.block_on(serve(listener, snapshots, stopped));
-                // Connections that outlive the grace are dropped with the runtime.
+                // Connections that outlive the grace period are dropped with the runtime.
                 runtime.shutdown_background();
             })?;
         Ok(Self {
@@ -80,7 +80,7 @@ impl Control {
         })
     }
 
-    /// Answers what is under way, for a bounded time, and ends the thread.
+    /// Waits up to `STOP_GRACE` for requests in flight, and joins the thread.
     pub(crate) fn stop(mut self) {
         self.end();
     }

@@ -1,3 +1,5 @@
+//! Collects stats from the shards and the metadata thread, with a timeout.
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -8,24 +10,22 @@ use crate::metrics::{ClusterSnapshot, Lags, Page, ShardFigures, ShardSnapshot, T
 use crate::runtime::Progress;
 use crate::runtime::remote::ReplyReceiver;
 
-/// A shard that has not answered after this long is called silent. A busy shard answers within
-/// milliseconds.
+/// After this long a shard counts as unresponsive. Even a busy shard responds within milliseconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The way to the shards. It must not block: `None` when a shard's queue is full.
+/// Sends stats requests without blocking. Each method returns `None` if the target's queue is full.
 pub(crate) trait AskShards: Send + Sync + 'static {
     fn snapshot(&self, shard: ShardId) -> Option<ReplyReceiver<ShardSnapshot>>;
 
-    /// `offsets_max`: with more committed offsets it need not go on.
+    /// `offsets_max` limits the committed offsets that the shard needs to return.
     fn figures(&self, shard: ShardId, offsets_max: usize) -> Option<ReplyReceiver<ShardFigures>>;
 
     fn lags(&self, shard: ShardId) -> Option<ReplyReceiver<Lags>>;
 
-    /// That is asked of the metadata thread.
+    /// Queries the metadata thread.
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
 }
 
-/// Asks every shard for its counts.
 pub(super) struct Snapshots {
     begun: Instant,
     shards: u16,
@@ -37,17 +37,16 @@ pub(super) struct Snapshots {
     told_last: Mutex<Vec<Told>>,
 }
 
-/// What a shard told that is summed up over all of them.
+/// A shard's last reported values for the metrics that are summed across shards.
 #[derive(Clone, Default)]
 struct Told {
     request_times: Arc<Times>,
     figures: Arc<ShardFigures>,
 }
 
-/// What came back.
 pub(super) struct Collected {
     pub(super) shards: Vec<ShardSnapshot>,
-    /// Shards that did not answer in time.
+    /// Shards that did not respond in time.
     pub(super) silent: Vec<ShardId>,
 }
 
@@ -68,7 +67,7 @@ impl Snapshots {
         }
     }
 
-    /// The broker's start, until it is over.
+    /// `None` once startup is complete.
     pub(super) fn start_under_way(&self) -> Option<&Progress> {
         (!self.start.is_over()).then_some(&self.start)
     }
@@ -87,7 +86,7 @@ impl Snapshots {
         collected
     }
 
-    /// `None` if the metadata thread does not answer in time, and as long as the broker starts.
+    /// `None` during startup, or if the metadata thread does not respond in time.
     pub(super) async fn cluster(&self) -> Option<ClusterSnapshot> {
         if self.start_under_way().is_some() {
             return None;
@@ -96,7 +95,7 @@ impl Snapshots {
         answer.await.ok()?.ok()
     }
 
-    /// Over the shards that answer in time.
+    /// Follower lag, aggregated over the shards that respond in time.
     pub(super) async fn lags(&self) -> Lags {
         let mut all = Lags::default();
         let answers = self.ask_all(|shard| self.ask.lags(shard)).await;
@@ -106,7 +105,7 @@ impl Snapshots {
         all
     }
 
-    /// All there is to tell. Of a shard that does not answer in time, what is summed up is as it was.
+    /// Collects the data for `/metrics`. Sums use the last known values of an unresponsive shard.
     pub(super) async fn page(&self) -> Page {
         let figures = self.ask_all(|shard| self.ask.figures(shard, self.series_max));
         let (collected, figures) = join(self.collect(), figures).await;
@@ -138,7 +137,8 @@ impl Snapshots {
         }
     }
 
-    /// Each shard's answer, or the shard if none came in time. As long as the broker starts nobody is asked.
+    /// Returns each shard's response, or its id if it timed out. During startup all fail without
+    /// being queried.
     async fn ask_all<T: Send>(
         &self,
         ask: impl Fn(ShardId) -> Option<ReplyReceiver<T>>,

@@ -21,7 +21,7 @@ fn snapshot(shard: ShardId, failure: Option<&str>) -> ShardSnapshot {
     snapshot
 }
 
-/// Shards whose answers a test gives. Each leads partition 0 of a topic that is named after it.
+/// Mock shards. Each leads partition 0 of a topic named after it.
 struct Shards<F>(F);
 
 impl<F> AskShards for Shards<F>
@@ -219,7 +219,7 @@ fn a_shard_that_hangs_does_not_hang_the_request() {
     control.stop();
 }
 
-/// A rate over a sum that falls because a shard is missing counts all there ever was as new.
+/// Prometheus would treat a falling sum as a counter reset, and `rate` would spike.
 #[test]
 fn sums_over_shards_do_not_fall_when_one_is_silent() {
     let is_asked_again = AtomicBool::new(false);

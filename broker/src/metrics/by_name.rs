@@ -1,4 +1,4 @@
-//! Series by topic, partition and group, as many as there may be.
+//! Per-topic, per-partition and per-group series, capped by `metrics.series.max`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use prometheus_client::metrics::MetricType;
 
 use super::{PartitionFigures, ShardFigures};
 
-/// A metric's name (without `corelog_`), its help text, and where its value stands.
+/// A metric's name (without `corelog_`), help text and accessor.
 type Figure = (&'static str, &'static str, fn(&PartitionFigures) -> u64);
 
 const TRAFFIC_OF_TOPICS: [Figure; 4] = [
@@ -63,18 +63,17 @@ const OF_PARTITIONS: [Figure; 3] = [
 
 const SERIES_PER_TOPIC: usize = TRAFFIC_OF_TOPICS.len() + 1;
 
-/// Topics and groups in the order of their names. What does not fit is left out whole, and counted.
+/// Topics and groups, sorted by name. One whose series do not all fit is omitted and counted.
 #[derive(Debug, Default)]
 pub(super) struct ByName {
     topics: BTreeMap<Arc<str>, Vec<PartitionFigures>>,
-    /// How many records each group has before it, by topic and partition.
+    /// Each group's consumer lag, by topic and partition.
     lags: BTreeMap<String, Vec<(String, PartitionIndex, u64)>>,
-    /// Whose partitions have series of their own.
+    /// The topics that get per-partition series.
     by_partition: BTreeMap<Arc<str>, Vec<PartitionFigures>>,
     left_out: [(&'static str, usize); 3],
 }
 
-/// Series that there may still be.
 struct Room {
     left: usize,
     left_out: usize,
@@ -90,14 +89,15 @@ impl Room {
         fits
     }
 
-    /// What there was no room for since this was asked last.
+    /// Returns and resets the count of omitted series.
     fn take_left_out(&mut self) -> usize {
         std::mem::take(&mut self.left_out)
     }
 }
 
 impl ByName {
-    /// Brings together what the shards told. First come the topics, then the groups, then the partitions.
+    /// Merges the shards' stats. The series budget goes to topics first, then groups, then
+    /// partitions.
     pub(super) fn new(shards: &[Arc<ShardFigures>], series_max: usize) -> Self {
         let mut topics = BTreeMap::<Arc<str>, Vec<PartitionFigures>>::new();
         for (topic, partitions) in shards.iter().flat_map(|shard| &shard.topics) {
@@ -121,7 +121,7 @@ impl ByName {
         for at in shards.iter().flat_map(|shard| &shard.committed) {
             let partitions = topics.get(&*at.topic).map_or(&[][..], |found| found);
             let found = partitions.binary_search_by_key(&at.partition, |it| it.partition);
-            // What is negative means something to the group's clients only.
+            // Skip negative offsets, which only have a meaning for clients.
             if let (Ok(found), Ok(offset)) = (found, u64::try_from(at.offset)) {
                 let end = partitions[found].high_watermark.get().unsigned_abs();
                 let lag = (at.topic.clone(), at.partition, end.saturating_sub(offset));
@@ -268,7 +268,7 @@ mod tests {
         let second = shard("orders", vec![partition(0, 30)]);
         let figures = by_name([first, second], 100);
         let lag = |index, lag| ("orders".to_owned(), PartitionIndex::new(index), lag);
-        // The end was asked for a moment before the group committed: it has read all.
+        // The high watermark was sampled just before the commit, so the lag clamps to 0.
         let expected = BTreeMap::from([("audit".to_owned(), vec![lag(0, 10), lag(1, 0)])]);
         assert_eq!(figures.lags, expected);
         assert_eq!(figures.topics["orders"].len(), 2);
@@ -294,7 +294,7 @@ mod tests {
         };
         assert_eq!(fits(2 * 5 + 1 + 30 + 3), ([2, 1, 2], [0, 0, 0]));
         assert_eq!(fits(2 * 5 + 1 + 30 + 2), ([2, 1, 1], [0, 0, 3]));
-        // A later one that is small enough is shown all the same.
+        // A later topic that fits is still included.
         assert_eq!(fits(2 * 5 + 1 + 3), ([2, 1, 1], [0, 0, 30]));
         assert_eq!(fits(2 * 5), ([2, 0, 0], [0, 1, 33]));
         assert_eq!(fits(0), ([0, 0, 0], [10, 1, 33]));

@@ -1,4 +1,4 @@
-//! Counters of one core: no atomics, no locks.
+//! Shard-local metric types, without atomics or locks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -51,8 +51,7 @@ impl Gauge {
     }
 }
 
-/// One counter per label value. Label values come from the code, never from a request, so that a
-/// stranger cannot make it grow.
+/// One counter per label value. Label values are static, so clients cannot raise the cardinality.
 #[derive(Default, Debug)]
 pub struct LabeledCounter(RefCell<BTreeMap<&'static str, u64>>);
 
@@ -70,8 +69,8 @@ impl LabeledCounter {
     }
 }
 
-/// The upper bounds of a latency histogram's buckets, in seconds: from a fast NVMe flush to a
-/// disk that hangs. The last one holds the rest, as Prometheus wants it.
+/// The buckets' upper bounds in seconds, from a fast NVMe fsync to a hung disk. Prometheus requires
+/// the final `+Inf`.
 const BUCKET_SECONDS: [f64; 19] = [
     0.000_025,
     0.000_05,
@@ -94,7 +93,7 @@ const BUCKET_SECONDS: [f64; 19] = [
     f64::INFINITY,
 ];
 
-/// How long something took, counted in fixed buckets.
+/// A latency histogram with fixed buckets.
 #[derive(Default, Debug)]
 pub struct Histogram {
     /// Observations per bucket, not cumulative.

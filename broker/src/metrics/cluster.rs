@@ -1,4 +1,4 @@
-//! What the metadata thread tells of the cluster.
+//! Cluster-level metrics and health, reported by the metadata thread.
 
 use std::fmt;
 
@@ -9,11 +9,11 @@ use prometheus_client::metrics::MetricType;
 /// The cluster as this node sees it at one moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterSnapshot {
-    /// What is wrong with this node itself, and stays so while it runs.
+    /// Local failures that persist until this node restarts.
     pub failures: Vec<String>,
-    /// What a restart of this node would not mend.
+    /// Problems that a restart of this node would not fix.
     pub troubles: Vec<String>,
-    /// Why the next node of a rolling restart must wait for this one.
+    /// Why this node is not ready, so that a rolling restart must wait.
     pub awaited: Vec<String>,
     pub is_controller: bool,
     pub lag_records: u64,
@@ -25,7 +25,7 @@ pub(crate) struct ClusterSnapshot {
     pub decided: Decided,
 }
 
-/// How many partitions are in each state that an operator watches. One may be in several.
+/// Partition counts by state. A partition may be in several states.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PartitionStates {
     pub offline: u64,
@@ -35,13 +35,13 @@ pub(crate) struct PartitionStates {
     pub reassigning: u64,
 }
 
-/// What a node has decided as the controller, since it started.
+/// Counts this node's decisions as the controller since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decided {
     pub hand_overs: u64,
     pub clean_elections: u64,
     pub unclean_elections: u64,
-    /// Replicas that joined an in-sync set, and that left one.
+    /// Replicas that joined an ISR, and replicas that left one.
     pub joined: u64,
     pub left: u64,
 }

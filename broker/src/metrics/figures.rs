@@ -1,4 +1,4 @@
-//! What operators ask for by name: how far partitions have come, and groups in them.
+//! Per-partition stats and committed offsets, as shards report them for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use corelog_protocol::{Offset, PartitionIndex};
 
-/// One partition at one moment. What went through it counts since it was opened.
+/// A snapshot of one partition. Traffic is counted from when the partition was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFigures {
     pub partition: PartitionIndex,
@@ -20,7 +20,7 @@ pub struct PartitionFigures {
     pub fetch_records: u64,
 }
 
-/// Record batches that readers were sent.
+/// Bytes and records sent to consumers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     pub bytes: u64,
@@ -34,7 +34,7 @@ impl AddAssign for Sent {
     }
 }
 
-/// What readers were sent of one partition, beside what it counts itself.
+/// Fetch traffic of a partition that was counted outside its own shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentOfPartition {
     pub topic: Arc<str>,
@@ -42,7 +42,7 @@ pub struct SentOfPartition {
     pub sent: Sent,
 }
 
-/// Where a group goes on reading.
+/// A group's committed offset for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub group: String,
@@ -51,15 +51,14 @@ pub struct CommittedOffset {
     pub offset: i64,
 }
 
-/// What one shard tells of the partitions and groups that it has. Plain data, so that it can leave the
-/// core.
+/// The stats of one shard's partitions and groups. Plain data that can be sent to another thread.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardFigures {
     pub topics: BTreeMap<Arc<str>, Vec<PartitionFigures>>,
-    /// Of other shards' partitions, to readers here.
+    /// Traffic from other shards' partitions to consumers connected to this shard.
     pub sent_elsewhere: Vec<SentOfPartition>,
-    /// Of groups that are coordinated there, wherever the partitions are.
+    /// Offsets of the groups that this shard coordinates, wherever their partitions are.
     pub committed: Vec<CommittedOffset>,
-    /// Offsets of further groups, beyond as many as were asked for.
+    /// How many committed offsets were omitted because of the requested limit.
     pub committed_left_out: usize,
 }

@@ -1,4 +1,4 @@
-//! How far other brokers are behind the partitions that this one leads.
+//! Follower lag for the partitions that this broker leads.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,11 +13,11 @@ use prometheus_client::metrics::MetricType;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lag {
     pub(crate) bytes: u64,
-    /// For so long it has lacked what was the log end then.
+    /// The time since the follower was last caught up with the log end offset.
     pub(crate) time: Duration,
 }
 
-/// By the followers' brokers: the bytes of all their partitions, and the longest time.
+/// Lag by follower: bytes are summed over its partitions, and the time is the maximum.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lags(pub(crate) BTreeMap<BrokerId, Lag>);
 

@@ -1,7 +1,7 @@
-//! What a shard counts, and how the counts become Prometheus text.
+//! Shard metrics and their Prometheus encoding.
 //!
-//! Counting is one addition to a `Cell` on the shard's own core. Other threads see only
-//! snapshots, which the shard makes when it is asked.
+//! An update is one addition to a shard-local `Cell`. Other threads see only snapshots, which the
+//! shard takes on request.
 
 mod by_name;
 mod cell;

@@ -15,33 +15,32 @@ use super::by_name::ByName;
 use super::shard_metrics::LabeledSnapshot;
 use super::{ClusterSnapshot, HistogramSnapshot, Lags, RequestKind, ShardFigures, ShardSnapshot};
 
-/// What every metric's name begins with.
 const PREFIX: &str = "corelog";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The version, and what it was built from in parentheses.
+/// The version, followed by the revision in parentheses.
 const BUILT_VERSION: &str = env!("BUILT_VERSION");
 
-/// How long requests of a shard took.
+/// One shard's request latencies.
 pub type Times = Vec<(RequestKind, HistogramSnapshot)>;
 
-/// What `/metrics` is made of.
+/// The data behind one `/metrics` response.
 #[derive(Debug, Default)]
 pub struct Page {
     /// Since the broker was started.
     pub uptime: Duration,
     pub shards: Vec<ShardSnapshot>,
-    /// Shards that did not answer.
+    /// Shards that did not respond.
     pub silent: Vec<ShardId>,
-    /// Of every shard, as it told them last: without one, a sum of counters would fall and pass for one that
-    /// began anew.
+    /// The last reported values of every shard. Omitting a shard would lower the sums, which looks
+    /// like a counter reset.
     pub request_times: Vec<Arc<Times>>,
     pub figures: Vec<Arc<ShardFigures>>,
     /// `metrics.series.max`
     pub series_max: usize,
 }
 
-/// The text that `/metrics` serves. Most metrics have the label `shard`; of the shards that are silent it
-/// only says so.
+/// Renders `/metrics`. Most metrics have a `shard` label; an unresponsive shard appears only in
+/// `shard_up`.
 pub fn encode(page: Page) -> String {
     encode_with_cluster(page, None, Lags::default())
 }
@@ -70,7 +69,7 @@ pub(crate) fn encode_with_cluster(
     text
 }
 
-/// The commit and its day; empty where nothing was known of it.
+/// The commit and its date, or an empty string if unknown.
 fn revision() -> &'static str {
     let behind = BUILT_VERSION.strip_prefix(VERSION).unwrap_or_default();
     behind.trim_matches([' ', '(', ')'])
@@ -110,7 +109,7 @@ struct Shards {
     request_times: Vec<Arc<Times>>,
 }
 
-/// One metric's values over the shards: they must stand together under one heading.
+/// Per-shard values grouped by metric, because a family's samples must be contiguous.
 type Family<'a, V> = BTreeMap<&'static str, (&'static str, Vec<(String, V)>)>;
 
 fn family<'a, V: 'a>(
@@ -233,7 +232,7 @@ impl Collector for Shards {
 }
 
 impl Shards {
-    /// Of all shards together: by shard there would be too many series.
+    /// Summed across shards to limit the number of series.
     fn encode_request_times(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let mut sums = BTreeMap::<(&str, String), HistogramSnapshot>::new();
         let times = self.request_times.iter().flat_map(|shard| shard.iter());

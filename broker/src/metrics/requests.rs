@@ -1,4 +1,4 @@
-//! How long requests take, by what they ask for.
+//! Request latency by API.
 
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use corelog_protocol::native::ApiKey;
 
 use super::{Histogram, HistogramSnapshot};
 
-/// What a request asks for, in its protocol.
+/// An API of either protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     Native(ApiKey),
@@ -16,7 +16,7 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// As the label `protocol` shows it.
+    /// The value of the `protocol` label.
     pub fn protocol(self) -> &'static str {
         match self {
             Self::Native(_) => "native",
@@ -24,7 +24,7 @@ impl RequestKind {
         }
     }
 
-    /// As the label `request` shows it.
+    /// The value of the `request` label.
     pub fn name(self) -> String {
         match self {
             Self::Native(api) => api.to_string(),
@@ -33,7 +33,7 @@ impl RequestKind {
     }
 }
 
-/// A histogram for each kind of request that ever came, found by its number on the wire.
+/// Latency histograms, indexed by API key and allocated on first use.
 #[derive(Debug)]
 pub struct RequestTimes {
     native: Vec<Times>,
@@ -64,7 +64,7 @@ impl RequestTimes {
         times.get_or_init(Box::default).observe(duration);
     }
 
-    /// Those that came, in the order of their numbers.
+    /// Returns the histograms of the APIs that have been used, in key order.
     pub fn snapshot(&self) -> Vec<(RequestKind, HistogramSnapshot)> {
         let native = ApiKey::ALL.iter();
         let native =

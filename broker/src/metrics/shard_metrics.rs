@@ -1,3 +1,5 @@
+//! The metrics that every shard keeps, and their snapshot.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -5,15 +7,15 @@ use corelog_protocol::ShardId;
 
 use super::{Counter, Gauge, HistogramSnapshot, LabeledCounter, RequestKind, RequestTimes};
 
-/// Declares what a shard counts itself: the cells, their snapshot, and the name and help text
-/// that Prometheus sees.
+/// Declares `ShardMetrics` and its snapshot. Each field's name and doc comment become the
+/// Prometheus name and help text.
 macro_rules! shard_metrics {
     (
         counters { $($(#[doc = $counter_doc:literal])+ $counter:ident;)+ }
         gauges { $($(#[doc = $gauge_doc:literal])+ $gauge:ident;)+ }
         labeled { $($(#[doc = $labeled_doc:literal])+ $labeled:ident by $label:ident;)+ }
     ) => {
-        /// Everything one shard counts. Shared by `Rc` on the shard's core.
+        /// One shard's metrics, shared within the shard by `Rc`.
         #[derive(Default, Debug)]
         pub struct ShardMetrics {
             $($(#[doc = $counter_doc])+ pub $counter: Counter,)+
@@ -24,8 +26,8 @@ macro_rules! shard_metrics {
         }
 
         impl ShardMetrics {
-            /// The counts at this moment. The caller adds what the log, the memory pool and the
-            /// machine know.
+            /// Returns the current values. The caller adds those of the log, the buffer pool and
+            /// the machine.
             pub fn snapshot(&self, shard: ShardId) -> ShardSnapshot {
                 ShardSnapshot {
                     shard,
@@ -142,7 +144,7 @@ shard_metrics! {
     }
 }
 
-/// One shard's counts at one moment. Plain data, so that it can leave the core.
+/// A snapshot of one shard's metrics. Plain data that can be sent to another thread.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShardSnapshot {
     pub shard: ShardId,
@@ -154,13 +156,13 @@ pub struct ShardSnapshot {
     /// Name (without `corelog_`), help text, observations in seconds.
     pub histograms: Vec<(&'static str, &'static str, HistogramSnapshot)>,
     pub request_times: Vec<(RequestKind, HistogramSnapshot)>,
-    /// What the shard's thread has used of its core.
+    /// CPU time used by the shard's thread.
     pub cpu_time: Duration,
     /// Partitions that are not served because their files cannot be trusted or opened.
     pub unusable_partitions: u64,
-    /// Appends are refused because the disk is full.
+    /// Appends are rejected because the disk is full.
     pub short_of_room: bool,
-    /// Why this shard's log directory refuses writes, if it does.
+    /// The error that has stopped this shard's writes, if any.
     pub failure: Option<String>,
 }
 

@@ -1,24 +1,23 @@
-//! How much of the machine this process may use: memory, and time of its cores.
+//! Reads the process's memory and CPU limits from cgroups.
 //!
-//! A container has a control group, and each group above it bounds it as well. Version 2 of the groups
-//! has one hierarchy, version 1 one for each resource; some machines have both. Inside a container the
-//! path of the process may be the one outside, of which nothing is there to be seen: then the root that
-//! is mounted is the container's own group.
+//! The limits of all ancestor cgroups apply too. cgroup v2 has one hierarchy, v1 has one per
+//! controller, and some machines mount both. Inside a container, `/proc/self/cgroup` may show a
+//! host path that is not visible; the mounted root is then the container's own cgroup.
 
 use std::fs;
 use std::path::Path;
 
-/// What bounds this process. Paths are below the root of the file system.
+/// The memory and CPU available to this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Allowance {
-    /// Bytes of memory: the machine's, or fewer.
+    /// The lower of physical memory and the cgroup limit, in bytes.
     pub memory: u64,
-    /// Cores whose time the process may use, rounded up; `None` where nothing bounds it.
+    /// The CPU quota in cores, rounded up; `None` if unlimited.
     pub cpus: Option<usize>,
 }
 
 impl Allowance {
-    /// Reads what the kernel says of this process.
+    /// Reads the limits from `/proc` and `/sys/fs/cgroup`.
     pub fn read() -> Self {
         Self::read_below(Path::new("/"))
     }
@@ -43,7 +42,7 @@ impl Allowance {
             };
             if controllers.is_empty() {
                 for hierarchy in ["", "unified"] {
-                    // Above `high` the kernel does not kill but slows down to a crawl.
+                    // Above `memory.high` the kernel throttles the process severely.
                     for file in ["memory.max", "memory.high"] {
                         memory.extend(read(hierarchy, file));
                     }
@@ -67,7 +66,7 @@ impl Allowance {
                 }
             }
         }
-        // "max" is no number, and version 1 writes a number beyond any machine's memory.
+        // Unlimited is "max" in v2, which fails to parse, and a huge number in v1.
         let bounds = memory.iter().filter_map(|text| text.trim().parse().ok());
         Self {
             memory: machine_memory(root).min(bounds.min().unwrap_or(u64::MAX)),
@@ -76,7 +75,7 @@ impl Allowance {
     }
 }
 
-/// How many cores are busy for `quota` in every `period`.
+/// `quota / period`, rounded up.
 fn cores(quota: &str, period: &str) -> Option<usize> {
     let quota: u64 = quota.trim().parse().ok()?;
     let period: u64 = period.trim().parse().ok()?;
@@ -87,7 +86,7 @@ fn cores(quota: &str, period: &str) -> Option<usize> {
     usize::try_from(cores.max(1)).ok()
 }
 
-/// All there is where the kernel does not tell.
+/// Physical memory in bytes, or `u64::MAX` if unknown.
 fn machine_memory(root: &Path) -> u64 {
     let text = fs::read_to_string(root.join("proc/meminfo")).unwrap_or_default();
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
@@ -108,7 +107,7 @@ mod tests {
     );
     const GIB: u64 = 1 << 30;
 
-    /// What is read where these files are.
+    /// Reads the limits from a fake root that contains `files`.
     fn read(files: &[(&str, &str)]) -> Allowance {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files.iter().chain([&MACHINE]) {

@@ -1,8 +1,8 @@
-//! Which back end runs on this thread.
+//! Tracks whether this thread runs the real or the simulated back end.
 //!
-//! An executor announces itself here while it runs, so that free functions such as [`super::now`] and
-//! [`super::spawn`] need no handle. A thread without an executor (a test, the control thread) reads the
-//! real clock and allocates plain memory, but cannot spawn or sleep through this module.
+//! A running executor registers here, so that free functions such as [`super::now`] and
+//! [`super::spawn`] need no handle. A thread without an executor (a test, the HTTP thread) reads
+//! the real clock and allocates from the heap, but cannot spawn or sleep through this module.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Backend>> = const { RefCell::new(None) };
 }
 
-/// Puts the previous back end back when the executor stops, also by a panic.
+/// Restores the previous back end when the executor stops or panics.
 pub(super) struct Entered(Option<Backend>);
 
 pub(super) fn enter(backend: Backend) -> Entered {
@@ -37,7 +37,7 @@ pub(super) fn current() -> Option<Backend> {
     CURRENT.with(|current| current.borrow().clone())
 }
 
-/// The back end of the executor that runs on this thread; without one this is a programming error.
+/// Returns this thread's back end. Panics outside an executor.
 #[track_caller]
 pub(super) fn expect_current() -> Backend {
     current().expect("called outside an executor: use launch_shard or Simulator::run")

@@ -1,13 +1,13 @@
-//! Buffers for direct I/O, charged to a shard's budget.
+//! Buffers for direct I/O, charged to a shard's memory budget.
 //!
-//! A [`BufferPool`] belongs to one shard. Every buffer it hands out is 4096-aligned, counts against the
-//! budget for as long as it lives, and goes back to the pool when it is dropped. Freed memory is kept
-//! for the next buffer of the same size, most recently used first, so that the hot path neither
-//! allocates nor clears; what is kept and what is in use together never exceed the budget.
+//! A [`BufferPool`] belongs to one shard. Its buffers are 4096-aligned, count against the budget
+//! while they live, and return to the pool on drop. Freed memory goes on a free list and is reused
+//! for buffers of the same size, most recent first, so the hot path neither allocates nor zeroes.
+//! Memory in use plus the free list never exceeds the budget.
 //!
-//! Two shapes: an [`AlignedBuffer`] has one owner who may write anywhere in it; an [`AppendBuffer`] is
-//! filled from the front while readers on the same core hold slices of the filled part, which never
-//! changes. Neither can expose memory that was not written. None of them leaves its thread.
+//! An [`AlignedBuffer`] has one owner, which may write anywhere in it. An [`AppendBuffer`] is
+//! append-only, so readers on the same shard can hold slices of the filled part. Neither exposes
+//! uninitialised memory, and neither is `Send`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -20,13 +20,13 @@ use bytes::buf::UninitSlice;
 use super::memory::Memory;
 use super::sync::{Permit, Semaphore};
 
-/// Unit of direct I/O. Devices report smaller blocks; file systems are happiest with pages.
+/// The unit of direct I/O. Devices may accept less, but file systems perform best with whole pages.
 pub const BLOCK: usize = 4096;
 
-/// Freed buffers kept for reuse: a bound on the search, as the budget is a bound on the bytes.
+/// Bounds the linear search of the free list. The budget bounds its bytes.
 const KEPT_BUFFERS: usize = 256;
 
-/// The shard's buffer budget is used up; give something back, or wait.
+/// The shard's buffer budget is exhausted. Release memory or wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a buffer of {wanted} bytes does not fit: {in_use} of the budget's {budget} bytes are in use"
@@ -37,18 +37,18 @@ pub struct OutOfBudget {
     pub budget: usize,
 }
 
-/// Source of all buffers of one shard. A clone is the same pool.
+/// Allocates all buffers of one shard. Clones share the pool.
 #[derive(Debug, Clone)]
 pub struct BufferPool {
     pool: Rc<Pool>,
-    /// Bytes that live of what this handle and its clones gave out.
+    /// Live bytes allocated through this handle and its clones.
     in_share: Rc<Cell<usize>>,
 }
 
 #[derive(Debug)]
 struct Pool {
     budget: usize,
-    /// One permit a block.
+    /// One permit per block.
     blocks: Semaphore,
     kept: RefCell<VecDeque<Memory>>,
     kept_bytes: Cell<usize>,
@@ -69,7 +69,8 @@ impl BufferPool {
         }
     }
 
-    /// The same budget under a count of its own, which says who holds how much of it.
+    /// Returns a handle to the same budget with its own usage counter, for per-component
+    /// accounting.
     #[must_use]
     pub fn share(&self) -> BufferPool {
         Self {
@@ -78,7 +79,7 @@ impl BufferPool {
         }
     }
 
-    /// Bytes of the buffers and charges that live now and came from this share.
+    /// Bytes of live buffers and charges allocated through this handle and its clones.
     pub fn in_share(&self) -> usize {
         self.in_share.get()
     }
@@ -87,25 +88,25 @@ impl BufferPool {
         self.pool.budget
     }
 
-    /// Bytes of the buffers and charges that live now.
+    /// Bytes of all live buffers and charges.
     pub fn in_use(&self) -> usize {
         self.pool.budget - self.pool.blocks.available() * BLOCK
     }
 
-    /// A buffer of `len` bytes, a multiple of [`BLOCK`]. Its contents are whatever was there before.
+    /// Allocates `len` bytes, a multiple of [`BLOCK`]. Reused memory keeps its old contents.
     pub fn aligned(&self, len: usize) -> Result<AlignedBuffer, OutOfBudget> {
         Ok(self.make_aligned(self.permit(len)?))
     }
 
-    /// As [`BufferPool::aligned`], but waits in line until the budget has room.
+    /// Like [`BufferPool::aligned`], but waits for the budget in FIFO order.
     ///
     /// # Panics
-    /// When `len` is more than the whole budget: no wait would end.
+    /// If `len` exceeds the whole budget, since the wait would never end.
     pub async fn aligned_wait(&self, len: usize) -> AlignedBuffer {
         self.make_aligned(self.permit_wait(len).await)
     }
 
-    /// A buffer of the size of a charge of this pool.
+    /// Converts a charge against this pool into a buffer of the same size.
     pub(crate) fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
         self.make_aligned(charge.0)
     }
@@ -116,7 +117,8 @@ impl BufferPool {
         Ok(self.make_append(self.permit(capacity)?))
     }
 
-    /// As [`BufferPool::append_buffer`], out of a charge of this pool, which shrinks by as much.
+    /// Like [`BufferPool::append_buffer`], but deducts the capacity from a charge against this
+    /// pool.
     pub(crate) fn append_buffer_from(&self, charge: &mut Charge, capacity: usize) -> AppendBuffer {
         self.make_append(Held {
             permit: charge.0.permit.split_off(capacity / BLOCK),
@@ -124,25 +126,26 @@ impl BufferPool {
         })
     }
 
-    /// Counts `bytes`, rounded up to blocks, that live elsewhere: what a read returns, frames received.
+    /// Charges `bytes`, rounded up to blocks, for memory allocated elsewhere, such as read results
+    /// and received frames.
     pub fn charge(&self, bytes: usize) -> Result<Charge, OutOfBudget> {
         Ok(self.make_charge(self.permit(bytes.next_multiple_of(BLOCK))?))
     }
 
-    /// As [`BufferPool::charge`], but waits in line until the budget has room.
+    /// Like [`BufferPool::charge`], but waits for the budget in FIFO order.
     ///
     /// # Panics
-    /// When `bytes` is more than the whole budget.
+    /// If `bytes` exceeds the whole budget.
     pub async fn charge_wait(&self, bytes: usize) -> Charge {
         self.make_charge(self.permit_wait(bytes.next_multiple_of(BLOCK)).await)
     }
 
-    /// Somebody waits in line for the budget.
+    /// Whether any task is waiting for memory.
     pub(crate) fn is_awaited(&self) -> bool {
         self.pool.blocks.has_line()
     }
 
-    /// Completes when something was next given back to the budget.
+    /// Completes the next time memory is released.
     pub async fn available_changed(&self) {
         self.pool.blocks.released().await;
     }
@@ -204,7 +207,7 @@ impl BufferPool {
     }
 }
 
-/// A part of the budget, counted in the share it was asked of.
+/// A part of the budget, attributed to the handle that acquired it.
 #[derive(Debug)]
 struct Held {
     permit: Permit,
@@ -222,7 +225,7 @@ impl Held {
         self.permit.permits() * BLOCK
     }
 
-    /// Gives back all but `bytes`, in whole blocks.
+    /// Releases all but `bytes`, rounded up to blocks.
     fn shrink_to(&mut self, bytes: usize) {
         let before = self.bytes();
         self.permit.shrink_to(bytes.div_ceil(BLOCK));
@@ -238,7 +241,7 @@ impl Drop for Held {
 }
 
 impl Pool {
-    /// Memory of exactly this size, for which the budget was already charged.
+    /// Reuses or allocates exactly `len` bytes. The caller has already charged the budget.
     fn memory(&self, len: usize) -> Memory {
         let mut kept = self.kept.borrow_mut();
         if let Some(index) = kept.iter().rposition(|memory| memory.len() == len)
@@ -252,7 +255,7 @@ impl Pool {
         Memory::allocate(len)
     }
 
-    /// Frees kept memory, the longest unused first, until it fits beside what is in use.
+    /// Evicts from the free list, oldest first, until it fits in the unused budget.
     fn make_room(&self) {
         let free = self.blocks.available() * BLOCK;
         let mut kept = self.kept.borrow_mut();
@@ -270,7 +273,7 @@ impl Pool {
     }
 }
 
-/// Memory on loan from a pool.
+/// Memory that returns to its pool on drop.
 #[derive(Debug)]
 struct Lease {
     /// `None` only while it is being dropped.
@@ -298,7 +301,8 @@ impl Drop for Lease {
         let (Some(memory), Some((pool, held))) = (self.memory.take(), &mut self.charged) else {
             return;
         };
-        // Memory that an abandoned write still uses is freed when that write completes.
+        // Memory still used by a cancelled write is not recycled; it is freed when the write
+        // completes.
         held.shrink_to(0);
         if memory.is_unshared() {
             pool.keep(memory);
@@ -352,7 +356,7 @@ impl DerefMut for AlignedBuffer {
     }
 }
 
-/// Memory filled from the front by its one owner, and what is filled.
+/// The state shared by an `AppendBuffer` and its slices.
 #[derive(Debug)]
 struct Filled {
     len: Cell<usize>,
@@ -366,13 +370,14 @@ impl Drop for Filled {
     }
 }
 
-/// A buffer that grows by appending, up to its capacity. Slices of the filled part may be held, also
-/// beyond the buffer's own life: the memory goes back to the pool with the last of them.
+/// An append-only buffer of fixed capacity. Slices may outlive it; the memory returns to the pool
+/// when the last one is dropped.
 #[derive(Debug)]
 pub struct AppendBuffer(Rc<Filled>);
 
 impl AppendBuffer {
-    /// At most one block, outside every budget, so that nobody waits for it. The caller bounds how many there are.
+    /// Allocates at most one block outside the budget, so it never waits. The caller must bound the
+    /// number of such buffers.
     pub(crate) fn unpooled(capacity: usize) -> Self {
         assert!(capacity <= BLOCK, "larger buffers come from a pool");
         Self(Rc::new(Filled {
@@ -404,7 +409,7 @@ impl AppendBuffer {
         self.0.bytes(0, self.len())
     }
 
-    /// What is filled, to be changed; `None` while a slice of it is held or written.
+    /// Mutable access to the filled part; `None` while a slice exists or a write is in flight.
     pub fn as_mut_slice(&mut self) -> Option<&mut [u8]> {
         let Filled { len, lease } = Rc::get_mut(&mut self.0)?;
         let memory = lease.memory_mut();
@@ -412,13 +417,12 @@ impl AppendBuffer {
         memory.is_unshared().then(|| memory.slice_mut(len.get()))
     }
 
-    /// Appends as many of the bytes as there is room for, and says how many.
+    /// Appends as many bytes as fit, and returns the count.
     #[expect(unsafe_code, reason = "writes beside slices that are lent out")]
     pub fn append(&mut self, bytes: &[u8]) -> usize {
         let start = self.len();
         let taken = bytes.len().min(self.remaining());
-        // SAFETY: slices cover only bytes below `len`, and nothing else appends: `&mut self` of the one
-        // handle that can.
+        // SAFETY: slices cover only bytes below `len`, and `&mut self` excludes other appends.
         unsafe { self.0.lease.memory().fill(start, &bytes[..taken]) };
         self.0.len.set(start + taken);
         taken
@@ -436,7 +440,7 @@ impl AppendBuffer {
         }
     }
 
-    /// A part of what is filled, which stays as it is for as long as the slice is held.
+    /// Returns an immutable slice of the filled part.
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(
@@ -451,7 +455,7 @@ impl AppendBuffer {
     }
 }
 
-// SAFETY: `chunk_mut` is the memory behind what is filled, and `advance_mut` fills no more than that.
+// SAFETY: `chunk_mut` returns the spare capacity, and `advance_mut` never advances beyond it.
 #[expect(unsafe_code, reason = "lets a socket append")]
 unsafe impl BufMut for AppendBuffer {
     fn remaining_mut(&self) -> usize {
@@ -488,7 +492,7 @@ pub struct BufferSlice {
 }
 
 impl BufferSlice {
-    /// A part of this slice; the range counts from the slice's own start.
+    /// Returns a subslice. The range is relative to this slice.
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");
@@ -499,12 +503,12 @@ impl BufferSlice {
         }
     }
 
-    /// Bytes that holding this slice keeps in memory: those of its whole buffer.
+    /// The memory that this slice keeps alive: its whole buffer.
     pub fn held_bytes(&self) -> usize {
         self.filled.lease.memory().len()
     }
 
-    /// The memory that it lies in, and where.
+    /// The underlying memory, and this slice's range in it.
     pub(super) fn place(&self) -> (&Memory, Range<usize>) {
         (self.filled.lease.memory(), self.start..self.end)
     }
@@ -524,7 +528,7 @@ impl AsRef<[u8]> for BufferSlice {
     }
 }
 
-/// A share of the budget for bytes that live outside the pool; given back on drop.
+/// Budget reserved for memory allocated outside the pool. Released on drop.
 #[derive(Debug)]
 pub struct Charge(Held);
 
@@ -533,7 +537,7 @@ impl Charge {
         self.0.bytes()
     }
 
-    /// Gives back what is not needed after all.
+    /// Releases all but `bytes`, rounded up to blocks.
     pub fn shrink_to(&mut self, bytes: usize) {
         if bytes < self.0.bytes() {
             self.0.shrink_to(bytes);

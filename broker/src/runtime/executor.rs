@@ -14,15 +14,15 @@ use super::engine;
 pub struct ExecutorOptions {
     /// Name of the thread; the kernel shows its first 15 bytes.
     pub name: String,
-    /// Core to run on; `None` leaves it to the kernel.
+    /// The core to pin the thread to, if any.
     pub cpu: Option<usize>,
-    /// Only with glommio: bytes for I/O buffers that are registered with the kernel, where memlock allows.
-    /// All of it is touched at the start: 256 MiB take half a second.
+    /// glommio only: bytes of I/O buffers to register with the kernel, if the memlock limit allows.
+    /// They are faulted in at startup, which takes half a second for 256 MiB.
     pub io_memory: usize,
-    /// How long after its last I/O or message an executor looks for work before it sleeps. A sleeping one
-    /// wakes later, a spinning one takes all of its core. With glommio it sleeps at once.
+    /// How long the executor busy-polls after its last I/O or message before it parks. Spinning
+    /// trades a whole core for lower wake-up latency. Ignored with glommio.
     pub spin_before_park: Duration,
-    /// Operations that are handed to the kernel at once.
+    /// The size of the io_uring submission queue.
     pub ring_depth: usize,
 }
 
@@ -42,7 +42,7 @@ impl Default for ExecutorOptions {
 #[derive(Debug)]
 #[must_use = "a thread that nobody joins takes its error with it"]
 pub struct ShardThread<T> {
-    /// `None` from a thread whose executor did not start; its launcher has the error.
+    /// Yields `None` if the executor failed to start; `launch_shard` returns that error.
     thread: JoinHandle<Option<T>>,
 }
 
@@ -66,9 +66,9 @@ impl<T> ShardThread<T> {
     }
 }
 
-/// Starts an executor thread and runs there the future that `init` makes. Returns once the executor
-/// runs, so that what the machine refuses is this call's error. When the future finishes, the thread
-/// ends and with it every task it spawned: wait for those that matter.
+/// Starts an executor thread that runs the future returned by `init`. Blocks until the executor is
+/// running, so that setup errors are returned here. When the future finishes, the thread exits and
+/// drops all remaining tasks: await those that must complete.
 pub fn launch_shard<F, Fut, T>(options: ExecutorOptions, init: F) -> io::Result<ShardThread<T>>
 where
     F: FnOnce() -> Fut + Send + 'static,
@@ -119,7 +119,7 @@ pub fn available_cpus() -> Vec<usize> {
     cpus
 }
 
-/// An executor thread for a test: on any core, with little memory.
+/// Starts an unpinned executor thread with little I/O memory.
 #[cfg(test)]
 pub(crate) fn launch_small<F, Fut, T>(init: F) -> ShardThread<T>
 where

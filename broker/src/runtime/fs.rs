@@ -1,13 +1,13 @@
-//! Direct files and the directories they live in.
+//! Direct I/O files and directory operations.
 //!
-//! A [`Storage`] is a root: a directory of the real file system, or a simulated disk. Paths are relative
-//! to it. Files are opened past the page cache, so that a completed write is with the device, and
-//! durable once [`File::sync_data`] returned; what exactly a sync covers is stated at the head of the
-//! simulated disk. A name is durable only after [`Storage::sync_dir`] of its directory.
+//! A [`Storage`] is rooted at a real directory or a simulated disk, and paths are relative to that
+//! root. Files bypass the page cache: a completed write has reached the device, and is durable once
+//! [`File::sync_data`] returns. The simulated disk's fault model defines exactly what an fsync
+//! covers. A directory entry is durable only after [`Storage::sync_dir`].
 //!
-//! Writes take whole blocks at block positions; reads take any position and length. A single I/O is at
-//! most [`MAX_IO`] bytes, of a read [`MAX_READ`]; larger ones are split. Errors name the operation and the path and keep the
-//! [`io::ErrorKind`]: a full file system is `StorageFull`, and so is a quota that is used up.
+//! Writes must be block-aligned; reads may have any position and length. Writes are split at
+//! [`MAX_IO`] bytes and reads at [`MAX_READ`]. Errors include the operation and the path, and keep
+//! their [`io::ErrorKind`], except that an exceeded quota becomes `StorageFull`.
 
 mod reserve;
 
@@ -30,14 +30,14 @@ mod small_files;
 pub use cached_file::CachedFile;
 pub use small_files::{Behind, FileEnd, Part, PartRead, SmallFile};
 
-/// Bytes of one I/O. Larger ones gain nothing and stall what comes behind them.
+/// The largest single write. Larger ones add no throughput and delay the I/O queued after them.
 pub const MAX_IO: usize = 1 << 20;
 
-/// Bytes of one read. A batch of 1 MiB comes in one piece wherever in its blocks it begins, with those that follow it:
-/// what is read in pieces is copied.
+/// The largest single read. A split read costs a copy, so this fits a 1 MiB batch at any alignment,
+/// and batches after it.
 pub(super) const MAX_READ: usize = 2 * MAX_IO;
 
-/// How a file is opened. All but `Read` may also be read.
+/// How a file is opened. Every mode allows reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
     Read,
@@ -46,7 +46,7 @@ pub enum OpenMode {
     CreateOrOpen,
 }
 
-/// What [`Storage::list`] finds.
+/// An entry returned by [`Storage::list`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
     pub name: String,
@@ -54,21 +54,21 @@ pub struct DirEntry {
     pub len: u64,
 }
 
-/// What a file system has left. Where it does not tell, the largest number there is.
+/// A file system's free space. Values that it does not report are `u64::MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FreeSpace {
     pub bytes: u64,
-    /// Files and folders that can still be made.
+    /// Free inodes.
     pub files: u64,
-    /// What it has in all.
+    /// The file system's size.
     pub total_bytes: u64,
 }
 
-/// A disk with a cache of its own.
+/// Identifies a block device, and so its write cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Device(pub(super) u64);
 
-/// A root of files. A clone is the same root.
+/// A directory tree, real or simulated. Clones share it.
 #[derive(Clone)]
 pub struct Storage {
     root: Root,
@@ -82,8 +82,8 @@ enum Root {
 }
 
 impl Storage {
-    /// A directory of the real file system, created if it is missing. Call it once on every executor,
-    /// before that executor opens any other file on the device: with glommio, it decides how that reads there.
+    /// Opens a real directory, creating it if needed. Call this once per executor, before it opens
+    /// any other file on the device: glommio chooses its read mode from the first file.
     pub async fn real(root: PathBuf) -> io::Result<Self> {
         let root = real::Directory::open(root).await?;
         Ok(Self::new(Root::Real(Rc::new(root))))
@@ -112,7 +112,7 @@ impl Storage {
         Ok(File(inner))
     }
 
-    /// Creates a directory and those above it. Durable once the directory above each was synced.
+    /// Creates a directory and its ancestors. Each is durable once its parent is fsynced.
     pub async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => root.create_dir_all(path).await,
@@ -121,7 +121,7 @@ impl Storage {
         .map_err(|error| at("create directory", path, &error))
     }
 
-    /// Makes the names in a directory durable: files created, renamed or removed there before the call.
+    /// Fsyncs a directory, which makes earlier creations, renames and removals in it durable.
     pub async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => root.descriptors.patiently(|| root.sync_dir(path)).await,
@@ -130,9 +130,9 @@ impl Storage {
         .map_err(|error| at("sync directory", path, &error))
     }
 
-    /// Makes these files and their names durable at once, with what was written before the call. `false`
-    /// if it did nothing: the file system cannot, or it would take long because other programs have much
-    /// to be written. An error is final, as that of [`File::sync_data`].
+    /// Makes these files and their directory entries durable with one syncfs(2). Returns `false`,
+    /// with no guarantee, if that is unsupported or other programs' dirty pages would make it slow.
+    /// As with [`File::sync_data`], an error must not be retried.
     pub async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
         match &self.root {
             Root::Real(root) => root.sync_together(files).await,
@@ -149,7 +149,7 @@ impl Storage {
         .map_err(|error| at("rename", from, &error))
     }
 
-    /// Gives each of two files the other's name, at once.
+    /// Atomically swaps the names of two files.
     async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => root.exchange(one, other).await,
@@ -166,7 +166,7 @@ impl Storage {
         .map_err(|error| at("remove", path, &error))
     }
 
-    /// As [`Storage::remove_file`]; that there is none is no error.
+    /// Like [`Storage::remove_file`], but a missing file is not an error.
     pub async fn remove_if_there(&self, path: &Path) -> io::Result<()> {
         match self.remove_file(path).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -200,7 +200,7 @@ impl Storage {
         .map_err(|error| at("look up", path, &error))
     }
 
-    /// A small file in one go. One that is longer than `max_len` is an error, not a short read.
+    /// Reads a whole small file. Fails if it is longer than `max_len`.
     pub async fn read_file(&self, path: &Path, max_len: u64) -> io::Result<Vec<u8>> {
         match &self.root {
             Root::Real(root) => {
@@ -213,9 +213,8 @@ impl Storage {
         .map_err(|error| at("read", path, &error))
     }
 
-    /// Replaces a small file so that after a crash either the old or the new contents are there, and
-    /// the new ones once this returned. On a full disk it takes what [`Storage::hold_reserve`] holds
-    /// back: only for files without which nothing can be freed.
+    /// Replaces a small file atomically and durably. On a full disk this draws on
+    /// [`Storage::hold_reserve`], so use it only for files that are needed to free space.
     pub async fn replace_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         match self.replace_if_room(path, bytes).await {
             Err(full) if is_full(&full) => match self.replace_from_reserve(path, bytes).await {
@@ -226,8 +225,8 @@ impl Storage {
         }
     }
 
-    /// From now on, what finds no file descriptor left waits for one instead of failing. `unused` gives
-    /// open files that are to be closed then.
+    /// Makes later operations wait, instead of failing, when file descriptors run out. `unused`
+    /// returns idle files to close at that point.
     pub fn wait_for_descriptors(&self, unused: impl Fn() -> Vec<File> + 'static) {
         match &self.root {
             Root::Real(root) => root.descriptors.wait_from_now_on(Rc::new(unused)),
@@ -235,8 +234,8 @@ impl Storage {
         }
     }
 
-    /// As [`Storage::replace_file`], for a file that can be done without: a full disk refuses it. Writes
-    /// `<path>.tmp`, syncs it, renames it, syncs the directory.
+    /// Like [`Storage::replace_file`], but fails on a full disk; for optional files. Writes and
+    /// fsyncs `<path>.tmp`, renames it, and fsyncs the directory.
     pub async fn replace_if_room(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let replaced = match &self.root {
             Root::Real(root) => {
@@ -248,14 +247,14 @@ impl Storage {
         };
         let replaced = replaced.map_err(|error| at("replace", path, &error));
         if replaced.as_ref().is_err_and(is_full) {
-            // What was written of it would keep others from what little there is.
+            // Free the space taken by the partial file.
             let _ = self.remove_file(&temporary(path)).await;
         }
         replaced
     }
 
-    /// A number that is another one each time the machine was started or the disk mounted. While it is the
-    /// same, everything that was written is there, flushed or not. `None` where the system does not tell.
+    /// An id that changes on every reboot or remount. While it is unchanged, all completed writes
+    /// are visible, fsynced or not. `None` if the kernel does not provide one.
     pub fn boot(&self) -> Option<u32> {
         match &self.root {
             Root::Real(root) => root.boot(),
@@ -263,7 +262,7 @@ impl Storage {
         }
     }
 
-    /// What can still be written. Does not wait for the disk.
+    /// Returns the free space, without waiting for the disk.
     pub fn free_space(&self) -> io::Result<FreeSpace> {
         match &self.root {
             Root::Real(root) => root.free_space(),
@@ -272,7 +271,7 @@ impl Storage {
     }
 }
 
-/// The file system, or this user's part of it, has no room.
+/// Whether the file system is full or the quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -293,7 +292,8 @@ pub(crate) fn is_media_error(error: &io::Error) -> bool {
     )
 }
 
-/// An error with its operation and its path. It keeps the system's code, since not every one has a kind.
+/// An I/O error with its operation and path. Keeps the errno, since not every errno has an
+/// `ErrorKind`.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 struct Located {
@@ -301,7 +301,8 @@ struct Located {
     code: Option<i32>,
 }
 
-/// Puts the operation and the path into an error and keeps its kind, but for that of quotas.
+/// Adds the operation and the path to an error. Keeps its kind, except that `QuotaExceeded` becomes
+/// `StorageFull`.
 pub(super) fn at(operation: &str, path: &Path, error: &io::Error) -> io::Error {
     let kind = match is_full(error) {
         true => io::ErrorKind::StorageFull,
@@ -314,13 +315,14 @@ pub(super) fn at(operation: &str, path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(kind, located)
 }
 
-/// The system's code, also of an error that [`at`] made.
+/// The errno, even if the error was wrapped by [`at`].
 pub(super) fn system_code(error: &io::Error) -> Option<i32> {
     let located = || error.get_ref()?.downcast_ref::<Located>()?.code;
     error.raw_os_error().or_else(located)
 }
 
-/// Of a step behind the one that counts: nobody must take it for "nothing was changed".
+/// Hides `StorageFull` in an error that follows the rename, because callers take that kind to mean
+/// that nothing changed.
 pub(super) fn too_late(error: io::Error) -> io::Error {
     match is_full(&error) {
         true => io::Error::other(error),
@@ -363,9 +365,8 @@ async fn replace_whole(disk: &SimulatedDisk, path: &Path, bytes: &[u8]) -> io::R
     disk.sync_dir(folder).await.map_err(too_late)
 }
 
-/// An open file. All methods take `&self`: several I/Os may be under way at once, and complete in any
-/// order. Close it with [`File::close`]; a file that is merely dropped is closed by the executor soon
-/// after, unseen.
+/// An open file. Several operations may be in flight at once, and complete in any order. Prefer
+/// [`File::close`]: a dropped file is closed too, but errors are lost.
 pub struct File(FileInner);
 
 enum FileInner {
@@ -409,8 +410,8 @@ impl File {
             .await
     }
 
-    /// Writes a slice of whole blocks: without a copy if it begins at a block of its buffer, otherwise
-    /// through memory of its own.
+    /// Writes a slice of whole blocks. It is copied only if it is not block-aligned within its
+    /// buffer.
     pub async fn write_slice_at(&self, slice: BufferSlice, position: u64) -> io::Result<()> {
         check_blocks(position, slice.len());
         match &self.0 {
@@ -436,9 +437,9 @@ impl File {
         .map_err(|error| self.at("read", &error))
     }
 
-    /// Makes durable what completed writes, [`File::allocate`] and [`File::truncate`] did before this
-    /// call. A failed sync is final: the kernel may have forgotten what it could not write, so that a
-    /// second sync succeeds without having saved anything.
+    /// fdatasync(2): makes durable the writes, [`File::allocate`] and [`File::truncate`] calls that
+    /// completed before this call. Never retry a failure: the kernel may have dropped the data, so
+    /// a second fsync could succeed without persisting it.
     pub async fn sync_data(&self) -> io::Result<()> {
         match &self.0 {
             FileInner::Real(file) => file.sync_data().await,
@@ -447,7 +448,7 @@ impl File {
         .map_err(|error| self.at("sync", &error))
     }
 
-    /// The device whose whole cache [`File::sync_data`] flushes, where that is certain.
+    /// The device whose entire write cache [`File::sync_data`] is guaranteed to flush, if any.
     pub fn flushes(&self) -> Option<Device> {
         match &self.0 {
             FileInner::Real(file) => file.flushes(),
@@ -455,8 +456,8 @@ impl File {
         }
     }
 
-    /// The device whose flush is all that writes within this file need to be durable, if they ended before it
-    /// began. To be asked right after a sync.
+    /// The device whose cache flush alone makes completed overwrites in this file durable, if any.
+    /// Call this right after an fsync.
     pub fn is_saved_by(&self) -> Option<Device> {
         self.flushes().filter(|device| match &self.0 {
             FileInner::Real(file) => file.is_saved_by(*device),
@@ -474,7 +475,8 @@ impl File {
         .map_err(|error| self.at("allocate", &error))
     }
 
-    /// Reserves space up to `end` and leaves the length as it is. [`File::truncate`] gives it back.
+    /// Preallocates up to `end` without changing the file's length. [`File::truncate`] releases the
+    /// space.
     pub async fn hold_space(&self, end: u64) -> io::Result<()> {
         match &self.0 {
             FileInner::Real(file) => file.hold_space(end).await,
@@ -499,8 +501,8 @@ impl File {
         .map_err(|error| self.at("stat", &error))
     }
 
-    /// Whether a part of the file has no room on the disk. Programs that copy files leave out what is
-    /// all zeros, and a later write there finds the disk full, or takes longer.
+    /// Whether the file is sparse. Copy tools turn runs of zeros into holes, and a write to a hole
+    /// is slower and can fail with ENOSPC.
     pub async fn has_holes(&self) -> io::Result<bool> {
         match &self.0 {
             FileInner::Real(file) => file.has_holes(),
@@ -509,7 +511,7 @@ impl File {
         .map_err(|error| self.at("stat", &error))
     }
 
-    /// How many names the file has: none once it was removed, more than one where someone linked it.
+    /// The hard link count, which is 0 once the file has been removed.
     pub async fn links(&self) -> io::Result<u64> {
         match &self.0 {
             FileInner::Real(file) => file.links(),
@@ -546,7 +548,7 @@ fn check_blocks(position: u64, len: usize) {
     assert!(len.is_multiple_of(BLOCK), "a direct write has whole blocks");
 }
 
-/// As the real back end does, so that what a crash leaves of a large write is alike.
+/// Splits writes like the real back end, so that a crash tears them in the same way.
 async fn write_split(file: &SimulatedFile, bytes: &[u8], position: u64) -> io::Result<()> {
     for (index, part) in bytes.chunks(MAX_IO).enumerate() {
         file.write_at(part, position + (index * MAX_IO) as u64)

@@ -1,7 +1,7 @@
-//! Aligned memory: the engine's, or the heap's in a simulation.
+//! Aligned memory, allocated by the engine, or from the heap in a simulation.
 //!
-//! Invariant: bytes below `initialised` have been written at least once, and only those are ever lent
-//! out as slices. That is what makes memory that nobody cleared safe to use.
+//! Invariant: only bytes that have been written are exposed as slices, so allocations need not be
+//! zeroed. All bytes below `initialised` have been written.
 
 #![expect(
     unsafe_code,
@@ -28,12 +28,12 @@ pub(super) struct Memory {
 
 #[derive(Debug)]
 enum Block {
-    /// Shared with the engine while a write is under way, also when its caller has given up.
+    /// Shared with the engine while a write is in flight, even a cancelled one.
     Engine(Rc<engine::Buffer>),
     Heap(#[expect(dead_code, reason = "held to be freed")] HeapBlock),
 }
 
-/// Memory of the allocator, aligned unless it is less than a block.
+/// A heap allocation, block-aligned unless it is smaller than a block.
 #[derive(Debug)]
 pub(super) struct HeapBlock {
     start: NonNull<u8>,
@@ -54,7 +54,7 @@ impl HeapBlock {
     }
 }
 
-/// As the ring's buffer.
+/// The `ring` engine uses this type as its `Buffer`.
 #[cfg(not(feature = "glommio"))]
 impl HeapBlock {
     pub(super) fn start(&self) -> NonNull<u8> {
@@ -65,7 +65,7 @@ impl HeapBlock {
         self.layout.size()
     }
 
-    /// No write uses it.
+    /// Whether no write in flight uses the block.
     pub(super) fn is_unshared(self: &Rc<Self>) -> bool {
         Rc::strong_count(self) == 1
     }
@@ -79,7 +79,7 @@ impl Drop for HeapBlock {
 }
 
 impl Memory {
-    /// Memory whose contents nobody has set yet.
+    /// Allocates uninitialised memory.
     pub(super) fn allocate(len: usize) -> Self {
         assert!(
             len > 0 && len.is_multiple_of(BLOCK),
@@ -109,7 +109,7 @@ impl Memory {
         }
     }
 
-    /// Never the engine's, so that it may have any length.
+    /// Allocates from the heap, which allows any non-zero length.
     pub(super) fn on_heap(len: usize) -> Self {
         let heap = HeapBlock::new(len);
         Self {
@@ -124,7 +124,7 @@ impl Memory {
         self.len
     }
 
-    /// Whether nothing else uses this memory: no write that was abandoned is still under way.
+    /// False while a cancelled write is still in flight.
     pub(super) fn is_unshared(&self) -> bool {
         match &self.block {
             Block::Engine(buffer) => buffer.is_unshared(),
@@ -132,8 +132,8 @@ impl Memory {
         }
     }
 
-    /// A part as the engine writes it. That is a copy if the memory was made outside an executor, or the part
-    /// begins inside a block.
+    /// Returns an engine buffer and range for writing `part`. Copies if the memory is not the
+    /// engine's, or the part is not block-aligned.
     pub(super) fn for_engine(&self, part: Range<usize>) -> (Rc<engine::Buffer>, Range<usize>) {
         assert!(part.start <= part.end, "a range runs forward");
         assert!(part.end <= self.len, "a part lies within the whole");
@@ -141,7 +141,8 @@ impl Memory {
             Block::Engine(buffer) if part.start.is_multiple_of(BLOCK) => (Rc::clone(buffer), part),
             _ => {
                 let copy = engine::Buffer::new(part.len().max(BLOCK));
-                // SAFETY: the part lies within the block, and the copy is new and has room for it.
+                // SAFETY: the part is in bounds, and the copy is a new allocation of at least its
+                // size.
                 unsafe {
                     copy.start()
                         .copy_from_nonoverlapping(self.start.add(part.start), part.len())
@@ -156,10 +157,10 @@ impl Memory {
         self.start
     }
 
-    /// Clears what was never written, so that all of it may be read.
+    /// Zeroes the uninitialised bytes, so that all may be read.
     pub(super) fn initialise(&mut self) {
         let from = self.initialised;
-        // SAFETY: `from..len` lies within the block, and `&mut self` keeps slices of it away.
+        // SAFETY: `from..len` is in bounds, and `&mut self` rules out live slices.
         unsafe { self.start.add(from).write_bytes(0, self.len - from) };
         self.initialised = self.len;
     }
@@ -171,14 +172,14 @@ impl Memory {
 
     pub(super) fn slice(&self, len: usize) -> &[u8] {
         assert!(len <= self.initialised, "these bytes were never written");
-        // SAFETY: the bytes are initialised, live as long as `self`, and are changed only through
-        // `&mut self` or beyond what was lent out (`append_at`).
+        // SAFETY: the bytes are initialised and live as long as `self`. They change only through
+        // `&mut self`, or through `fill`, which never touches borrowed bytes.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), len) }
     }
 
     pub(super) fn slice_mut(&mut self, len: usize) -> &mut [u8] {
         assert!(len <= self.initialised, "these bytes were never written");
-        // SAFETY: as in `slice`, and `&mut self` makes it the only one.
+        // SAFETY: as in `slice`, and `&mut self` makes the borrow exclusive.
         unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), len) }
     }
 

@@ -1,14 +1,16 @@
-//! The machine, as the rest of the broker sees it: executors, clock, tasks, sockets, direct files,
-//! buffers, and the mesh between cores.
+//! The broker's interface to the machine: executors, clock, tasks, sockets, direct I/O, buffers,
+//! and the mesh between shards.
 //!
-//! Each type stands in front of two back ends: the real one, and a simulation that follows a
-//! seed. Which one it is, the free functions learn from the executor that runs on their thread, so the
-//! code above is the same for both and a test can cut its power. The real one reaches io_uring through
-//! its `engine`: `ring`, or `on_glommio` in a build with that feature.
+//! Each type has two back ends: the real one, and a deterministic, seeded simulation. Free
+//! functions choose by the executor running on their thread, so the same broker code runs on both,
+//! and tests can inject power loss. The real back end uses io_uring through its `engine`: `ring` by
+//! default, or `on_glommio` with the `glommio` feature.
 //!
-//! Invariants: nothing outside this module names glommio or io-uring; `unsafe` stands only here; all
-//! types belong to one thread, except those of `mesh` and the accepted socket; nothing above reads the
-//! clock, draws random numbers or does I/O by another way.
+//! Invariants:
+//! - Only this module uses glommio, io-uring or `unsafe`.
+//! - All types are confined to one thread, except those in `mesh` and sockets not yet bound to an
+//!   executor.
+//! - Higher layers get time, randomness and I/O only from here.
 
 mod allowance;
 mod backend;

@@ -1,11 +1,11 @@
-//! TCP sockets: listening, connections and their hand-over from one core to another.
+//! TCP listeners and connections, and connection migration between shards.
 //!
-//! A [`Connection`] belongs to the executor it was made on; an [`AcceptedSocket`] belongs to none and
-//! may be sent to the thread that should serve it. All data moves by system calls that do not block,
-//! and the ring is asked only for readiness: the kernel never holds a caller's buffer, so every future
-//! here may be dropped at any time, and what an abandoned read would have returned stays in the socket.
+//! A [`Connection`] is bound to its executor. An [`AcceptedSocket`] is unbound, and can be sent to
+//! the thread that should serve it. Data moves through non-blocking system calls; io_uring only
+//! reports readiness. The kernel therefore never holds a caller's buffer, any future here may be
+//! dropped, and a cancelled read loses no data.
 //!
-//! On a simulated executor the same types are connections of its simulated network.
+//! On a simulated executor, the same types use the simulated network.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -20,13 +20,13 @@ use super::backend::{self, Backend};
 use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStream};
 use super::{engine, real, yield_now};
 
-/// Connections that the kernel keeps for us until they are accepted.
+/// The listen(2) backlog.
 const BACKLOG: i32 = 1024;
-/// How long a start waits for an address in use.
+/// How long `bind` retries on EADDRINUSE.
 const ADDRESS_IN_USE: Duration = Duration::from_secs(2);
 
-/// A socket that listens, on no executor yet. Bind before the shards start, so that a port in use is an
-/// error of the start. Clones share one queue of connections, and each is taken by one of them.
+/// A listening socket that belongs to no executor yet. Bind before the shards start, so that a port
+/// in use fails startup. Clones share one accept queue.
 #[derive(Debug)]
 pub struct ListeningSocket(Bound);
 
@@ -37,9 +37,8 @@ enum Bound {
 }
 
 impl ListeningSocket {
-    /// Binds and listens; port 0 picks a free one. A port that another process listens on is refused.
-    /// Waits a moment for an address in use: the kernel ends the rings of a process that was killed, and with
-    /// them its sockets, some time after the process.
+    /// Binds and listens; port 0 picks a free port. Retries briefly if the address is in use,
+    /// because the kernel tears down a killed process's rings, and so its sockets, asynchronously.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         if let Some(Backend::Simulated(core)) = backend::current() {
             return Ok(Self(Bound::Simulated(SimulatedPort::bind(&core, address)?)));
@@ -64,7 +63,7 @@ impl ListeningSocket {
             Type::STREAM,
             Some(Protocol::TCP),
         )?;
-        // Connections of an earlier life that linger must not keep the broker from its port.
+        // Allow binding while connections of the previous run are in TIME_WAIT.
         socket.set_reuse_address(true)?;
         socket
             .bind(&address.into())
@@ -124,8 +123,8 @@ impl Listener {
         }
     }
 
-    /// The next connection. Cancel safe. Call it from one task only. Connections that failed in the
-    /// backlog are skipped. An error is that of the moment (no descriptors left): go on, after a pause.
+    /// Accepts the next connection, skipping those that failed in the backlog. Errors such as
+    /// EMFILE are transient: back off and retry. Cancel safe; call it from one task only.
     pub async fn accept(&self) -> io::Result<AcceptedSocket> {
         match &self.0 {
             Listening::Real { acceptor, .. } => loop {
@@ -146,8 +145,9 @@ impl Listener {
     }
 }
 
-/// Linux hands out a connection that was reset in the backlog, as a load balancer's check is, and getpeername(2) then
-/// fails with ENOTCONN. accept(2) itself passes on the network errors that are pending on the new socket.
+/// Whether an accept error affects only the new connection. Linux returns connections that were
+/// reset in the backlog, such as a load balancer's health checks, and getpeername(2) then fails
+/// with ENOTCONN. accept(2) also reports network errors pending on the new socket.
 fn concerns_one_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -163,8 +163,8 @@ fn concerns_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// A connected socket that no executor owns: it may move to another thread. Bytes that were already
-/// read from it travel beside it.
+/// A connected socket that belongs to no executor, and can move to another thread. The caller must
+/// pass along any bytes already read.
 #[derive(Debug)]
 pub struct AcceptedSocket {
     socket: Accepted,
@@ -190,7 +190,7 @@ impl AcceptedSocket {
         self.peer_addr
     }
 
-    /// Makes it a connection of this thread's executor.
+    /// Binds the socket to this thread's executor.
     pub fn into_connection(self) -> io::Result<Connection> {
         let stream = match self.socket {
             Accepted::Real(socket) => {
@@ -203,8 +203,8 @@ impl AcceptedSocket {
     }
 }
 
-/// A TCP connection on this executor. Small writes are sent at once (`TCP_NODELAY`): replies are put
-/// together before they are written, not by the kernel.
+/// A TCP connection on this executor. `TCP_NODELAY` is set, because the broker coalesces responses
+/// itself.
 #[derive(Debug)]
 pub struct Connection {
     stream: Rc<Stream>,
@@ -238,7 +238,7 @@ impl Connection {
         }
     }
 
-    /// Reads what is there, at least one byte; 0 means that the peer has closed. Cancel safe.
+    /// Reads at least one byte, or returns 0 if the peer has closed. Cancel safe.
     pub async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.stream.read(buffer).await
     }
@@ -248,8 +248,8 @@ impl Connection {
         self.stream.read_buf(buffer).await
     }
 
-    /// Writes all parts, in one system call if the socket takes them. If it is dropped or fails half
-    /// way, an unknown part was sent: close the connection.
+    /// Writes all parts, in one system call if possible. After cancellation or an error, an unknown
+    /// prefix has been sent, so close the connection.
     pub async fn write_all_vectored(&mut self, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         self.stream.write_all_vectored(parts).await
     }
@@ -265,7 +265,7 @@ impl Connection {
         (ReadHalf(Rc::clone(&self.stream)), WriteHalf(self.stream))
     }
 
-    /// Takes the socket off this executor. Bytes read before go along by the caller.
+    /// Detaches the socket from this executor. The caller must pass along any bytes already read.
     pub fn into_accepted(self) -> io::Result<AcceptedSocket> {
         let stream = match Rc::try_unwrap(self.stream) {
             Ok(stream) => stream,
@@ -284,7 +284,7 @@ impl Connection {
         self.stream.peer_addr()
     }
 
-    /// The address at which the peer reached this machine; `None` where nobody can say.
+    /// The local address of the connection, if known.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         match &*self.stream {
             Stream::Real(stream, _) => {
@@ -302,8 +302,8 @@ impl Connection {
         }
     }
 
-    /// Probes the peer when it has been silent for `idle`, three times in all: a peer that is gone
-    /// without a word then ends the connection.
+    /// Enables TCP keepalive with `idle` as both idle time and interval. Three unanswered probes
+    /// close the connection.
     pub fn set_keepalive(&self, idle: Duration) -> io::Result<()> {
         match &*self.stream {
             Stream::Real(stream, _) => {
@@ -320,7 +320,7 @@ impl Connection {
         }
     }
 
-    /// Ends both directions; what waits on the connection wakes up.
+    /// Shuts down both directions, which wakes pending reads and writes.
     pub fn shutdown(&self) -> io::Result<()> {
         self.stream.shutdown()
     }
@@ -350,7 +350,7 @@ impl ReadHalf {
         self.0.shutdown()
     }
 
-    /// The connection again, if this half and that one belong together.
+    /// Reunites the halves; `None` if they belong to different connections.
     pub fn unsplit(self, other: WriteHalf) -> Option<Connection> {
         Rc::ptr_eq(&self.0, &other.0).then_some(Connection { stream: self.0 })
     }
@@ -366,8 +366,8 @@ impl WriteHalf {
         self.0.write_all_vectored(parts).await
     }
 
-    /// Writes as much as the socket takes at once, waiting until it takes some. The parts are not all
-    /// empty. Cancel safe.
+    /// Waits until the socket is writable, and writes as much as it accepts. At least one part must
+    /// be non-empty. Cancel safe.
     pub async fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         self.0.write_vectored(parts).await
     }
@@ -385,7 +385,7 @@ impl WriteHalf {
         self.0.shutdown()
     }
 
-    /// Tells the peer that nothing more comes. The other half goes on.
+    /// Sends FIN. The read half stays usable.
     pub fn shutdown_write(&self) -> io::Result<()> {
         match &*self.0 {
             Stream::Real(stream, _) => stream.with_socket(|it| it.shutdown(Shutdown::Write)),
@@ -425,7 +425,7 @@ impl Stream {
 
     async fn write_all_vectored(&self, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         let mut parts = parts;
-        // Drops empty parts at the front, so that a first part has bytes to wait with.
+        // Skip leading empty parts: `write_vectored` needs at least one byte.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
             let sent = self.write_vectored(parts).await?;

@@ -1,8 +1,7 @@
-//! What this machine lacks for the broker, and how to mend it.
+//! Checks that the machine meets the broker's requirements.
 //!
-//! Run at the start, before the first executor, whose own error would name no remedy;
-//! and by `corelog doctor`. Each finding is one sentence about the fact and one about the
-//! remedy.
+//! Used by `corelog doctor`, and at startup before the first executor, whose own errors suggest no
+//! fix. Each finding has one sentence for the fact and one for the remedy.
 
 #![expect(
     unsafe_code,
@@ -66,7 +65,7 @@ impl MachineReport {
     }
 }
 
-/// Looks at the kernel, the limits of this process, and the file system of an existing directory.
+/// Checks the kernel, the process's limits, and the file system of `data_dir`, which must exist.
 pub fn probe_machine(data_dir: &Path) -> MachineReport {
     let mut report = MachineReport::default();
     if let Ok(version) = fs::read_to_string("/proc/sys/kernel/osrelease") {
@@ -97,7 +96,7 @@ fn probe_rings(report: &mut MachineReport) {
     };
     let mut needed = <IoUring>::builder();
     let flag = if cfg!(feature = "glommio") {
-        // It sets up a polled ring on every executor, whether or not the device can be polled.
+        // glommio creates an IOPOLL ring on every executor, even if the device cannot be polled.
         needed.setup_iopoll();
         "IORING_SETUP_IOPOLL"
     } else {
@@ -140,8 +139,8 @@ fn probe_rings(report: &mut MachineReport) {
     }
 }
 
-/// Why a ring was refused. `setting` is the value of `kernel.io_uring_disabled`, empty if the kernel
-/// has none.
+/// Returns the cause and the remedy for a failed ring setup. `setting` is
+/// `kernel.io_uring_disabled`, or empty if the kernel lacks it.
 fn explain_refusal(error: &io::Error, setting: &str) -> (String, String) {
     match (error.raw_os_error(), setting) {
         (_, "2") => (
@@ -258,7 +257,7 @@ fn probe_directory(report: &mut MachineReport, data_dir: &Path) {
     }
 }
 
-/// Writes a block past the page cache and reads it back.
+/// Writes a block with `O_DIRECT` and reads it back.
 fn direct_round_trip(data_dir: &Path) -> io::Result<()> {
     let path = data_dir.join(format!(".direct-io-probe-{}", std::process::id()));
     let result = (|| {
@@ -282,7 +281,7 @@ fn direct_round_trip(data_dir: &Path) -> io::Result<()> {
         }
         Ok(())
     })();
-    // It may never have come to exist.
+    // The file may not have been created.
     let _ = fs::remove_file(&path);
     result
 }
@@ -292,7 +291,7 @@ fn is_memory(path: &Path) -> bool {
         return false;
     };
     let mut stat = MaybeUninit::<libc::statfs>::uninit();
-    // SAFETY: the path ends with a nul, and `stat` has room for the answer.
+    // SAFETY: the path is nul-terminated, and `stat` is valid for writes.
     if unsafe { libc::statfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
         return false;
     }
@@ -302,7 +301,7 @@ fn is_memory(path: &Path) -> bool {
 
 fn limit(resource: libc::__rlimit_resource_t) -> io::Result<(u64, u64)> {
     let mut limit = MaybeUninit::<libc::rlimit>::uninit();
-    // SAFETY: `limit` has room for the answer.
+    // SAFETY: `limit` is valid for writes.
     if unsafe { libc::getrlimit(resource, limit.as_mut_ptr()) } != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -311,7 +310,7 @@ fn limit(resource: libc::__rlimit_resource_t) -> io::Result<(u64, u64)> {
     Ok((limit.rlim_cur, limit.rlim_max))
 }
 
-/// Raises the number of files this process may open to the most it is allowed, and returns it.
+/// Raises the soft `RLIMIT_NOFILE` to the hard limit, and returns it.
 pub fn raise_open_files_limit() -> io::Result<u64> {
     let (soft, hard) = limit(libc::RLIMIT_NOFILE)?;
     if soft < hard {
@@ -327,10 +326,10 @@ pub fn raise_open_files_limit() -> io::Result<u64> {
     Ok(hard)
 }
 
-/// Has the kernel give this process small pages only, from now on. Of huge ones a part is always unused.
+/// Disables transparent huge pages for this process, since partly used ones waste memory.
 pub fn use_small_pages() -> io::Result<()> {
     let (disable, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
-    // SAFETY: the call takes numbers only.
+    // SAFETY: the call takes no pointers.
     let refused =
         unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, disable, unused, unused, unused) } != 0;
     match refused {
@@ -341,11 +340,11 @@ pub fn use_small_pages() -> io::Result<()> {
 
 /// Descriptors that this process has open.
 pub fn open_descriptors() -> io::Result<u64> {
-    // The folder itself is one of those it lists.
+    // Exclude the descriptor used for the listing.
     Ok((fs::read_dir("/proc/self/fd")?.count() as u64).saturating_sub(1))
 }
 
-/// What either engine requires.
+/// The opcodes that either engine requires.
 const NEEDED_OPERATIONS: [(u8, &str); 24] = [
     (opcode::AsyncCancel::CODE, "ASYNC_CANCEL"),
     (opcode::Nop::CODE, "NOP"),

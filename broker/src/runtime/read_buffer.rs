@@ -1,4 +1,4 @@
-//! What a read returns.
+//! The reference-counted result of a file read.
 
 use std::ops::{Deref, Range};
 use std::rc::Rc;
@@ -6,8 +6,8 @@ use std::rc::Rc;
 use super::buffer::Charge;
 use super::engine::ReadBytes;
 
-/// Bytes that were read: immutable, cheap to clone and to cut. A part keeps all that was read in
-/// memory, and with it the charge for it.
+/// Immutable bytes that are cheap to clone and slice. Any slice keeps the whole buffer and its
+/// charge alive.
 #[derive(Clone)]
 pub struct ReadBuffer {
     bytes: Bytes,
@@ -38,19 +38,19 @@ impl ReadBuffer {
         }
     }
 
-    /// Keeps the charge that was taken for this read for as long as any part of the bytes lives.
+    /// Attaches a memory charge, which is released with the last slice.
     pub fn with_charge(mut self, charge: Option<Charge>) -> Self {
         self.charge = charge.map(Rc::new);
         self
     }
 
-    /// Bytes that holding this, or a part of it, keeps in memory, as far as they were charged.
+    /// The memory that this buffer keeps alive: its charge, or its length if that is larger.
     pub fn held_bytes(&self) -> usize {
         let charged = self.charge.as_ref().map_or(0, |charge| charge.bytes());
         charged.max(self.len())
     }
 
-    /// A part of these bytes; the range counts from their own start.
+    /// Returns a subslice. The range is relative to this buffer.
     pub fn slice(&self, range: Range<usize>) -> Self {
         assert!(range.start <= range.end, "a range runs forward");
         assert!(range.end <= self.len(), "a part lies within the whole");

@@ -69,8 +69,8 @@ pub async fn yield_now() {
     }
 }
 
-/// Does work that takes long on a thread of its own, which shares the executor's core with it. Nothing bounds how
-/// many such threads there are but who calls this. Dropped, the work is done all the same.
+/// Runs long work on a new thread that shares the executor's core. The caller must bound the number
+/// of such threads. Dropping the future does not cancel the work.
 pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     if let Backend::Simulated(_) = backend::expect_current() {
         pend_once().await;
@@ -78,14 +78,14 @@ pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
     }
     let (sender, result) = remote::channel();
     let thread = thread::Builder::new().name("corelog-beside".to_owned());
-    // Whoever does not wait for it any more needs no answer.
+    // The caller may have dropped the future.
     thread.spawn(move || drop(sender.send(work())))?;
     result
         .await
         .map_err(|Closed| io::Error::other("the work has panicked"))
 }
 
-/// Lets the tasks that are ready run first. Unlike [`yield_now`], it does not wait for the kernel.
+/// Yields to the ready tasks. Unlike [`yield_now`], it does not wait for the next I/O poll.
 pub(crate) async fn pend_once() {
     let mut pended = false;
     poll_fn(|context| {

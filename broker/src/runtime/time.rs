@@ -40,7 +40,7 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Instant;
 
-    /// Saturates: a wait without end is the far end of the clock.
+    /// Saturates, so that `Duration::MAX` works as an infinite timeout.
     fn add(self, duration: Duration) -> Instant {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         Instant::from_nanos(self.nanos.saturating_add(nanos))
@@ -82,7 +82,7 @@ pub fn now() -> Instant {
     }
 }
 
-/// The wall clock in milliseconds since 1970; what a record's timestamp is made of.
+/// The wall clock in milliseconds since the Unix epoch, as used in record timestamps.
 pub fn unix_millis() -> i64 {
     match backend::current() {
         Some(Backend::Simulated(core)) => core.unix_millis(),
@@ -93,7 +93,7 @@ pub fn unix_millis() -> i64 {
     }
 }
 
-/// The time that this thread has used of its core; none in the simulation, where it would follow no seed.
+/// This thread's CPU time. Zero in a simulation, to keep it deterministic.
 pub fn thread_cpu_time() -> Duration {
     match backend::current() {
         Some(Backend::Simulated(_)) => Duration::ZERO,
@@ -115,7 +115,7 @@ pub async fn sleep_until(deadline: Instant) {
     sleep(deadline.duration_since(now())).await;
 }
 
-/// The time given to an operation ran out.
+/// An operation timed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("timed out")]
 pub struct Elapsed;
@@ -133,8 +133,8 @@ pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Outp
     .await
 }
 
-/// A timer that is set only when a deadline comes before the one it is set to: a stream of
-/// requests, each with a later deadline than the one before, sets it once per time-out.
+/// A timer that is re-armed only for an earlier deadline. A stream of requests with increasing
+/// deadlines arms it once per timeout, not once per request.
 #[derive(Default)]
 pub struct Alarm {
     set_to: Option<Instant>,
@@ -142,7 +142,7 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    /// Ready at `deadline`, or at an earlier one that it was set to before.
+    /// Ready at `deadline`, or at an earlier deadline that is still armed.
     pub fn poll_until(&mut self, context: &mut Context<'_>, deadline: Option<Instant>) -> Poll<()> {
         if let Some(deadline) = deadline
             && self.set_to.is_none_or(|set_to| deadline < set_to)
@@ -162,7 +162,7 @@ impl Alarm {
     }
 }
 
-/// Random bits; drawn from the seed in the simulator. Elsewhere nobody can foresee them.
+/// Random bits: seeded in a simulation, and unpredictable otherwise.
 pub fn random_u64() -> u64 {
     match backend::current() {
         Some(Backend::Simulated(core)) => core.random_u64(),

@@ -1,9 +1,9 @@
-//! What a Kafka cluster's metadata says about its topics: how many partitions they have, and their settings.
+//! Reads topics' partition counts and configs from a KRaft metadata log.
 //!
-//! Every broker of Kafka's keeps a copy in `__cluster_metadata-0`: the newest snapshot (`.checkpoint`) and the
-//! log behind it, both of record batches. A record's value names its type and version and goes on as
-//! `TopicRecord.json`, `PartitionRecord.json` and `ConfigRecord.json` in Kafka's `metadata` module say; the
-//! other types do not matter here.
+//! Every Kafka broker keeps a copy in `__cluster_metadata-0`: the latest snapshot (`.checkpoint`)
+//! and the log after it, both made of record batches. A record's value starts with its type and
+//! version, followed by the fields of `TopicRecord.json`, `PartitionRecord.json` or
+//! `ConfigRecord.json` in Kafka's `metadata` module. Other types are ignored.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,20 +18,19 @@ use crate::runtime::Storage;
 
 pub(super) const METADATA: &str = "__cluster_metadata";
 
-/// What is known of a cluster's topics.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct KafkaMetadata {
-    /// By the names of the topics that there are.
+    /// The latest id of each topic name.
     ids: BTreeMap<String, TopicId>,
-    /// How many partitions a topic has. They are numbered from 0.
+    /// Partition counts.
     partitions: BTreeMap<TopicId, i32>,
-    /// What topics set themselves, by their names.
+    /// Config overrides by topic name.
     settings: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// Larger files are of clusters whose metadata is no matter of a few reads.
+/// Each file is read into memory whole, so larger ones are rejected.
 const LARGEST_FILE: u64 = 256 << 20;
-/// What one batch may hold once it is decompressed.
+/// The limit on a batch's decompressed size.
 const LARGEST_BATCH: usize = 64 << 20;
 const FRAME_VERSION: u32 = 1;
 const TOPIC_RECORD: u32 = 2;
@@ -41,7 +40,7 @@ const CONFIG_RECORD: u32 = 4;
 const OF_A_TOPIC: i8 = 2;
 
 impl KafkaMetadata {
-    /// Reads what lies in the folder of the metadata's partition; nothing if there is none.
+    /// Reads the metadata partition's directory. Returns empty metadata if it does not exist.
     pub(super) async fn read(storage: &Storage, folder: &Path) -> io::Result<Self> {
         let mut metadata = Self::default();
         if !storage.exists(folder).await? {
@@ -51,7 +50,7 @@ impl KafkaMetadata {
         let (snapshots, others): (Vec<_>, Vec<_>) =
             names.partition(|name| name.ends_with(".checkpoint"));
         let snapshot = snapshots.into_iter().next_back();
-        // Its name begins with the offset behind it.
+        // A snapshot's name starts with its end offset.
         let behind = snapshot
             .as_deref()
             .and_then(|name| name.get(..20)?.parse().ok());
@@ -67,12 +66,13 @@ impl KafkaMetadata {
         Ok(metadata)
     }
 
-    /// How many partitions the topic has; `None` if there is none of the name.
+    /// The partition count, or `None` for an unknown topic.
     pub(super) fn partitions_of(&self, topic: &str) -> Option<i32> {
         self.partitions.get(self.ids.get(topic)?).copied()
     }
 
-    /// What a topic of this name is to set here, beside `defaults` where Kafka's set nothing.
+    /// Returns `defaults` overlaid with the topic's configs from Kafka. Unsupported configs are
+    /// logged and skipped.
     pub(super) fn settings_of(
         &self,
         topic: &str,
@@ -92,7 +92,7 @@ impl KafkaMetadata {
             .collect()
     }
 
-    /// Puts the records from an offset on into effect, up to a torn end.
+    /// Applies the records from offset `from`, stopping at a torn batch.
     fn apply_batches(&mut self, bytes: &[u8], from: i64) {
         for batch in split_batches(bytes).map_while(Result::ok) {
             if batch.is_control() || batch.verify_crc().is_err() {
@@ -106,7 +106,7 @@ impl KafkaMetadata {
                 if record.offset.get() < from {
                     continue;
                 }
-                // A record that cannot be read is of a type that does not matter, or of a later Kafka.
+                // An unparsable record has an irrelevant type, or comes from a newer Kafka.
                 let _ = self.apply(record.value.unwrap_or_default());
             }
         }
@@ -124,7 +124,7 @@ impl KafkaMetadata {
             TOPIC_RECORD => {
                 let topic = reader.string("name")?;
                 let id = reader.uuid("topic id")?;
-                // Another topic had the name before. Its own settings follow.
+                // Drop the configs of any earlier topic with this name.
                 self.settings.remove(&topic);
                 self.ids.insert(topic, id);
             }
@@ -171,7 +171,7 @@ mod tests {
     }
 
     fn partition(number: u8) -> Vec<u8> {
-        // The topic's id stands in its record behind the name; replicas and the like follow.
+        // The topic id follows the name in `TOPIC`. The last part is the replica list.
         [
             &[1, 3, 0, 0, 0, 0, number][..],
             &TOPIC[10..26],

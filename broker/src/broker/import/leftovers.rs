@@ -1,4 +1,5 @@
-//! What lies in `import/` beside partitions: Kafka's own files, and what somebody meant to be taken over.
+//! Entries of `import/` that are not partition directories: Kafka's own files are ignored, and
+//! anything else gets a warning.
 
 use std::path::Path;
 
@@ -6,7 +7,8 @@ use super::{OF_KAFKA_ALONE, named, partition_of};
 use crate::data_dir::IMPORT;
 use crate::runtime::{DirEntry, Storage};
 
-/// Names in Kafka's log folders begin so. Copies of several keep numbers behind them.
+/// Files in Kafka's log directories. Matched as prefixes, because copies may have numbered
+/// suffixes.
 const FILES: [&str; 6] = [
     "meta.properties",
     "bootstrap.checkpoint",
@@ -15,10 +17,10 @@ const FILES: [&str; 6] = [
     "log-start-offset-checkpoint",
     "cleaner-offset-checkpoint",
 ];
-/// Partitions that Kafka was deleting, had given up, or was moving to another folder.
+/// Partitions that Kafka was deleting, had marked stray, or was moving to another log directory.
 const PASSING: [&str; 3] = ["-delete", "-stray", "-future"];
 
-/// Belongs to Kafka alone, and nobody misses it here.
+/// Whether the entry is Kafka's bookkeeping, which can be ignored silently.
 pub(super) fn is_kafkas(name: &str) -> bool {
     let topic = name.rsplit_once('-').map(|(topic, _)| topic);
     name.starts_with('.')
@@ -28,7 +30,7 @@ pub(super) fn is_kafkas(name: &str) -> bool {
         || topic.is_some_and(|topic| OF_KAFKA_ALONE.contains(&topic))
 }
 
-/// Says what is left alone although somebody put it there, and where it is plain why.
+/// Warns about entries that are not imported, with a hint where the mistake is obvious.
 pub(super) async fn warn_of_others(storage: &Storage, others: Vec<DirEntry>) {
     if others.is_empty() {
         return;

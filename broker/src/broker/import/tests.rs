@@ -1,4 +1,4 @@
-//! Starts that find partitions of Kafka's in `import/`, on a simulated disk.
+//! Startup with Kafka partitions in `import/`, on a simulated disk.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -20,10 +20,10 @@ use crate::runtime::{BufferPool, Simulator};
 const BROKER: BrokerId = BrokerId::new(1);
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 
-/// Where a log begins and ends.
+/// Log start offset and log end offset.
 type Extent = (i64, i64);
 
-/// A partition's folder with a segment that holds offsets from 100 on.
+/// Creates a partition directory with one segment at base offset 100.
 fn put_partition(disk: &SimulatedDisk, folder: &str, records: i64) {
     let mut batch = BatchBuilder::new(Compression::None, 1024);
     for _ in 0..records {
@@ -40,7 +40,7 @@ fn put_partition(disk: &SimulatedDisk, folder: &str, records: i64) {
     disk.put(&path, metadata.as_bytes()).unwrap();
 }
 
-/// What a broker's start does, up to reading the segments. Where the partitions' logs begin and end comes out.
+/// Runs startup through the segment scan, and returns each partition's offsets.
 async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
     let config = BrokerConfig::default();
     let (_node, controller) = alone::start(storage, 1).await.unwrap();
@@ -79,11 +79,11 @@ async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
     extents
 }
 
-/// How far starts have come.
+/// The import's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Begun,
-    /// There are topics, and their folders are still in `import/`.
+    /// The topics exist, but their directories are still in `import/`.
     Recovered,
     Moving,
     /// No segment was read.
@@ -111,14 +111,15 @@ fn extents<const N: usize>(expected: [(&str, Extent); N]) -> BTreeMap<String, Ex
         .collect()
 }
 
-/// The topics are made, and the machine stops before their folders have moved, or were read. A start that takes
-/// what it finds half done for done makes empty partitions, and the records lie in `import/` for ever.
+/// The machine crashes after the topics are created, but before their directories are moved or
+/// scanned. If startup mistook that for a finished import, it would create empty partitions and
+/// leave the records in `import/` forever.
 #[test]
 fn no_end_of_a_start_costs_a_record_of_kafka_s() {
     let mut stopped = BTreeSet::new();
     let seeds = seeds(100);
     let count = seeds.len();
-    // They move between `a` and `b`, one after the other: enough of a while to be stopped in.
+    // These move one by one between `a` and `b`, which widens the window for a crash.
     let between: Vec<String> = (0..20).map(|partition| format!("ab-{partition}")).collect();
     for seed in seeds {
         println!("seed {seed}");
@@ -178,7 +179,7 @@ fn a_topic_that_is_not_whole_waits_and_keeps_nobody_from_his() {
         put_partition(&disk, &format!("import/{folder}"), 5);
     }
     let storage = Storage::simulated(disk.clone());
-    // Another user's, say.
+    // As if it belonged to another user.
     disk.set_fault_hook(|operation, path| {
         let is_refused = operation == Operation::List && path == Path::new("import/stuck-0");
         is_refused.then_some(Fault::Device)
@@ -198,7 +199,7 @@ fn a_topic_that_is_not_whole_waits_and_keeps_nobody_from_his() {
     assert_eq!(found, extents(expected));
 }
 
-/// Left in `import/`, its records would come to life once somebody deletes the topic.
+/// If left in `import/`, its records would appear once the existing topic is deleted.
 #[test]
 fn folders_of_a_topic_that_is_there_are_put_aside() {
     let mut simulator = Simulator::new(2);

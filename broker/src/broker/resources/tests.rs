@@ -37,7 +37,7 @@ fn set(settings: &[(&str, &str)]) -> BrokerConfig {
     layers.build().unwrap()
 }
 
-/// All descriptors there can be, by what the constants say.
+/// The worst-case descriptor count, computed from the constants.
 fn total(machine: &Machine, config: &BrokerConfig, shares: &Resources) -> u64 {
     let shards = shares.cpus.len() as u64;
     let of_log = LogOptions::descriptors(shares.files.segments, config.journal_files) as u64;

@@ -70,8 +70,8 @@ fn buffers_are_aligned_and_a_fresh_one_is_zero() {
     }
 }
 
-/// An append buffer that was filled in part leaves memory that nobody wrote. A later owner of the same
-/// memory sees what was appended or zeroes, never what the allocator left there.
+/// A partly filled append buffer leaves uninitialised memory. Its next owner must see the appended
+/// bytes or zeroes, never what the allocator left there.
 #[test]
 fn memory_that_was_never_written_is_cleared_before_it_can_be_read() {
     let pool = BufferPool::new(64 * BLOCK);
@@ -133,7 +133,7 @@ fn a_buffer_that_waits_gets_its_turn_before_later_ones() {
         for blocks in [4, 1] {
             let (pool, order) = (pool.clone(), Rc::clone(&order));
             tasks.push(spawn(async move {
-                // The one that wants much stands in line first.
+                // The largest request queues first.
                 sleep(std::time::Duration::from_millis(5 - blocks as u64)).await;
                 let buffer = pool.aligned_wait(blocks * BLOCK).await;
                 order.borrow_mut().push(buffer.len() / BLOCK);

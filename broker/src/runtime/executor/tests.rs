@@ -63,11 +63,11 @@ fn real_time_passes_while_a_task_sleeps() {
         start.elapsed()
     });
     assert!(slept.unwrap().join().unwrap() >= Duration::from_millis(5));
-    // After the first commit of this file, and before its authors retire.
+    // Between 2023 and 2096.
     assert!((1_700_000_000_000..4_000_000_000_000).contains(&unix_millis()));
 }
 
-/// glommio's blocking thread panics when it has an answer for an executor that is gone.
+/// glommio's blocking thread panics if it completes a call after its executor has exited.
 #[test]
 fn an_executor_that_ends_waits_for_its_blocking_calls() {
     let folder = tempfile::tempdir().unwrap();

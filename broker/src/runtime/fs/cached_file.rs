@@ -7,8 +7,8 @@ use std::path::Path;
 use super::super::sim::SimulatedCachedFile;
 use super::{Root, Storage, at};
 
-/// What was written is there as soon as the call returns, also after the death of the process, and no
-/// disk was waited for. A power cut may take any part of it.
+/// Writes do not wait for the disk. They survive a process crash as soon as the call returns, but a
+/// power loss may drop any part of them.
 pub struct CachedFile(Inner);
 
 enum Inner {
@@ -17,7 +17,7 @@ enum Inner {
 }
 
 impl Storage {
-    /// Opens a file of this length, and creates it if it is not there. It has its room on the disk.
+    /// Opens or creates a file of `len` bytes, with its blocks allocated.
     pub async fn open_cached(&self, path: &Path, len: usize) -> io::Result<CachedFile> {
         let opened = match &self.root {
             Root::Real(root) => root.open_cached(path, len).await.map(Inner::Real),
@@ -30,7 +30,7 @@ impl Storage {
 }
 
 impl CachedFile {
-    /// Copies the bytes, which takes about a microsecond.
+    /// Copies the bytes to the page cache, which takes about a microsecond.
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         match &self.0 {
             Inner::Real(file) => file.write_all_at(bytes, position),

@@ -1,4 +1,4 @@
-//! Small files that can be made anew, and are too many for a sync each.
+//! Writes small files that can be rebuilt, and are too numerous to fsync individually.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,8 @@ use super::{OpenMode, Root, Storage, temporary};
 use crate::runtime::sim::SimulatedDisk;
 
 impl Storage {
-    /// Replaces small files, in this order, and syncs nothing. Who reads one finds the old or the new
-    /// contents; a power cut may leave it empty or torn too.
+    /// Replaces the files in order, without fsync. Readers see the old or the new contents, but a
+    /// power loss may leave a file empty or torn.
     pub async fn write_caches(&self, files: Vec<(PathBuf, Vec<u8>)>) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => root.write_caches(files).await,

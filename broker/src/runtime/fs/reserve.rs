@@ -1,10 +1,10 @@
-//! Room on the disk that is held back for the small files without which nothing could be freed on
-//! it: checkpoints, above all.
+//! Disk space reserved for the small files, mainly checkpoints, that must be written before space
+//! can be freed.
 //!
-//! The reserve consists of files in the root, `.reserve-<name>.<k>`. When the disk is full, [`Storage::replace_file`]
-//! writes the new contents into one of them and exchanges it with the old file, which is held back from
-//! then on. So no new inode is needed, and what whoever fills the disk can take is only what the new
-//! contents leave over. Where there is no old file yet, one of the reserve is used up.
+//! The reserve consists of files named `.reserve-<name>.<k>` in the root. On a full disk,
+//! [`Storage::replace_file`] overwrites one of them and swaps it with the old file, which joins the
+//! reserve. This needs no new inode, and exposes only the leftover space to whatever is filling the
+//! disk. If there is no old file, one reserve file is consumed.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -16,28 +16,28 @@ use crate::runtime::sync::Semaphore;
 
 const PREFIX: &str = ".reserve-";
 
-/// Files that are held back: for each that may be written for the first time, which are the two that a
-/// checkpoint consists of and the blocks that a start saves, and one to exchange.
+/// One reserve file for each file that may not exist yet (a checkpoint's two files, and the blocks
+/// saved at startup), plus one to swap.
 const FILES: usize = 4;
-/// What the files behind the first two have.
+/// The size of each reserve file after the first two.
 const OTHERS_BYTES: u64 = 64 << 10;
 
-/// The name of the first file that this holder holds back in the root.
+/// The name of the owner's first reserve file.
 pub(crate) fn first_reserve(holder: &str) -> String {
     format!("{PREFIX}{holder}.0")
 }
 
-/// Who holds back a file of this name in the root: `3` of `.reserve-3.0`.
+/// Parses the owner from a reserve file's name: `3` for `.reserve-3.0`.
 pub(crate) fn holder_of_reserve(name: &str) -> Option<&str> {
     let (holder, _) = name.strip_prefix(PREFIX)?.split_once('.')?;
     Some(holder)
 }
 
-/// What one storage holds back.
 pub(super) struct Reserve {
-    /// What the names of its files begin with. It has none before [`Storage::hold_reserve`].
+    /// The prefix of the file names; `None` before [`Storage::hold_reserve`].
     prefix: RefCell<Option<String>>,
-    /// Space that the first two are to have: what is written into one is not taken from the other.
+    /// Target sizes of the first two files. They are separate so that using one does not shrink the
+    /// other.
     wanted: Cell<[u64; 2]>,
     is_whole: Cell<bool>,
     turn: Semaphore,
@@ -55,8 +55,8 @@ impl Default for Reserve {
 }
 
 impl Storage {
-    /// Holds back two files of at least these sizes from now on, and a few small ones; more if the last run
-    /// did. Where the disk has no room for them, [`Storage::has_reserve`] says so.
+    /// Reserves two files of at least these sizes, plus a few small ones. Larger files from the
+    /// previous run are kept. If space is short, [`Storage::has_reserve`] returns false.
     pub async fn hold_reserve(&self, name: &str, bytes: [u64; 2]) -> io::Result<()> {
         let reserve = &self.reserve;
         *reserve.prefix.borrow_mut() = Some(format!("{PREFIX}{name}."));
@@ -68,12 +68,12 @@ impl Storage {
         self.fill_reserve().await.map(drop)
     }
 
-    /// Everything that is to be held back is. As long as it is not, room must go there first.
+    /// Whether the reserve is fully allocated. Until it is, free space must go to it first.
     pub fn has_reserve(&self) -> bool {
         self.reserve.is_whole.get()
     }
 
-    /// Takes what is missing of the reserve, as far as there is room. Says whether it is whole.
+    /// Refills the reserve as far as free space allows, and returns whether it is complete.
     pub async fn fill_reserve(&self) -> io::Result<bool> {
         if !self.has_reserve() {
             let _turn = self.reserve.turn.acquire(1).await;
@@ -98,19 +98,20 @@ impl Storage {
                 Err(error) => return Err(error),
             }
         }
-        // More may have been asked for meanwhile.
+        // The target may have grown meanwhile.
         self.reserve
             .is_whole
             .set(is_whole && wanted == self.reserve.wanted.get());
         Ok(())
     }
 
-    /// Extends a file to `wanted` bytes, or as far as the disk has room; returns how far.
+    /// Extends a file to `wanted` bytes, or as far as free space allows. Returns the allocated
+    /// size.
     async fn extend(&self, path: &Path, wanted: u64) -> io::Result<u64> {
         const LEAST: u64 = BLOCK as u64;
         let file = self.open(path, OpenMode::CreateOrOpen).await?;
         let found = file.len().await?;
-        // A copy of a data folder may have holes for what nobody wrote.
+        // In a copied data directory the file may be sparse.
         let mut held = match file.has_holes().await? {
             true => 0,
             false => found - found % LEAST,
@@ -120,7 +121,7 @@ impl Storage {
         while held < wanted && step >= LEAST {
             match file.allocate(held, step).await {
                 Ok(()) => held += step,
-                // What is there is taken all the same: it would be gone a moment later.
+                // Take whatever is free before another writer does.
                 Err(error) if is_full(&error) => step = step / 2 / LEAST * LEAST,
                 Err(error) => return Err(error),
             }
@@ -133,7 +134,8 @@ impl Storage {
         Ok(held)
     }
 
-    /// Replaces a file with what is held back. `false`, and nothing is done, when nothing is.
+    /// Replaces a file using the reserve. Returns `false`, having done nothing, if there is no
+    /// reserve file.
     pub(super) async fn replace_from_reserve(&self, path: &Path, bytes: &[u8]) -> io::Result<bool> {
         let _turn = self.reserve.turn.acquire(1).await;
         let Some(reserve) = self.find_reserve(bytes.len() as u64).await else {
@@ -144,12 +146,13 @@ impl Storage {
             self.fill().await?;
             return Err(error);
         }
-        // It keeps its name until it is the new file: what a crash leaves behind is still held back.
+        // The file keeps its reserve name until the swap, so a crash leaks no space.
         if self.exchange(&reserve, path).await.is_err() {
             // The file is new, or the file system cannot exchange two.
             self.rename(&reserve, path).await?;
         }
-        // Durable before the next one is written over: no power cut may leave the new file with both names.
+        // Fsync before the reserve is overwritten again: a power loss must not leave one inode
+        // under both names.
         let folder = path.parent().unwrap_or(Path::new(""));
         for changed in [folder, Path::new("")] {
             self.sync_dir(changed).await.map_err(too_late)?;
@@ -158,10 +161,10 @@ impl Storage {
         Ok(true)
     }
 
-    /// A file that this storage holds back: the smallest with room for `bytes`, for what it has beyond them
-    /// goes back to the file system, where another program may take it first. At a start it holds none yet,
-    /// and those of all shards of the last run may be used; if none has the room, the largest is taken and
-    /// others give back what it lacks.
+    /// Picks the smallest reserve file that fits `bytes`, since its excess returns to the file
+    /// system, where another program may take it. If none fits, picks the largest. At startup this
+    /// storage has no reserve yet, so it may use those of all the previous run's shards, and
+    /// empties other files to cover a shortfall.
     async fn find_reserve(&self, bytes: u64) -> Option<PathBuf> {
         let holder = self.reserve.prefix.borrow().clone();
         let prefix = holder.as_deref().unwrap_or(PREFIX);
@@ -177,7 +180,7 @@ impl Storage {
             if missing == 0 {
                 break;
             }
-            // One that cannot be emptied is found by the next start.
+            // A file that cannot be truncated is left for the next startup.
             if self.give_back(Path::new(&other.name)).await.is_ok() {
                 missing = missing.saturating_sub(other.len);
             }
@@ -185,7 +188,7 @@ impl Storage {
         Some(largest.name.into())
     }
 
-    /// Gives a file's space to the file system, and keeps the file.
+    /// Truncates a file to zero bytes, keeping its inode.
     async fn give_back(&self, path: &Path) -> io::Result<()> {
         let file = self.open(path, OpenMode::ReadWrite).await?;
         let emptied = file.truncate(0).await;
@@ -193,7 +196,7 @@ impl Storage {
         emptied.and(closed)
     }
 
-    /// Writes a file from its beginning into the room that it has, cuts it behind that, and syncs it.
+    /// Overwrites a file in place, truncates it to the new length, and fsyncs it.
     async fn write_over(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = self.open(path, OpenMode::ReadWrite).await?;
         let written = write_over(&file, bytes).await;
@@ -201,10 +204,10 @@ impl Storage {
         written.and(closed)
     }
 
-    /// Whether a new file of so many bytes finds room. It is tried: what a file system says of its free
-    /// space knows nothing of quotas.
+    /// Whether a new file of this size fits. Tries an allocation, because statvfs(3) ignores
+    /// quotas.
     pub async fn has_room(&self, bytes: u64) -> io::Result<bool> {
-        // Its file would pass for one that is held back.
+        // Without the lock, the probe file could be mistaken for a reserve file.
         let _turn = self.reserve.turn.acquire(1).await;
         let prefix = self.reserve.prefix.borrow().clone();
         let path = PathBuf::from(format!("{}probe", prefix.as_deref().unwrap_or(PREFIX)));

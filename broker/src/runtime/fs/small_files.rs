@@ -1,9 +1,7 @@
-//! Many small files at once: what a start does to thousands of folders, and the creation of a large
-//! topic.
+//! Batched operations on many small files, for startup and for creating large topics.
 //!
-//! A call is one trip to the thread that does what blocks, however many files it names. They are read
-//! side by side, and share their syncs: one of the whole file system where that is quick, and syncs side
-//! by side where it is not.
+//! Each batch is one round trip to the blocking thread. Reads run in parallel. Durability comes
+//! from one syncfs(2) where that is fast, and from parallel fsyncs otherwise.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,29 +12,29 @@ use futures_util::future::join_all;
 use super::{BLOCK, DirEntry, OpenMode, Root, Storage, at, is_full, temporary};
 use crate::runtime::sim::SimulatedDisk;
 
-/// A small file, and what it is to begin with.
+/// A path, and the bytes to write at position 0.
 pub type SmallFile = (PathBuf, Vec<u8>);
 /// A path, a position, and the bytes from there to the end of the file.
 pub type FileEnd = (PathBuf, u64, Vec<u8>);
 
-/// Bytes of a file that is not open: where they begin, and at most how many.
+/// A path, a position, and the maximum number of bytes to read.
 pub type Part = (PathBuf, u64, usize);
 
-/// What was read of a part, fewer bytes where the file ends, and the file's length.
+/// The bytes read, which are fewer at the end of the file, and the file's length.
 pub type PartRead = io::Result<(Vec<u8>, u64)>;
 
-/// What becomes of the rest of a file that is longer than what is written to it.
+/// What happens to a file's old contents beyond the written bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Behind {
-    /// The file ends with the bytes.
+    /// The file is truncated to the written bytes.
     Cut,
-    /// It stays, up to the end of the last block as zeros. Giving room back can take long: where the
-    /// file system discards it, as long as a sync.
+    /// The last written block is padded with zeros, and the rest is kept. With online discard,
+    /// truncation can be as slow as an fsync.
     Kept,
 }
 
 impl Storage {
-    /// Lists folders, each as [`Storage::list`] does.
+    /// Runs [`Storage::list`] on each directory.
     pub async fn list_folders(&self, folders: Vec<PathBuf>) -> Vec<io::Result<Vec<DirEntry>>> {
         match &self.root {
             Root::Real(root) => root.list_folders(folders).await,
@@ -44,8 +42,8 @@ impl Storage {
         }
     }
 
-    /// Whether folders can move into another, `to`, and their files be written there: they may lie on another
-    /// file system, or be somebody else's.
+    /// Checks that each directory can be renamed into `to`, and that its files are writable. It may
+    /// be on another file system, or owned by another user.
     pub async fn check_movable(&self, folders: Vec<PathBuf>, to: &Path) -> Vec<io::Result<()>> {
         match &self.root {
             Root::Real(root) => root.check_movable(folders, to).await,
@@ -66,8 +64,8 @@ impl Storage {
         }
     }
 
-    /// Creates folders inside others that are there, and tells of each whether it is new. Durable once
-    /// the folder above was synced.
+    /// Creates directories whose parents exist, and returns which of them are new. Each is durable
+    /// once its parent is fsynced.
     pub async fn create_folders(&self, folders: Vec<PathBuf>) -> io::Result<Vec<bool>> {
         match &self.root {
             Root::Real(root) => root.create_folders(folders).await,
@@ -85,8 +83,7 @@ impl Storage {
         }
     }
 
-    /// Writes small files in place, each from its first byte. Nothing of it is durable before
-    /// [`Storage::sync_files`].
+    /// Overwrites small files in place from position 0. Not durable until [`Storage::sync_files`].
     pub async fn write_files(&self, files: Vec<SmallFile>, behind: Behind) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => {
@@ -103,8 +100,9 @@ impl Storage {
         }
     }
 
-    /// Writes the ends of files, which are created if they are not there. Nothing of it is durable before
-    /// [`Storage::sync_files`], and until then a power cut may tear the block that an end begins in.
+    /// Replaces each file's contents from a position onwards, creating the file if needed. Not
+    /// durable until [`Storage::sync_files`]; before that, a power loss may tear the block that
+    /// contains the position.
     pub async fn write_ends(&self, ends: Vec<FileEnd>) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => {
@@ -121,8 +119,8 @@ impl Storage {
         }
     }
 
-    /// Makes files and their names durable, with what was written before the call. An error is final, as
-    /// that of [`super::File::sync_data`].
+    /// Makes the files and their directory entries durable. As with [`super::File::sync_data`], an
+    /// error must not be retried.
     pub async fn sync_files(&self, files: &[PathBuf]) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => {
@@ -143,15 +141,15 @@ impl Storage {
         }
     }
 
-    /// Replaces small files, each as [`Storage::replace_file`] does, in folders that are there. After an
-    /// error some may have been replaced.
+    /// Replaces each file atomically, like [`Storage::replace_file`]. The directories must exist.
+    /// After an error, some files may have been replaced.
     pub async fn replace_files(&self, files: Vec<SmallFile>) -> io::Result<()> {
         let (paths, contents): (Vec<PathBuf>, Vec<Vec<u8>>) = files.into_iter().unzip();
         let temporaries: Vec<PathBuf> = paths.iter().map(|path| temporary(path)).collect();
         let files = temporaries.iter().cloned().zip(contents).collect();
         if let Err(error) = self.write_files(files, Behind::Cut).await {
             if is_full(&error) {
-                // They would keep others from what little there is.
+                // Free the space taken by the partial files.
                 for temporary in &temporaries {
                     let _ = self.remove_file(temporary).await;
                 }
@@ -185,7 +183,7 @@ async fn read_part(disk: &SimulatedDisk, (path, position, len): Part) -> PartRea
     Ok((file.read_at(position, len).await?, file.len()?))
 }
 
-/// As the real back end does.
+/// Mirrors the real back end.
 async fn write_in_place(
     disk: &SimulatedDisk,
     path: &Path,

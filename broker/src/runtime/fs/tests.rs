@@ -345,8 +345,8 @@ fn an_error_names_the_operation_and_the_path() {
     });
 }
 
-/// The first file that a process opens on a device decides how glommio reads there. An empty one made
-/// every later read fail with EOPNOTSUPP.
+/// glommio chooses its read mode from the first file opened on a device. If that file is empty,
+/// every later read fails with EOPNOTSUPP.
 #[test]
 fn reads_work_although_the_first_file_was_empty() {
     on_real(|storage| async move {
@@ -388,8 +388,6 @@ fn a_removed_file_has_no_name_and_one_that_was_renamed_has_one() {
     });
 }
 
-/// A timeout drops a write that the device is still carrying out. Its memory must not be given to the
-/// next buffer meanwhile.
 #[test]
 fn a_file_that_loses_its_name_while_it_is_opened_opens_or_is_not_found() {
     on_both(|storage| async move {
@@ -474,7 +472,7 @@ fn a_file_is_replaced_on_a_full_disk_by_what_was_held_back() {
                 let bytes = pattern(BLOCK / 2 * (round + 1));
                 storage.replace_file(&old, &bytes).await.unwrap();
                 assert_eq!(storage.read_file(&old, 1 << 20).await.unwrap(), bytes);
-                // Whoever fills the disk takes what is let go.
+                // Another writer takes any space that is released.
                 disk.leave_room(Some(0));
             }
             disk.leave_files(None);
@@ -487,8 +485,8 @@ fn a_file_is_replaced_on_a_full_disk_by_what_was_held_back() {
     }
 }
 
-/// Shards hold back these blocks for their two files, the disk fills up, and a start writes files of so
-/// many blocks, while whoever fills the disk takes all that they leave.
+/// Each shard reserves the blocks in `held`, and the disk fills up. Startup then writes `files`,
+/// sized in blocks, while another writer takes all freed space.
 fn start_on_a_full_disk(held: &[[usize; 2]], files: [(&str, usize); 2]) {
     let mut simulator = Simulator::new(1);
     let disk = simulator.disk();
@@ -512,22 +510,22 @@ fn start_on_a_full_disk(held: &[[usize; 2]], files: [(&str, usize); 2]) {
     });
 }
 
-/// The story: a start writes for all shards, on a disk that somebody else keeps full. What one of them
-/// held back is too little, and the next file needs some of it, too.
+/// Startup writes for all shards, on a disk that another writer keeps full. One shard's reserve is
+/// too small, and the next file needs space too.
 #[test]
 fn a_start_may_use_what_all_shards_held_back() {
     start_on_a_full_disk(&[[30, 0]; 3], [("blocks", 70), ("checkpoint", 12)]);
 }
 
-/// The story: a start saves the begun blocks of a few partitions, and whoever fills the disk takes what they
-/// left of the file that was held back for many. The checkpoint needs its own.
+/// Startup saves a few partitions' partial blocks, and another writer takes the rest of that large
+/// reserve file. The checkpoint therefore needs its own.
 #[test]
 fn a_small_file_takes_nothing_of_what_a_large_one_needs() {
     start_on_a_full_disk(&[[100, 60]], [("blocks", 20), ("checkpoint", 60)]);
 }
 
-/// The story: a checkpoint is replaced on a full disk, and the power goes between two renames. Were the
-/// old checkpoint the reserve and itself, the next one would be written over it.
+/// Power is lost while a checkpoint is replaced on a full disk. If one inode ended up as both the
+/// checkpoint and a reserve file, the next replacement would overwrite it.
 #[test]
 fn a_power_cut_leaves_the_old_or_the_new_file_on_a_full_disk_too() {
     for seed in 0..400 {

@@ -1,7 +1,7 @@
-//! The newest of a series of values, across threads: the metadata image that every shard follows.
+//! A cross-thread watch channel, used to publish the metadata image to the shards.
 //!
-//! Publishing never waits and keeps only the newest value; a subscriber that was slow skips what lies
-//! between.
+//! Publishing never waits. Only the latest value is kept, so a slow subscriber skips intermediate
+//! ones.
 
 use std::sync::Arc;
 
@@ -26,24 +26,24 @@ impl<T: Send + Sync> Publisher<T> {
         Arc::clone(&self.0.borrow())
     }
 
-    /// A subscriber that has seen the present value.
+    /// Returns a subscriber that has already seen the current value.
     pub fn subscribe(&self) -> Subscriber<T> {
         Subscriber(self.0.subscribe())
     }
 }
 
-/// Follows the newest value. A clone follows on its own, from what this one has seen.
+/// The receiving side. A clone inherits what has been seen, and is independent from then on.
 #[derive(Debug, Clone)]
 pub struct Subscriber<T>(watch::Receiver<Arc<T>>);
 
 impl<T: Send + Sync> Subscriber<T> {
-    /// The newest value, which counts as seen.
+    /// Returns the latest value, and marks it as seen.
     pub fn latest(&mut self) -> Arc<T> {
         Arc::clone(&self.0.borrow_and_update())
     }
 
-    /// The newest value once there is one that was not seen; [`Closed`] when the publisher has gone.
-    /// Cancel safe.
+    /// Waits for an unseen value and returns the latest, or [`Closed`] if the publisher was
+    /// dropped. Cancel safe.
     pub async fn changed(&mut self) -> Result<Arc<T>, Closed> {
         self.0.changed().await.map_err(|_| Closed)?;
         Ok(self.latest())

@@ -1,13 +1,12 @@
-//! Messages between cores.
+//! The mesh: message queues between threads.
 //!
-//! Every pair of participants (the shards, and the control thread) has a queue in each direction, bounded,
-//! that one writes and the other reads, so that a slow or flooding peer fills its own queue
-//! and no other. A message wakes its receiver, also one that sleeps in the kernel. Nothing here is
-//! allocated per message, and nobody ever waits for a lock on the way of one; only a sender that found
-//! its queue full registers under a lock.
+//! Each pair of participants (the shards, the HTTP thread and the metadata thread) has one bounded
+//! queue per direction, so a slow receiver or a flooding sender fills only its own queues. A
+//! message wakes its receiver, even one parked in the kernel. Sending neither allocates nor locks;
+//! only a sender that finds its queue full registers under a lock.
 //!
-//! This is the one place of the broker's core where atomics stand; everything else belongs to a thread.
-//! The memory of all queues is allocated at the start: participants squared times capacity.
+//! This is where the broker's threads synchronise; other state is thread-local. All queues are
+//! preallocated, which takes participants squared times capacity.
 
 pub mod latest;
 mod progress;
@@ -24,12 +23,12 @@ use futures_util::task::AtomicWaker;
 
 pub use progress::Progress;
 
-/// The queue holds as many messages as it may; here is the message back.
+/// The queue is full. Contains the unsent message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the queue to that core is full")]
 pub struct MeshFull<M>(pub M);
 
-/// Makes the queues between a number of participants.
+/// Creates the queues between a set of participants.
 #[derive(Debug)]
 pub struct Mesh;
 
@@ -59,7 +58,7 @@ impl Mesh {
     }
 }
 
-/// Where one participant receives: a queue from each of the others.
+/// A participant's incoming queues, one per sender.
 struct Seat<M> {
     queues: Box<[MeshQueue<M>]>,
     receiver: AtomicWaker,
@@ -69,7 +68,7 @@ struct Seat<M> {
 struct MeshQueue<M> {
     messages: ArrayQueue<M>,
     sent: AtomicU64,
-    /// Number of `waiters`, so that a receiver looks under the lock only when someone waits.
+    /// The length of `waiters`, so that the receiver locks only if a sender is waiting.
     waiting: AtomicUsize,
     waiters: Mutex<Vec<(u64, Waker)>>,
     next_ticket: AtomicU64,
@@ -98,8 +97,8 @@ impl<M> MeshQueue<M> {
         }
         self.waiting.store(waiters.len(), Ordering::Relaxed);
         drop(waiters);
-        // Pairs with the fence in `pop`: either the sender's next try finds the room, or the receiver
-        // finds the waiter.
+        // Pairs with the fence in `pop`: either the sender's retry sees the free slot, or the
+        // receiver sees the waiter.
         fence(Ordering::SeqCst);
     }
 
@@ -138,7 +137,7 @@ impl<M> MeshQueue<M> {
 /// One participant's end of all its queues. Moves to its thread and stays there.
 pub struct MeshPort<M> {
     sender: MeshSender<M>,
-    /// Where the next look for messages starts, so that no queue is served before all others for ever.
+    /// The queue to poll first. Round-robin polling prevents starvation.
     cursor: Cell<usize>,
 }
 
@@ -162,21 +161,21 @@ impl<M: Send> MeshPort<M> {
         self.sender.send(to, message).await;
     }
 
-    /// The next message and who sent it. Those of one sender come in the order they were sent. Cancel
-    /// safe; call it from one task only.
+    /// Returns the sender's id and the next message. Messages from one sender arrive in order.
+    /// Cancel safe; call it from one task only.
     pub async fn recv(&self) -> (usize, M) {
         poll_fn(|context| {
             if let Some(received) = self.try_recv() {
                 return Poll::Ready(received);
             }
             self.seat().receiver.register(context.waker());
-            // What came before the waker stood there woke nobody.
+            // Check again: a message may have arrived before the waker was registered.
             self.try_recv().map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }
 
-    /// A message that is there already.
+    /// Returns a queued message without waiting.
     pub fn try_recv(&self) -> Option<(usize, M)> {
         let queues = &self.seat().queues;
         let start = self.cursor.get();
@@ -195,7 +194,7 @@ impl<M: Send> MeshPort<M> {
         self.sender.sent(to)
     }
 
-    /// Messages from `from` that wait here.
+    /// The number of queued messages from `from`.
     pub fn queued(&self, from: usize) -> usize {
         self.seat().queues[from].messages.len()
     }
@@ -236,8 +235,8 @@ impl<M> Clone for MeshSender<M> {
 }
 
 impl<M: Send> MeshSender<M> {
-    /// Hands a message to a participant. One that has gone drops it, and with it the reply channel in
-    /// it, which tells whoever waits for the answer.
+    /// Sends without waiting. If the receiver is gone, the message is dropped, which closes any
+    /// reply channel in it.
     pub fn try_send(&self, to: usize, message: M) -> Result<(), MeshFull<M>> {
         let seat = &self.seats[to];
         if seat.closed.load(Ordering::SeqCst) {
@@ -247,16 +246,15 @@ impl<M: Send> MeshSender<M> {
         queue.messages.push(message).map_err(MeshFull)?;
         queue.sent.fetch_add(1, Ordering::Relaxed);
         seat.receiver.wake();
-        // The receiver may have gone after the first look, and emptied the queue before the push.
+        // The receiver may have closed and drained the queue between the first check and the push.
         if seat.closed.load(Ordering::SeqCst) {
             queue.drain();
         }
         Ok(())
     }
 
-    /// Waits until the queue has room. Never await this while the receiver may be waiting for room in a
-    /// queue to this participant, unless someone else empties that one: two full queues would wait for
-    /// each other.
+    /// Sends, waiting for queue capacity. Two participants that send to each other can deadlock,
+    /// unless another task keeps draining this one's queues.
     pub async fn send(&self, to: usize, message: M) {
         let queue = &self.seats[to].queues[self.from];
         let mut message = Some(message);
@@ -292,7 +290,7 @@ impl<M: Send> MeshSender<M> {
     }
 }
 
-/// A sender's place among those that wait for room in a queue.
+/// Deregisters a waiting sender on drop.
 struct Place<'a, M> {
     queue: &'a MeshQueue<M>,
     ticket: Option<u64>,

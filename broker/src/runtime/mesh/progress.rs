@@ -1,26 +1,25 @@
-//! How far a long piece of work has come: told by the threads that do it, read by those who are asked.
+//! The progress of a long operation such as startup, shared between threads.
 
 use std::fmt::{self, Display, Formatter};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A clone tells of the same work.
+/// A handle for reporting and reading progress. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub struct Progress(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     step: &'static str,
-    /// Stands for the step while the work waits for others.
+    /// Displayed instead of the step while waiting for other nodes.
     waiting: Option<String>,
     done: usize,
-    /// None while it is not known, or one.
+    /// Zero if the step's parts are not counted.
     total: usize,
     is_over: bool,
 }
 
 impl Progress {
-    /// The work comes to its next step, which consists of so many equal parts; of none, if they are not
-    /// counted.
+    /// Begins a step of `total` equal parts. Pass 0 if they are not counted.
     pub fn begin(&self, step: &'static str, total: usize) {
         *self.state() = State {
             step,
@@ -31,7 +30,8 @@ impl Progress {
         };
     }
 
-    /// Until its next step the work waits for others, which may never come. The words say for whom.
+    /// Marks the operation as waiting, possibly forever, until the next step. The text says for
+    /// what.
     pub(crate) fn wait(&self, words: String) {
         self.state().waiting = Some(words);
     }
@@ -40,7 +40,7 @@ impl Progress {
         self.state().waiting.is_some()
     }
 
-    /// So many parts of the present step are done.
+    /// Adds completed parts to the current step.
     pub fn advance(&self, parts: usize) {
         self.state().done += parts;
     }

@@ -1,4 +1,4 @@
-//! One value across threads: the answer to a message of the mesh. Awaited on any executor.
+//! A cross-thread oneshot channel for replies to mesh messages. Works on any executor.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,12 +13,12 @@ pub fn channel<T: Send>() -> (ReplySender<T>, ReplyReceiver<T>) {
     (ReplySender(sender), ReplyReceiver(receiver))
 }
 
-/// Answers once. Dropped without an answer, the other side gets [`Closed`].
+/// Sends one reply. If it is dropped instead, the receiver gets [`Closed`].
 #[derive(Debug)]
 pub struct ReplySender<T>(oneshot::Sender<T>);
 
 impl<T: Send> ReplySender<T> {
-    /// Gives the value back when nobody waits for it any more.
+    /// Returns the value as an error if the receiver was dropped.
     pub fn send(self, value: T) -> Result<(), T> {
         self.0.send(value)
     }

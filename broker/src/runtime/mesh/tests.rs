@@ -15,7 +15,7 @@ fn two<M: Send>(capacity: usize) -> (MeshPort<M>, MeshPort<M>) {
 #[test]
 fn messages_of_one_sender_keep_their_order_across_threads() {
     const MESSAGES: u64 = 20_000;
-    // Far fewer places than messages, so that both sides wait for each other again and again.
+    // A small queue, so that both sides block repeatedly.
     let (here, there) = two::<u64>(8);
     let receiver = launch_small(move || async move {
         for expected in 0..MESSAGES {
@@ -79,7 +79,7 @@ fn a_full_queue_gives_the_message_back_and_blocks_no_other() {
     ports[0].try_send(2, 5).unwrap();
     assert_eq!(ports[0].sent(1), 2);
     assert_eq!(ports[1].queued(0), 2);
-    // Served in turns, so that the third core does not wait for all of the first one's.
+    // Round-robin: participant 2 does not wait for all of participant 0's messages.
     assert_eq!(ports[1].try_recv(), Some((0, 1)));
     assert_eq!(ports[1].try_recv(), Some((2, 4)));
     assert_eq!(ports[1].try_recv(), Some((0, 2)));

@@ -163,8 +163,7 @@ fn a_connection_moves_to_another_executor_with_the_bytes_already_read() {
     assert_eq!(reply, b"served by the owner");
 }
 
-/// A listener that is asked again and again while nobody connects: each time glommio kept a waker, and
-/// at 32,768 of them the task panicked.
+/// glommio stores a waker on every poll of a pending accept, and panics at 32,768 of them.
 #[test]
 fn an_accept_may_be_polled_without_end() {
     on_executor(|| async {

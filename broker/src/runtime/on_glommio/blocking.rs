@@ -1,7 +1,7 @@
-//! Calls on an executor's blocking thread, and their end.
+//! Runs calls on glommio's blocking thread, and drains them at shutdown.
 //!
-//! The blocking thread of glommio 0.9 panics when it has an answer for an executor that is gone, and a
-//! panic ends the broker. So an executor that ends waits for the calls under way.
+//! In glommio 0.9 that thread panics, aborting the broker, if it completes a call after its
+//! executor has exited. So the executor first waits for the calls in flight.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -9,22 +9,21 @@ use std::io;
 
 use super::gate::gated;
 
-/// Calls that other tasks may make one after the other while an executor ends. What matters has been
-/// waited for by then; a task beyond this bound never stops.
+/// Bounds the drain if some task keeps making calls. All essential work has been awaited by then.
 const LAST_CALLS: usize = 10_000;
 
 thread_local! {
     static UNDER_WAY: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs a call that blocks. Dropped, the call is made all the same.
+/// Runs a blocking call. Dropping the future does not cancel it.
 pub(in crate::runtime) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     counted(gated(glommio::executor().spawn_blocking(call))).await
 }
 
-/// Counts an operation that glommio itself gives to the blocking thread.
+/// Counts an operation that uses the blocking thread while it is in flight.
 pub(super) async fn counted<F: Future>(operation: F) -> F::Output {
     struct UnderWay;
     impl Drop for UnderWay {
@@ -37,10 +36,10 @@ pub(super) async fn counted<F: Future>(operation: F) -> F::Output {
     operation.await
 }
 
-/// Returns when the blocking thread has answered everything, right before the executor ends.
+/// Waits until the blocking thread is idle. Call right before the executor exits.
 ///
-/// There is one such thread and it keeps the order: a call that has returned has seen all before it
-/// return. Another task may have made one meanwhile; the count tells.
+/// The single thread runs calls in order, so a no-op acts as a barrier. The counter reveals calls
+/// made in the meantime.
 pub(in crate::runtime) async fn settle() {
     for _ in 0..LAST_CALLS {
         gated(glommio::executor().spawn_blocking(|| ())).await;

@@ -18,8 +18,7 @@ use super::super::fs::OpenMode;
 use super::blocking::{blocking, counted};
 use super::gate::gated;
 
-/// What the file of [`settle_polling`] holds, over and over. Zeros would not do: programs that copy
-/// files leave holes for them.
+/// Repeated to fill the file of [`settle_polling`]. Copy tools would turn zeros into a hole.
 const PROBE_TEXT: &[u8] =
     b"corelog-broker reads this block at every start, before any other file.\n";
 
@@ -116,7 +115,7 @@ impl Buffer {
         self.start
     }
 
-    /// No write uses it.
+    /// Whether no write in flight uses the buffer.
     pub(in crate::runtime) fn is_unshared(&self) -> bool {
         Rc::strong_count(&self.memory) == 1
     }
@@ -129,7 +128,8 @@ pub(in crate::runtime) async fn settle_polling(path: PathBuf) -> io::Result<()> 
     let probe = path.clone();
     blocking(move || {
         let block: Vec<u8> = PROBE_TEXT.iter().copied().cycle().take(BLOCK).collect();
-        // Its length alone proves nothing: a hole is answered by the file system.
+        // Compare the contents: a hole has the right length, but reading it never reaches the
+        // device.
         if fs::read(&probe).is_ok_and(|found| found == block) {
             return Ok(());
         }
@@ -146,7 +146,7 @@ pub(in crate::runtime) async fn settle_polling(path: PathBuf) -> io::Result<()> 
     gated(file.close()).await.map_err(plain)
 }
 
-/// The system's error inside glommio's, whose own text is for debugging.
+/// Unwraps the OS error, since glommio's message is meant for debugging.
 fn plain(error: GlommioError<()>) -> io::Error {
     match error.raw_os_error() {
         Some(code) => io::Error::from_raw_os_error(code),
@@ -154,9 +154,8 @@ fn plain(error: GlommioError<()>) -> io::Error {
     }
 }
 
-/// Opens a file that may lose its name meanwhile. glommio asks for the file system of what it has
-/// opened by its path and panics when that is gone, so it gets one that lasts: that of an open
-/// descriptor.
+/// Opens a file that may be renamed or unlinked concurrently. glommio looks up the file system by
+/// path after opening, and panics if the path is gone, so it is given `/proc/self/fd/N`.
 async fn open_direct(path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
     let mut options = OpenOptions::new();
     options.read(true).write(mode != OpenMode::Read);

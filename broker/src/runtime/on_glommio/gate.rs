@@ -1,4 +1,4 @@
-//! Keeps glommio's I/O futures from being polled when nothing has happened to them.
+//! Shields glommio's I/O futures from spurious polls.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -25,9 +25,9 @@ impl Wake for Gate {
     }
 }
 
-/// Polls `io` only after it was woken. A pending operation of glommio keeps one more waker of its task at
-/// every poll, and the task panics at 32,768 of them: a task that waits for a slow flush and for
-/// messages at once would get there while the disk stalls.
+/// Polls `io` only after it was woken. A pending glommio operation stores another waker on every
+/// poll, and panics at 32,768. A task that selects over an fsync and a message queue would reach
+/// that during a disk stall.
 pub(in crate::runtime) async fn gated<F: Future>(io: F) -> F::Output {
     let mut io = pin!(io);
     let gate = Arc::new(Gate {

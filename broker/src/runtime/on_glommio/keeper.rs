@@ -1,15 +1,14 @@
-//! Keeps glommio 0.9 from sleeping while tasks are ready to run.
+//! Works around glommio 0.9 parking while tasks are runnable.
 //!
-//! Before each round of tasks, glommio sets a timer that ends the round so that the rings are looked at.
-//! If the thread loses its core between the setting and the round for longer than the timer runs, the
-//! round ends before its first task, the executor takes that for having nothing to do, and sleeps with
-//! all its tasks in the queue until some event comes: on a quiet shard, never. A longer timer makes this
-//! rarer, and completed I/O wait longer on a busy core.
+//! Before each round of tasks, glommio arms a preemption timer. If the thread is descheduled until
+//! that timer fires, the round ends before its first task. The executor concludes that it is idle,
+//! and parks until the next event, which on a quiet shard may never come. A longer timer makes this
+//! rarer, but delays I/O completions on a busy shard.
 //!
-//! The executor does not go to sleep when one of a task's own timers is found expired. So this task
-//! always has several set, the next of them sooner than the end of a round: whenever a round was lost,
-//! one has expired too. Further ones, each twice as far, bound the wait should the nearer ones be lost
-//! with the round. An executor that has been idle sets them further apart, since each wakes it up.
+//! glommio does not park if a task's timer has expired. So the watchdog keeps several timers armed,
+//! the first shorter than the preemption interval: whenever a round is lost, one has expired. The
+//! others, at doubling intervals, bound the stall if the earlier ones are lost with the round. An
+//! idle executor uses longer intervals to save wake-ups.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -18,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use glommio::timer::Timer;
 
-/// How long a round of tasks runs before the rings are looked at.
+/// How long tasks run before the rings are polled.
 pub(in crate::runtime) const ROUND: Duration = Duration::from_millis(2);
 
 const BUSY_PERIOD: Duration = Duration::from_micros(1_500);
@@ -28,7 +27,7 @@ const _: () = assert!(BUSY_PERIOD.as_micros() < ROUND.as_micros());
 /// Timers set at once: the last is 2,048 periods away.
 const RUNGS: u32 = 12;
 
-/// A period in which no more tasks ran than this was idle. The keeper itself is one of them.
+/// The executor counts as idle if at most this many tasks ran in a period, including the watchdog.
 const IDLE_TASKS: u64 = 4;
 
 struct Rung {
@@ -40,7 +39,7 @@ impl Rung {
     fn set(period: Duration, context: &mut Context<'_>) -> Self {
         let due = Instant::now() + period;
         let mut timer = Timer::new(period);
-        // Sets it. One that has expired already is found when the task runs next.
+        // Polling arms the timer. If it has already expired, run again to renew it.
         if Pin::new(&mut timer).poll(context).is_ready() {
             context.waker().wake_by_ref();
         }

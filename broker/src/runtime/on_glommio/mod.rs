@@ -1,4 +1,4 @@
-//! The engine of a build with the feature `glommio`: what `ring` offers, done by glommio's executor and its
+//! The engine for the `glommio` feature: the interface of `ring`, on glommio's executor and its
 //! three rings. `docs/decisions/0015-one-ring-for-each-core.md` compares the two.
 
 mod blocking;
@@ -30,7 +30,8 @@ pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -
         .io_memory(options.io_memory)
         .ring_depth(options.ring_depth)
         .preempt_timer(keeper::ROUND)
-        // Inherits the core of this thread: a shard's file system calls burden no other.
+        // Inherits this thread's CPU affinity, so that one shard's blocking calls do not slow
+        // another.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
         .make()?;
     Ok(executor.run(async move {

@@ -1,8 +1,8 @@
-//! Wakes an executor that fell asleep before its first round of tasks.
+//! Wakes an executor that parked before running its first task.
 //!
-//! glommio 0.9 sleeps with ready tasks when the timer that ends a round expires before the round has
-//! begun (see `keeper`). Against the loss of the very first round no task of the executor can
-//! help. A signal can: it ends the sleep in the kernel, and the next round runs the tasks.
+//! glommio 0.9 can park with runnable tasks (see `watchdog`). If that happens in the very first
+//! round, the watchdog task has not run yet. A signal interrupts the wait in the kernel, and the
+//! next round runs the tasks.
 
 #![expect(unsafe_code, reason = "signals to a thread are system calls")]
 
@@ -13,15 +13,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// How long a new executor may take for its first round of tasks before it is nudged.
+/// How long a new executor may take to run its first task before it is signalled.
 const FIRST_ROUND: Duration = Duration::from_millis(20);
 
-/// Ignored by default, and used by nobody who does not read out-of-band data from a socket.
+/// Ignored by default, and otherwise only used for out-of-band socket data.
 const SIGNAL: libc::c_int = libc::SIGURG;
 
 extern "C" fn nothing(_signal: libc::c_int) {}
 
-/// Waits for the first word of an executor's thread; `None` if it ends without one.
+/// Signals the thread until it sends its first message; `None` if it exits without one.
 pub(in crate::runtime) fn nudge_until<W, T>(
     word: &Receiver<W>,
     thread: &JoinHandle<T>,
@@ -42,7 +42,7 @@ fn nudge<T>(thread: &JoinHandle<T>) {
     unsafe { libc::pthread_kill(thread.as_pthread_t(), SIGNAL) };
 }
 
-/// An ignored signal interrupts nothing, so one that nobody handles gets a handler.
+/// Installs a no-op handler unless there is one, because an ignored signal interrupts nothing.
 fn install_handler() {
     // SAFETY: all fields of a signal action may be zero; the kernel fills it in.
     let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
@@ -68,7 +68,7 @@ mod tests {
         // SAFETY: pause(2) only waits for a signal that is handled.
         let thread = std::thread::spawn(|| unsafe { libc::pause() });
         let patience = Instant::now() + Duration::from_secs(20);
-        // A nudge that comes before the wait is lost, as it is for an executor: the next one counts.
+        // A signal that arrives before the wait is lost, so repeat it.
         while !thread.is_finished() && Instant::now() < patience {
             nudge(&thread);
             std::thread::yield_now();

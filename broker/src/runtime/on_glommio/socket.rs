@@ -1,4 +1,4 @@
-//! Sockets, by system calls that do not block; the ring tells readiness only.
+//! Sockets on non-blocking system calls. io_uring only reports readiness.
 
 #![expect(
     unsafe_code,
@@ -43,7 +43,7 @@ impl Socket {
         // SAFETY: the same memory, borrowed as long. It may be uninitialised: glommio's unbuffered
         // stream only passes it to recv(2), which writes.
         let room = unsafe { &mut *(std::ptr::from_mut(room) as *mut [u8]) };
-        // A peer that sends without pause always has bytes here: let others have their turn.
+        // Yield, or a peer that sends continuously would starve other tasks.
         glommio::yield_if_needed().await;
         poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_read(context, room)).await
     }
@@ -56,7 +56,7 @@ impl Socket {
         }
         let first = parts.iter().find(|part| !part.is_empty());
         let first = first.expect("there are bytes to be written");
-        // Sends the first part itself once the socket has room.
+        // Waits until the socket is writable, and sends only the first part.
         poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_write(context, first)).await
     }
 }
@@ -73,8 +73,8 @@ type Accepting = Pin<Box<dyn Future<Output = io::Result<std::net::TcpStream>>>>;
 /// Accepts connections on this executor.
 pub(in crate::runtime) struct Acceptor {
     socket: Rc<glommio::net::TcpListener>,
-    /// Survives an accept that is dropped: cancelling it in the kernel could lose a connection that
-    /// was accepted at that moment.
+    /// Kept when the caller's future is dropped, because cancelling in the kernel could lose a
+    /// newly accepted connection.
     accepting: RefCell<Option<Accepting>>,
 }
 

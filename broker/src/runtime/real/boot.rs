@@ -1,4 +1,4 @@
-//! Since when the machine has kept what was written.
+//! Detects reboots and remounts, after which unsynced writes may be missing.
 
 use std::ffi::OsString;
 use std::fs;
@@ -8,12 +8,12 @@ use std::path::Path;
 use crc32c::{crc32c, crc32c_append};
 use rustix::fs::{AtFlags, CWD, StatxFlags, major, minor, statx};
 
-/// `STATX_MNT_ID_UNIQUE`, since Linux 6.8: a mount's number is never used again.
+/// `STATX_MNT_ID_UNIQUE` (Linux 6.8): a mount id that is never reused.
 const UNIQUE_MOUNT: StatxFlags = StatxFlags::from_bits_retain(0x4000);
 
-/// Another number for each start of the machine and each time that the file system of `folder` was
-/// mounted: a copy of the disk that somebody put in its place may lack what was not flushed. `None` where
-/// the kernel does not tell.
+/// An id that changes on every reboot and on every mount of the directory's file system. Mounts
+/// matter because a disk swapped for its snapshot may lack unsynced writes. `None` if the kernel
+/// does not provide one.
 pub(super) fn since(folder: &Path) -> Option<u32> {
     let id = fs::read("/proc/sys/kernel/random/boot_id").ok()?;
     let id = id.trim_ascii();
@@ -21,8 +21,8 @@ pub(super) fn since(folder: &Path) -> Option<u32> {
     (!id.is_empty()).then(|| crc32c_append(crc32c(id), &mounted.to_le_bytes()))
 }
 
-/// The number of the kernel's folder about the file system, which is made anew when a disk is mounted, and not
-/// when a container or a service gets a view of its own.
+/// The inode of the file system's sysfs directory. It changes when the disk is mounted, but not
+/// when a container or service gets its own mount namespace.
 fn file_system(folder: &Path) -> Option<u64> {
     let device = name_of(fs::metadata(folder).ok()?.dev())?;
     let mut folders = ["ext4", "xfs"].iter().map(|name| {
@@ -32,7 +32,7 @@ fn file_system(folder: &Path) -> Option<u64> {
     folders.find_map(|found| found)
 }
 
-/// What the kernel calls a block device, such as `vda1`.
+/// The kernel's name for a block device, such as `vda1`.
 pub(super) fn name_of(device: u64) -> Option<OsString> {
     let link = format!("/sys/dev/block/{}:{}", major(device), minor(device));
     Some(fs::read_link(link).ok()?.file_name()?.to_owned())

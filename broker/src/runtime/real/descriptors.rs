@@ -1,9 +1,8 @@
-//! What the storage does when there is no file descriptor left: the process is at its limit, or the
-//! machine at its own.
+//! Retries storage operations that fail with EMFILE or ENFILE.
 //!
-//! The broker counts out at its start who may open how many files. But the program that embeds it may
-//! open more, the limit may be lowered while it runs, and other processes share the machine's. None of
-//! that is a failure of the disk, and none of it lasts.
+//! The broker budgets descriptors at startup. But an embedding program may open more, the limit may
+//! be lowered at run time, and other processes share the system-wide limit. Such shortages are
+//! transient, and must not count as disk failures.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -14,18 +13,15 @@ use std::time::Duration;
 use super::super::fs::{File, is_short_of_files};
 use super::super::time::{Instant, now, sleep};
 
-/// The pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The shortest time between two lines about it in the log.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
 type Unused = Rc<dyn Fn() -> Vec<File>>;
 
-/// How one executor's storage waits for descriptors.
 #[derive(Default)]
 pub(in crate::runtime) struct Descriptors {
-    /// Files that are open and could be closed. Without it nobody waits: at a start nothing would ever
-    /// be given back.
+    /// Returns idle files to close. While it is unset, operations fail at once, because during
+    /// startup nothing would release a descriptor.
     unused: RefCell<Option<Unused>>,
     told: Cell<Option<Instant>>,
 }
@@ -35,7 +31,7 @@ impl Descriptors {
         *self.unused.borrow_mut() = Some(unused);
     }
 
-    /// Repeats what failed only because there was no descriptor left.
+    /// Retries `attempt` for as long as it fails for lack of descriptors.
     pub(in crate::runtime) async fn patiently<T, F>(
         &self,
         mut attempt: impl FnMut() -> F,

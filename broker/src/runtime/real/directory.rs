@@ -1,7 +1,7 @@
 //! A directory of the real file system.
 //!
-//! Operations on names and small files are ordinary system calls on the executor's blocking thread.
-//! None is on the path of a record.
+//! Directory operations and small files use ordinary system calls on the executor's blocking
+//! thread. None of them is on the per-record path.
 
 mod caches;
 
@@ -28,15 +28,14 @@ use super::side_by_side::open_side_by_side;
 
 /// Holds one block of data, which a build with glommio reads before any other.
 const POLLING_PROBE: &str = ".polling-probe";
-/// ext4, XFS and btrfs, as statfs(2) names them. Others, such as FUSE, may ignore a sync of the whole
-/// file system and report success.
+/// The statfs(2) magic numbers of ext4, XFS and btrfs. Other file systems, such as FUSE, may ignore
+/// syncfs(2) and report success.
 const SYNCED_WHOLE: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
-/// A sync of the whole file system would take long where other programs have more than this to be
-/// written, or more than this for each file that needs no sync of its own then; the broker's own files
-/// are written past the page cache.
+/// syncfs(2) is avoided if the dirty pages exceed both this total and this amount per fsync saved.
+/// The broker uses direct I/O, so those pages belong to other programs.
 const LARGEST_UNWRITTEN: u64 = 64 << 20;
 const UNWRITTEN_PER_FILE: u64 = 128 << 10;
-/// Fewer files are synced one by one, side by side.
+/// Fewer files get parallel fsyncs instead.
 const WORTH_SYNCING_TOGETHER: usize = 32;
 
 pub(in crate::runtime) struct Directory {
@@ -98,7 +97,8 @@ impl Directory {
         blocking(move || sync_file_system(&paths)).await
     }
 
-    /// Makes files, and the names in folders, durable. Unlike [`Directory::sync_together`] it always does.
+    /// Makes files and directories durable. Unlike [`Directory::sync_together`], it falls back on
+    /// individual fsyncs.
     pub(in crate::runtime) async fn sync_all(
         &self,
         paths: impl IntoIterator<Item = &Path>,
@@ -108,12 +108,12 @@ impl Directory {
             if paths.len() >= WORTH_SYNCING_TOGETHER && sync_file_system(&paths)? {
                 return Ok(());
             }
-            // A file system makes those durable together that wait together.
+            // The file system groups concurrent fsyncs into one commit.
             let synced = open_side_by_side(&paths, |path| {
                 let synced = fs::File::open(path).and_then(|file| file.sync_all());
                 synced.map_err(|error| at("sync", path, &error))
             });
-            // A shortage may be waited for, and must not hide that a sync failed.
+            // A descriptor shortage is retried, so it must not mask a failed fsync.
             let failed = synced.into_iter().filter_map(Result::err);
             failed.min_by_key(is_short_of_files).map_or(Ok(()), Err)
         })
@@ -207,7 +207,7 @@ impl Directory {
         .await
     }
 
-    /// Looks at many things side by side.
+    /// Runs `look` on all items in parallel, off the executor.
     async fn look_at<T: Send + Sync + 'static, R: Send + 'static>(
         &self,
         items: Vec<T>,
@@ -251,8 +251,8 @@ impl Directory {
         .await
     }
 
-    /// A file of so many bytes that goes through the page cache. Its blocks are there, so no write to it
-    /// needs room.
+    /// Opens a buffered file of `len` bytes. Its blocks are written up front, so later writes need
+    /// no free space.
     pub(in crate::runtime) async fn open_cached(
         &self,
         path: &Path,
@@ -267,7 +267,7 @@ impl Directory {
             let is_filled = metadata.len() == len as u64 && metadata.blocks() * 512 >= len as u64;
             if !is_filled {
                 file.set_len(0)?;
-                // In small pieces: a large one would stay with the allocator.
+                // Block by block, because the allocator would retain a large buffer.
                 for at in (0..len as u64).step_by(BLOCK) {
                     file.write_all_at(&[0; BLOCK], at)?;
                 }
@@ -328,7 +328,7 @@ impl Directory {
     pub(in crate::runtime) fn free_space(&self) -> io::Result<FreeSpace> {
         let found = rustix::fs::statvfs(&self.root)
             .map_err(|error| at("stat file system of", &self.root, &error.into()))?;
-        // Some count neither blocks nor files.
+        // Some file systems report no block or inode counts.
         let left = |total: u64, left: u64| if total == 0 { u64::MAX } else { left };
         Ok(FreeSpace {
             bytes: left(
@@ -364,7 +364,7 @@ fn list_folder(path: &Path) -> io::Result<Vec<DirEntry>> {
     Ok(entries)
 }
 
-/// A folder that moves has its `..` written anew, so it must be writable itself: rename(2).
+/// rename(2) rewrites a directory's `..` entry, so the directory itself must be writable.
 fn check_movable(folder: &Path, to: &Path) -> io::Result<()> {
     if fs::metadata(folder)?.dev() != fs::metadata(to)?.dev() {
         return Err(io::ErrorKind::CrossesDevices.into());
@@ -386,26 +386,25 @@ fn read_part(path: &Path, position: u64, len: usize) -> PartRead {
     Ok((bytes, held))
 }
 
-/// Makes everything on the file system of these files durable. `false` if it did nothing: that does not
-/// cover them, or would take long.
+/// Calls syncfs(2) on the files' file system. Returns `false` if that would not cover them all, or
+/// would be slow.
 fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
-    // Nothing was synced yet: whatever is wrong with a file, its own sync tells.
+    // Errors can be ignored here: the per-file fsyncs will report them.
     let Ok(Some(first)) = file_of_the_same_system(paths) else {
         return Ok(false);
     };
     match rustix::fs::syncfs(&first) {
-        // Another program's: the space of our files was reserved before they were written.
+        // The error is another program's, since our files' space was reserved before writing.
         Err(Errno::NOSPC | Errno::DQUOT) => return Ok(false),
         synced => synced?,
     }
-    // For the disk's cache: XFS leaves it alone when it had no metadata to write, and ext4
-    // without a journal writes its metadata behind its own flush.
+    // Flush the device cache. XFS skips that if it had no metadata to write, and ext4 without a
+    // journal writes metadata after its flush.
     first.sync_data()?;
     Ok(true)
 }
 
-/// Writes a file from its first byte on. What it holds is written over, so that a full disk has the
-/// room already.
+/// Overwrites a file from position 0, reusing its blocks so that this works on a full disk.
 fn write_in_place(path: &Path, mut bytes: Vec<u8>, behind: Behind) -> io::Result<()> {
     let mut options = fs::OpenOptions::new();
     let file = options
@@ -415,7 +414,7 @@ fn write_in_place(path: &Path, mut bytes: Vec<u8>, behind: Behind) -> io::Result
         .open(path)?;
     let (length, held) = (bytes.len(), file.metadata()?.len());
     if held > 0 {
-        // Of a block that is not written whole the kernel would read the rest first.
+        // Pad to whole blocks to avoid a read-modify-write.
         bytes.resize(length.next_multiple_of(BLOCK), 0);
     }
     file.write_all_at(&bytes, 0)?;
@@ -436,8 +435,8 @@ fn write_end(path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
     file.set_len(position + bytes.len() as u64)
 }
 
-/// One of these files, open, if a sync of its file system makes them all durable and takes no longer than
-/// that.
+/// Opens one of the files, provided that syncfs(2) on it covers them all and is expected to be
+/// fast.
 fn file_of_the_same_system(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
     let Some(first) = paths.first() else {
         return Ok(None);
@@ -455,7 +454,7 @@ fn file_of_the_same_system(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
     Ok((commits_everything && is_quick).then_some(first))
 }
 
-/// Bytes in the machine's page cache that are still to be written, to whatever disk.
+/// Dirty and writeback bytes in the page cache, across all devices.
 fn unwritten_bytes() -> io::Result<u64> {
     let memory = fs::read_to_string("/proc/meminfo")?;
     let kib_of = |name: &str| {

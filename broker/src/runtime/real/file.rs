@@ -83,8 +83,8 @@ impl DirectFile {
         Ok(ReadBuffer::from_bytes(bytes.into()))
     }
 
-    /// Reads the blocks that hold `len` bytes from a block's start. A read that comes back short at a
-    /// whole block is tried again where it ended, since only the end of the file may cut it.
+    /// Reads `len` bytes, rounded up to blocks, from an aligned position. A short read that ends on
+    /// a block boundary is continued, since it need not mean the end of the file.
     async fn read_blocks(&self, position: u64, len: usize) -> io::Result<ReadBuffer> {
         let size = len.next_multiple_of(BLOCK).max(BLOCK);
         let read = retry_transient(|| self.file.read(position, size)).await?;
@@ -103,7 +103,7 @@ impl DirectFile {
         Ok(ReadBuffer::from_bytes(bytes.into()))
     }
 
-    /// Never repeated: the kernel reports a lost write only once.
+    /// Never retried, because the kernel reports a lost write only once.
     pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data().await
     }
@@ -132,7 +132,7 @@ impl DirectFile {
     }
 
     pub(in crate::runtime) fn has_holes(&self) -> io::Result<bool> {
-        /// What `st_blocks` counts in, whatever the file system's own blocks (stat(2)).
+        /// The unit of `st_blocks`, whatever the file system's block size (stat(2)).
         const COUNTED_BYTES: u64 = 512;
         let found = self.metadata()?;
         Ok(found.stx_blocks * COUNTED_BYTES < found.stx_size)
@@ -162,8 +162,8 @@ impl DirectFile {
     }
 }
 
-/// How much of a short write counts: the whole blocks, so that the rest can be written directly. None
-/// at all would repeat for ever.
+/// Rounds a short write down to whole blocks, so that the rest stays aligned. Zero is an error,
+/// because it would loop forever.
 fn whole_blocks(written: usize) -> io::Result<usize> {
     let whole = written - written % BLOCK;
     if whole == 0 {
@@ -172,7 +172,7 @@ fn whole_blocks(written: usize) -> io::Result<usize> {
     Ok(whole)
 }
 
-/// What lies at `lead..lead + len`, as far as it was read.
+/// Slices `lead..lead + len`, clamped to the bytes read.
 fn clip(read: ReadBuffer, lead: usize, len: usize) -> ReadBuffer {
     let start = lead.min(read.len());
     let end = (lead + len).min(read.len());

@@ -1,7 +1,7 @@
-//! Syncs of folders, shared by those who want them at the same time.
+//! Coalesces concurrent fsyncs of a directory.
 //!
-//! A topic of a thousand partitions makes a thousand folders in one, and each partition waits until
-//! its name is durable. One sync that began after they all asked serves them all.
+//! A topic with a thousand partitions creates a thousand subdirectories, and each partition waits
+//! until its entry is durable. One fsync that starts after all their requests covers them all.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -12,22 +12,22 @@ use std::rc::Rc;
 
 use crate::runtime::sync::Semaphore;
 
-/// The folders that somebody is syncing, and those that could not be synced.
+/// The directories with an fsync in progress or a failed one.
 #[derive(Default)]
 pub(super) struct FolderSyncs(RefCell<HashMap<PathBuf, Rc<Folder>>>);
 
 struct Folder {
     turn: Semaphore,
-    /// Counts syncs: the last that began, and the last that succeeded.
+    /// Sequence numbers of the last fsync that started, and of the last that succeeded.
     begun: Cell<u64>,
     succeeded: Cell<u64>,
-    /// The kernel tells of a write that failed once: a later sync would succeed without it.
+    /// Sticky, because the kernel reports a failed write only once and a later fsync would succeed.
     failure: RefCell<Option<(io::ErrorKind, String)>>,
 }
 
 impl FolderSyncs {
-    /// Returns once a `sync` of the folder that began after this call has ended. Its outer error says
-    /// that there was none, as where the folder is gone: that is the caller's alone.
+    /// Waits for an fsync of the directory that starts after this call. An outer error from `sync`
+    /// means that no fsync was attempted, as for a missing directory, and affects only this caller.
     pub(super) async fn sync<F>(&self, path: &Path, sync: impl FnOnce() -> F) -> io::Result<()>
     where
         F: Future<Output = io::Result<io::Result<()>>>,
@@ -62,7 +62,7 @@ impl FolderSyncs {
             }
         }
         drop(turn);
-        // This one and the map's: nobody else is waiting.
+        // Only this reference and the map's remain, so there are no waiters.
         if Rc::strong_count(&folder) == 2 {
             self.0.borrow_mut().remove(path);
         }
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    /// A sync that takes until it is polled again, and counts.
+    /// A fake fsync that counts its calls and completes on the second poll.
     async fn counted(count: &Cell<u32>) -> io::Result<io::Result<()>> {
         count.set(count.get() + 1);
         let mut polled = false;

@@ -1,4 +1,5 @@
-//! The real back end: direct files and sockets on the engine, and blocking calls for everything about names.
+//! The real back end: direct I/O and sockets on the engine, and directory operations on a blocking
+//! thread.
 
 mod boot;
 mod descriptors;

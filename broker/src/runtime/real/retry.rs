@@ -1,19 +1,19 @@
-//! Repeats file operations that the kernel did not carry out.
+//! Retries file operations after transient io_uring errors.
 //!
-//! io_uring ends an operation with EAGAIN, EINTR or ECANCELED when it lacks memory or a worker thread, or a signal
-//! comes. That says nothing about the disk. Two operations must never come here: a second fsync may succeed although
-//! the first has lost data, and a second close may hit another file's descriptor.
+//! io_uring returns EAGAIN, EINTR or ECANCELED when it lacks memory or a worker thread, or on a
+//! signal. These are not disk errors. Never retry fsync, which may succeed after the first attempt
+//! lost data, or close, which may hit a reused descriptor.
 
 use std::io;
 use std::time::Duration;
 
 use super::super::time::sleep;
 
-/// Each further pause is twice as long: about a second in all.
+/// Doubles on each retry, for about a second in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const RETRIES_MAX: u32 = 10;
 
-/// The first result of `operation` that is no transient error, or the last.
+/// Runs `operation`, with up to `RETRIES_MAX` retries on transient errors.
 pub(super) async fn retry_transient<T, F>(mut operation: impl FnMut() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,
@@ -41,7 +41,8 @@ mod tests {
     use super::*;
     use crate::runtime::{Simulator, now};
 
-    /// Of an operation that fails with these codes and then succeeds: its error, its attempts and their time.
+    /// Runs an operation that fails with `codes` and then succeeds. Returns the final error, the
+    /// attempts and the elapsed time.
     fn run(codes: &[i32]) -> (Option<i32>, usize, Duration) {
         Simulator::new(1).run(async {
             let began = now();

@@ -1,12 +1,12 @@
-//! Where the sync of one file makes writes to another durable.
+//! Determines when an fsync of one file also makes writes to another durable.
 //!
-//! A device's flush covers all writes that ended before it began (the kernel's `writeback_cache_control`), and
-//! on ext4 `fdatasync` always brings one that begins after the call. That is all a direct write needs if it
-//! changed nothing but its bytes.
+//! A device cache flush covers all writes that completed before it began (the kernel's
+//! `writeback_cache_control`). On ext4, `fdatasync` always issues a flush that begins after the
+//! call. That suffices for a direct write that changed no metadata.
 //!
-//! XFS flushes the same way, and is left out: there `cp` may share a file's blocks with a copy at any time. The
-//! next write then goes to new blocks, and only the file's own sync saves where they are. So is ext4 with
-//! `fast_commit`, where a sync may join one that has begun its flush already.
+//! XFS flushes in the same way but is excluded, because `cp` may reflink a file at any time. The
+//! next write then goes to new blocks, whose mapping only the file's own fsync persists. ext4 with
+//! `fast_commit` is excluded too, because an fsync may join a commit whose flush has already begun.
 
 use std::fs;
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -17,12 +17,13 @@ use rustix::fs::{AtFlags, StatxFlags, fstatfs, makedev, statx};
 use super::super::fs::Device;
 use super::boot::name_of;
 
-/// As `linux/fs.h` and `linux/fiemap.h` have them.
+/// From `linux/fs.h` and `linux/fiemap.h`.
 const FS_IOC_FIEMAP: u32 = 0xC020_660B;
 const FIEMAP_EXTENT_LAST: u32 = 1;
 const EXTENTS_AT_ONCE: usize = 32;
 
-/// The device whose whole cache a sync of this file flushes, where that is certain and writes go straight to it.
+/// The device whose entire cache an fsync of this file flushes, if that is guaranteed and the file
+/// really uses direct I/O.
 pub(super) fn device_flushed_by(file: BorrowedFd<'_>) -> Option<Device> {
     let found = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).ok()?;
     // With `data=journal`, ext4 accepts `O_DIRECT` and writes through the page cache.
@@ -32,7 +33,8 @@ pub(super) fn device_flushed_by(file: BorrowedFd<'_>) -> Option<Device> {
     (is_direct && is_ext4).then(|| Device(makedev(found.stx_dev_major, found.stx_dev_minor)))
 }
 
-/// The ext4 on this device has never tried a fast commit. With that feature the start's own syncs were some.
+/// Whether ext4 on this device has never attempted a fast commit. With the feature enabled,
+/// startup's own fsyncs would have.
 pub(super) fn has_no_fast_commits(device: Device) -> bool {
     let counts =
         name_of(device.0).map(|name| Path::new("/proc/fs/ext4").join(name).join("fc_info"));
@@ -40,8 +42,8 @@ pub(super) fn has_no_fast_commits(device: Device) -> bool {
     counts.is_some_and(|counts| counts.contains("\n0 commits\n0 ineligible\n"))
 }
 
-/// Every block of the first `len` bytes was written before: none is a hole, or only set aside, as programs that
-/// restore a backup leave those that are all zeros.
+/// Whether the first `len` bytes have no holes or unwritten extents. Restoring a backup can leave
+/// those in place of zeros.
 #[expect(unsafe_code, reason = "only an ioctl tells")]
 pub(super) fn is_written_in_place(file: BorrowedFd<'_>, len: u64) -> bool {
     let mut end = 0;
@@ -52,7 +54,7 @@ pub(super) fn is_written_in_place(file: BorrowedFd<'_>, len: u64) -> bool {
             room: EXTENTS_AT_ONCE as u32,
             ..Map::default()
         };
-        // SAFETY: the map has the layout of `struct fiemap`, with as many extents behind it as it says.
+        // SAFETY: `map` has the layout of `struct fiemap`, followed by `extent_count` extents.
         let answer = unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &mut map) };
         if answer != 0 || map.found == 0 {
             return false;
@@ -105,7 +107,7 @@ mod tests {
     fn blocks_that_were_never_written_are_not_written_in_place() {
         const HALF: usize = 1 << 20;
         const LEN: u64 = 2 * HALF as u64;
-        // Beside the test program: the folder for temporary files may be in memory.
+        // Next to the test binary, because the temporary directory may be a tmpfs.
         let program = std::env::current_exe().unwrap();
         let file = tempfile::tempfile_in(program.parent().unwrap()).unwrap();
         let write = |position| {

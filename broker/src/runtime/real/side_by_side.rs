@@ -1,4 +1,4 @@
-//! Calls that wait for the disk, made side by side from the blocking thread.
+//! Runs blocking disk calls in parallel, on scoped threads spawned from the blocking thread.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -7,11 +7,11 @@ use std::thread;
 
 use super::super::fs::is_short_of_files;
 
-/// Threads that wait at the same time, the caller's included.
+/// Includes the calling thread.
 const AT_ONCE: usize = 64;
 
-/// Makes a call for every item and returns what they gave, in the order of the items. Where the system
-/// gives fewer threads, those there are do it all.
+/// Maps `call` over the items, preserving their order. If threads cannot be spawned, the existing
+/// ones do all the work.
 pub(super) fn side_by_side<T: Sync, R: Send>(items: &[T], call: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let work = || {
@@ -38,8 +38,8 @@ pub(super) fn side_by_side<T: Sync, R: Send>(items: &[T], call: impl Fn(&T) -> R
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// As [`side_by_side`], for calls that open a file each. Those that find no descriptor left are made again
-/// behind the others, one by one: no more than one is counted for them.
+/// Like [`side_by_side`], for calls that each open a file. Calls that run out of descriptors are
+/// retried sequentially afterwards, because only one descriptor is budgeted for them.
 pub(super) fn open_side_by_side<T: Sync, R: Send>(
     items: &[T],
     call: impl Fn(&T) -> io::Result<R> + Sync,

@@ -1,4 +1,4 @@
-//! TCP connections of the kernel.
+//! TCP streams on the engine's sockets.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -25,17 +25,17 @@ impl TcpStream {
         Self(Socket::new(socket))
     }
 
-    /// Another descriptor of the same socket, on no executor.
+    /// Duplicates the descriptor. The copy belongs to no executor.
     pub(in crate::runtime) fn duplicate(&self) -> io::Result<std::net::TcpStream> {
         Ok(self.0.as_fd().try_clone_to_owned()?.into())
     }
 
     #[expect(unsafe_code, reason = "reads into memory that nobody has cleared")]
     pub(in crate::runtime) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
-        // SAFETY: only recv(2) gets it, which neither reads it nor leaves any of it undefined.
+        // SAFETY: the slice is only passed to recv(2), which neither reads nor de-initialises it.
         let room = unsafe { buffer.chunk_mut().as_uninit_slice_mut() };
         let received = self.0.receive(room).await?;
-        // SAFETY: recv(2) wrote this many bytes behind what was there.
+        // SAFETY: recv(2) has initialised this many bytes of the spare capacity.
         unsafe { buffer.advance_mut(received) };
         Ok(received)
     }
@@ -56,7 +56,7 @@ impl TcpStream {
 
     pub(in crate::runtime) fn shutdown(&self) -> io::Result<()> {
         match self.with_socket(|socket| socket.shutdown(Shutdown::Both)) {
-            // The peer was faster.
+            // The peer has already closed.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
             result => result,
         }
@@ -69,7 +69,7 @@ impl fmt::Debug for TcpStream {
     }
 }
 
-/// Sends what the socket takes without waiting.
+/// Sends as much as the socket accepts without blocking.
 pub(in crate::runtime) fn send_now(
     socket: &SockRef<'_>,
     parts: &[IoSlice<'_>],

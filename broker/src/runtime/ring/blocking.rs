@@ -1,4 +1,4 @@
-//! An executor's thread for calls that block. It makes them in order, on the executor's own core.
+//! An executor's thread for blocking calls. It runs them in order, on the executor's core.
 
 use std::cell::RefCell;
 use std::io;
@@ -10,7 +10,7 @@ use super::executor::current;
 
 type Call = Box<dyn FnOnce() + Send>;
 
-/// Empty once it has finished.
+/// `None` after `finish`.
 pub(super) struct BlockingThread(RefCell<Option<(mpsc::Sender<Call>, JoinHandle<()>)>>);
 
 impl BlockingThread {
@@ -20,24 +20,24 @@ impl BlockingThread {
         Ok(Self(RefCell::new(Some((calls, thread)))))
     }
 
-    /// Returns when every call was made.
+    /// Waits for all queued calls, and joins the thread.
     pub(super) fn finish(&self) {
         if let Some((calls, thread)) = self.0.take() {
             drop(calls);
-            // A call that panicked has said so.
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }
 }
 
-/// Runs a call that blocks. Dropped, the call is made all the same.
+/// Runs a blocking call. Dropping the future does not cancel it.
 pub(in crate::runtime) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (answer, result) = remote::channel();
     let call: Call = Box::new(move || drop(answer.send(call())));
     if let Some((calls, _)) = &*current().blocking.0.borrow() {
-        // If the thread is gone, the answer's end tells.
+        // If the thread is gone, the reply channel closes.
         let _ = calls.send(call);
     }
     result.await.expect("no blocking call has panicked")

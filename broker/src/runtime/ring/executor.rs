@@ -1,4 +1,4 @@
-//! Tasks, and the turns between them and the kernel.
+//! The event loop, which alternates between running tasks and polling io_uring.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -22,10 +22,11 @@ use super::blocking::BlockingThread;
 use super::operations::{Operations, Wait};
 use super::timers::Timers;
 
-/// After so long no further task begins before the kernel had its turn: the disk must not wait for a core
-/// that is never out of work.
+/// How long tasks may run before I/O is polled again, so that a busy shard does not leave the disk
+/// idle.
 const TURN: Duration = Duration::from_micros(200);
-/// Calls on sockets that a task makes before the others run: a peer that never pauses always has more.
+/// Socket calls per poll of a task before it must yield, so that a peer that sends continuously
+/// cannot starve other tasks.
 const CALLS_IN_A_ROW: u32 = 32;
 
 thread_local! {
@@ -37,20 +38,20 @@ pub(super) struct Executor {
     pub(super) timers: Timers,
     pub(super) blocking: BlockingThread,
     ready: RefCell<VecDeque<Runnable>>,
-    /// Tasks that go on after the kernel's next turn.
+    /// Tasks to resume after the next I/O poll.
     yielded: RefCell<Vec<Waker>>,
-    /// Every task that has not ended, so that they can end with the executor.
+    /// All unfinished tasks, so that shutdown can drop them.
     alive: RefCell<Slab<Waker>>,
     inbox: Arc<Inbox>,
     calls_left: Cell<u32>,
     spin: Duration,
 }
 
-/// Tasks that other threads have woken; each is here once at most.
+/// Tasks woken by other threads. Each is queued at most once.
 struct Inbox {
     tasks: SegQueue<Runnable>,
     is_asleep: AtomicBool,
-    /// An eventfd, which ends the executor's sleep.
+    /// An eventfd that unparks the executor.
     bell: Arc<OwnedFd>,
 }
 
@@ -84,7 +85,7 @@ pub(in crate::runtime) fn run<T: 'static>(
         if root.is_finished() {
             return Ok(root.now_or_never().expect("it has finished"));
         }
-        // Timers are no news: an idle shard has them too, and must not spin.
+        // Timers do not count as activity, or an idle shard would spin.
         if executor.kernels_turn(last_news + executor.spin) {
             last_news = Instant::now();
         }
@@ -121,7 +122,7 @@ pub(in crate::runtime) async fn yield_now() {
 }
 
 impl Executor {
-    /// Ready if the running task may make one more call on a socket.
+    /// Consumes one unit of the running task's socket budget, or yields if none is left.
     pub(super) fn poll_call(&self, context: &Context<'_>) -> Poll<()> {
         let Some(left) = self.calls_left.get().checked_sub(1) else {
             return self.give_way(context);
@@ -150,14 +151,14 @@ impl Executor {
         }
     }
 
-    /// Hands over what the tasks asked for and wakes those that have news; without work it waits for some.
-    /// Whether an operation has ended or another thread has woken a task.
+    /// Submits queued operations, and wakes tasks for completions and timers. Parks if idle past
+    /// `spin_until`. Returns whether an operation completed or another thread woke a task.
     fn kernels_turn(&self, spin_until: Instant) -> bool {
         let is_idle = self.ready.borrow().is_empty() && self.yielded.borrow().is_empty();
         if !is_idle {
             self.operations.enter(Wait::No);
         } else if Instant::now() < spin_until {
-            // The kernel's workers that end writes and flushes may need this very core.
+            // The kernel workers that complete writes and fsyncs may need this core.
             thread::yield_now();
             self.operations.enter(Wait::No);
         } else {
@@ -176,7 +177,8 @@ impl Executor {
     fn sleep(&self) {
         let inbox = &self.inbox;
         inbox.is_asleep.store(true, Ordering::Relaxed);
-        // With the one in `schedule`: either this sees the task, or its waker sees the sleep.
+        // Pairs with the fence in `schedule`: either this thread sees the task, or the waker sees
+        // `is_asleep`.
         fence(Ordering::SeqCst);
         self.operations.enter(match inbox.tasks.is_empty() {
             true => self.timers.next().map_or(Wait::ForNews, Wait::Until),
@@ -187,9 +189,9 @@ impl Executor {
 }
 
 impl Inbox {
-    /// Puts a task that was woken in line, from whatever thread.
+    /// Queues a woken task. May be called from any thread.
     fn schedule(self: &Arc<Self>, task: Runnable) {
-        // A thread that ends may wake tasks of others after its own variables are gone.
+        // An exiting thread may wake tasks after its thread-locals are destroyed.
         let here = CURRENT.try_with(|current| current.borrow().clone());
         if let Ok(Some(executor)) = here
             && Arc::ptr_eq(&executor.inbox, self)
@@ -206,7 +208,7 @@ impl Inbox {
     }
 }
 
-/// A task's entry among those that are alive.
+/// Removes a task from `alive` on drop.
 struct Alive {
     executor: Rc<Executor>,
     key: usize,
@@ -218,13 +220,14 @@ impl Drop for Alive {
     }
 }
 
-/// Ends all that an executor has begun, also after a panic.
+/// Drops all tasks and drains I/O when the executor exits or panics.
 struct Running<'a>(&'a Executor);
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         let executor = self.0;
-        // A task is dropped by waking it and not running it. Another thread may be waking it just now.
+        // Wake each task to get its `Runnable`, and drop that. Loop, because another thread may be
+        // waking it concurrently.
         while !executor.alive.borrow().is_empty() {
             for (_, task) in executor.alive.borrow().iter() {
                 task.wake_by_ref();

@@ -33,18 +33,18 @@ impl File {
         let path = Rc::new(CString::new(path.as_os_str().as_bytes())?);
         let open = opcode::OpenAt::new(Fd(libc::AT_FDCWD), path.as_ptr());
         let open = open.flags(flags | libc::O_CLOEXEC).mode(0o666).build();
-        // SAFETY: it names only the path.
+        // SAFETY: the entry refers only to the path, which the operation owns.
         let opened = unsafe { Operation::start(open, Holds::PathToOpen(path)) }.await?;
-        // SAFETY: the kernel has opened it for us.
+        // SAFETY: the descriptor is newly opened and has no other owner.
         let file = unsafe { OwnedFd::from_raw_fd(opened as RawFd) };
         match fcntl_setfl(&file, OFlags::DIRECT) {
-            // Before Linux 6.6 tmpfs refuses it, and there it changes nothing.
+            // tmpfs rejects `O_DIRECT` before Linux 6.6, and does not need it.
             Err(refused) if fstatfs(&file)?.f_type != libc::TMPFS_MAGIC => Err(refused.into()),
             _ => Ok(Self(Arc::new(file))),
         }
     }
 
-    /// Writes a part of a buffer, which stays as it is meanwhile, and says how much was written.
+    /// Writes part of a buffer, which must not change meanwhile. Returns the bytes written.
     pub(in crate::runtime) async fn write(
         &self,
         buffer: Rc<Buffer>,
@@ -55,7 +55,7 @@ impl File {
         let start = buffer.start().as_ptr().wrapping_add(part.start);
         let write = opcode::Write::new(self.fd(), start, length(part.len())).offset(position);
         let holds = Holds::FileAndMemory(Arc::clone(&self.0), buffer);
-        // SAFETY: it names the file, and bytes within the buffer.
+        // SAFETY: the entry refers only to the file and the buffer, which the operation owns.
         unsafe { Operation::start(write.build(), holds) }.await
     }
 
@@ -68,14 +68,14 @@ impl File {
         let buffer = Rc::new(Buffer::new(len));
         let read = opcode::Read::new(self.fd(), buffer.start().as_ptr(), length(len));
         let holds = Holds::FileAndMemory(Arc::clone(&self.0), buffer.clone());
-        // SAFETY: it names the file and the buffer, which nobody else has.
+        // SAFETY: the operation owns the file and the buffer, and nothing else accesses the buffer.
         let len = unsafe { Operation::start(read.offset(position).build(), holds) }.await?;
         Ok(ReadBytes { buffer, len })
     }
 
     pub(in crate::runtime) async fn sync_data(&self) -> io::Result<()> {
         let sync = opcode::Fsync::new(self.fd()).flags(FsyncFlags::DATASYNC);
-        // SAFETY: it names only the file.
+        // SAFETY: the entry refers only to this file.
         unsafe { self.change(sync.build()) }.await
     }
 
@@ -91,11 +91,11 @@ impl File {
             0
         };
         let allocate = opcode::Fallocate::new(self.fd(), end).mode(mode);
-        // SAFETY: it names only the file.
+        // SAFETY: the entry refers only to this file.
         unsafe { self.change(allocate.build()) }.await
     }
 
-    /// The ring can do this only since Linux 6.9.
+    /// Uses the blocking thread, because io_uring has no ftruncate before Linux 6.9.
     pub(in crate::runtime) async fn truncate(&self, len: u64) -> io::Result<()> {
         let file = Arc::clone(&self.0);
         blocking(move || Ok(rustix::fs::ftruncate(file, len)?)).await
@@ -106,14 +106,14 @@ impl File {
             return Ok(()); // it is closed when the last abandoned operation ends
         };
         let close = opcode::Close::new(Fd(file.into_raw_fd())).build();
-        // SAFETY: the descriptor was ours alone, and is the operation's now.
+        // SAFETY: we were the descriptor's only owner, and ownership passes to the operation.
         unsafe { Operation::start(close, Holds::Nothing) }
             .await
             .map(drop)
     }
 
     /// # Safety
-    /// The entry names nothing but this file.
+    /// `entry` must refer to no memory, and to no descriptor but this file's.
     async unsafe fn change(&self, entry: Entry) -> io::Result<()> {
         // SAFETY: as the caller promises.
         unsafe { Operation::start(entry, Holds::File(Arc::clone(&self.0))) }
@@ -136,7 +136,7 @@ fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a single I/O is bounded")
 }
 
-/// What one read brought.
+/// The result of one read.
 #[derive(Clone)]
 pub(in crate::runtime) struct ReadBytes {
     buffer: Rc<Buffer>,
@@ -147,7 +147,7 @@ impl Deref for ReadBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        // SAFETY: the kernel has written so many bytes of the buffer, and nobody writes to it again.
+        // SAFETY: the kernel has initialised `len` bytes, and the buffer is never written again.
         unsafe { std::slice::from_raw_parts(self.buffer.start().as_ptr(), self.len) }
     }
 }

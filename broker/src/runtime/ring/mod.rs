@@ -1,11 +1,12 @@
-//! The engine: an executor with one io_uring for each core.
+//! The default engine: a single-threaded executor with one io_uring.
 //!
-//! A turn runs the tasks that are ready, and then makes one system call, which hands over all that they
-//! asked for and waits for news. The kernel does its part of a completion inside that call and never
-//! interrupts a task. [`executor`] has the turns and the tasks, [`operations`] the ring.
+//! Each iteration runs the ready tasks, then makes one system call that submits their operations
+//! and waits for completions. With `IORING_SETUP_DEFER_TASKRUN`, the kernel does its completion
+//! work inside that call and never interrupts a task. [`executor`] holds the event loop and the
+//! tasks, [`operations`] the ring.
 //!
-//! Invariant: an operation owns the memory and the descriptor that it names until the kernel has ended it,
-//! also when its future was dropped, and when the executor ends.
+//! Invariant: an operation owns its memory and descriptor until the kernel completes it, even if
+//! its future is dropped or the executor exits.
 
 mod blocking;
 mod executor;

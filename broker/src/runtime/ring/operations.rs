@@ -1,4 +1,4 @@
-//! The ring, and the operations that are under way in it.
+//! The io_uring instance and its in-flight operations.
 
 #![expect(unsafe_code, reason = "the kernel is given addresses and descriptors")]
 
@@ -21,15 +21,15 @@ use slab::Slab;
 
 use super::executor::{Executor, current};
 
-/// What completions are called that belong to no [`Operation`].
+/// The `user_data` of completions that belong to no [`Operation`].
 const BELL: u64 = u64::MAX;
 const CANCEL: u64 = u64::MAX - 1;
 
-/// One call ends about twenty operations at most, so after this many there may be more. The flag
-/// `IORING_SQ_TASKRUN` cannot tell: it may stay set when there are none.
+/// One `io_uring_enter` posts at most about twenty completions, so after this many there may be
+/// more. `IORING_SQ_TASKRUN` is no substitute, because it can stay set when there are none.
 const MANY_AT_ONCE: usize = 16;
 
-/// How long a call into the kernel waits.
+/// How long `io_uring_enter` may block.
 #[derive(Clone, Copy)]
 pub(super) enum Wait {
     No,
@@ -37,22 +37,23 @@ pub(super) enum Wait {
     ForNews,
 }
 
-/// What an operation names, and what becomes of it when nobody waits for it any more.
+/// The resources that an operation keeps alive. They also determine the cleanup if its future is
+/// dropped.
 #[expect(dead_code, reason = "held for the kernel")]
 pub(super) enum Holds {
     Nothing,
-    /// It may never end, and is cancelled.
+    /// A socket poll may never complete, so it is cancelled.
     Socket(Rc<OwnedFd>),
     File(Arc<OwnedFd>),
     FileAndMemory(Arc<OwnedFd>, Rc<dyn Any>),
-    /// It ends with a new descriptor, which is closed.
+    /// An open returns a new descriptor, which must be closed.
     PathToOpen(Rc<dyn Any>),
 }
 
 pub(super) struct Operations {
     ring: RefCell<IoUring>,
     slots: RefCell<Slab<Slot>>,
-    /// What the kernel has not been given yet, in order.
+    /// Entries not yet in the submission queue, in order.
     asked: RefCell<VecDeque<Entry>>,
     bell: Arc<OwnedFd>,
     hears_bell: Cell<bool>,
@@ -70,7 +71,7 @@ enum State {
 }
 
 impl Operations {
-    /// A ring for this thread alone. A write to the eventfd `bell` ends its waits.
+    /// Creates a single-issuer ring. Writing to the eventfd `wake_fd` interrupts its waits.
     pub(super) fn new(entries: usize, cpu: Option<usize>, bell: Arc<OwnedFd>) -> io::Result<Self> {
         let ring = IoUring::builder()
             .setup_single_issuer()
@@ -89,18 +90,18 @@ impl Operations {
         })
     }
 
-    /// Hands over what was asked for, and lets the kernel end what it can.
+    /// Submits queued entries, and lets the kernel post completions.
     pub(super) fn enter(&self, wait: Wait) {
         let mut ring = self.ring.borrow_mut();
         let mut asked = self.asked.borrow_mut();
         if !self.hears_bell.replace(true) {
-            // It tells of every write, so the count is never read.
+            // A multishot poll fires on every write, so the eventfd is never read.
             let poll = opcode::PollAdd::new(Fd(self.bell.as_raw_fd()), libc::POLLIN as u32);
             asked.push_back(poll.multi(true).build().user_data(BELL));
         }
         let mut queue = ring.submission();
         while let Some(entry) = asked.front() {
-            // SAFETY: what it names is held by its slot until its completion: see `Operation::start`.
+            // SAFETY: the entry's slot owns its resources until completion; see `Operation::start`.
             if unsafe { queue.push(entry) }.is_err() {
                 break;
             }
@@ -118,24 +119,24 @@ impl Operations {
             }
         };
         let flags = (EnterFlags::GETEVENTS | EnterFlags::EXT_ARG).bits();
-        // SAFETY: the arguments are what `EXT_ARG` announces, and live through the call.
+        // SAFETY: `arguments` has the type that `EXT_ARG` requires, and outlives the call.
         let entered = unsafe {
             ring.submitter()
                 .enter(count, least, flags, Some(&arguments))
         };
         if let Err(error) = entered {
-            // What was not taken stays in the queue for the next turn.
+            // Entries that were not submitted stay queued for the next call.
             let passing = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN];
             let passes = error.raw_os_error().is_some_and(|it| passing.contains(&it));
             assert!(passes, "io_uring_enter: {error}");
         }
     }
 
-    /// Wakes those whose operations have ended. Whether there were any.
+    /// Wakes the tasks of completed operations, and returns whether there were any.
     pub(super) fn wake_ended(&self) -> bool {
         let mut count = self.take_completions();
         let any = count > 0;
-        // No task runs meanwhile, so no new operations come.
+        // This terminates, because no task runs to submit new operations.
         while count >= MANY_AT_ONCE {
             self.enter(Wait::No);
             count = self.take_completions();
@@ -175,20 +176,21 @@ impl Operations {
         let slot = &mut slots[key];
         if let State::Ended(result) = slot.state {
             if matches!(slots.remove(key).holds, Holds::PathToOpen(_)) && result >= 0 {
-                // SAFETY: the kernel has opened it for us, and nobody else has seen it.
+                // SAFETY: the descriptor is newly opened and has no other owner.
                 drop(unsafe { OwnedFd::from_raw_fd(result) });
             }
             return;
         }
         slot.state = State::Abandoned;
         if let Holds::Socket(_) = slot.holds {
-            // The next operation with this key is asked for after this, and so it is not met.
+            // An operation that reuses this key is submitted after the cancellation, so it is not
+            // affected.
             let cancel = opcode::AsyncCancel::new(key as u64).build();
             self.asked.borrow_mut().push_back(cancel.user_data(CANCEL));
         }
     }
 
-    /// Waits for the operations that nobody waits for any more.
+    /// Waits for all abandoned operations to complete.
     pub(super) fn finish(&self) {
         let is_abandoned = |(_, slot): (usize, &Slot)| matches!(slot.state, State::Abandoned);
         while self.slots.borrow().iter().any(is_abandoned) {
@@ -199,23 +201,24 @@ impl Operations {
 }
 
 impl Drop for Operations {
-    /// For operations that have outlived their executor's end.
+    /// Drains operations that were abandoned after the executor shut down.
     fn drop(&mut self) {
         self.finish();
     }
 }
 
-/// The kernel's threads that flush for this ring run on its own core, and wait for no other that is busy.
+/// Pins the ring's io-wq workers, which run its fsyncs, to its own core, so that they never wait
+/// for another busy core.
 fn keep_workers_on(ring: &IoUring, cpu: usize) {
-    // SAFETY: a set of zeros is an empty one.
+    // SAFETY: an all-zero `cpu_set_t` is a valid empty set.
     let mut cpus: libc::cpu_set_t = unsafe { mem::zeroed() };
-    // SAFETY: the thread was pinned with such a set, so it has room for this core.
+    // SAFETY: the thread was pinned with a set of this type, so `cpu` is in range.
     unsafe { libc::CPU_SET(cpu, &mut cpus) };
-    // Elsewhere they do the same work.
+    // Best effort: affinity only affects performance.
     let _ = ring.submitter().register_iowq_aff(&cpus);
 }
 
-/// Resolves to what the kernel answers.
+/// A future for the result of one io_uring operation.
 pub(super) struct Operation {
     executor: Rc<Executor>,
     /// `None` once it has resolved.
@@ -223,11 +226,11 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    /// Asks for an operation, which begins with the kernel's next turn.
+    /// Queues an operation for submission at the next I/O poll.
     ///
     /// # Safety
-    /// `holds` keeps every address and descriptor of `entry` valid, and nobody touches memory that the kernel
-    /// writes before the operation has resolved.
+    /// `resources` must keep every address and descriptor in `entry` valid. Memory that the kernel
+    /// writes must not be accessed until the operation resolves.
     pub(super) unsafe fn start(entry: Entry, holds: Holds) -> Self {
         let executor = current();
         let Operations { slots, asked, .. } = &executor.operations;

@@ -1,5 +1,5 @@
-//! Sockets, by system calls that do not block. The ring tells only when to try again, so a silent connection
-//! holds no buffer, and a future that is dropped loses nothing.
+//! Sockets on non-blocking system calls. io_uring only reports readiness, so an idle connection
+//! holds no buffer, and dropping a future loses no data.
 
 #![expect(unsafe_code, reason = "the kernel is given descriptors")]
 
@@ -23,8 +23,8 @@ use super::executor::current;
 use super::operations::{Holds, Operation};
 use super::sleep;
 
-/// How often a full socket is tried whose peer sends no more. The ring tells of that end whatever it was asked,
-/// so every wait in it would be over at once.
+/// The retry interval for sending on a full socket that the peer has half-closed. io_uring always
+/// reports POLLRDHUP, so polling for POLLOUT would spin.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// A connection of this executor. One task at a time receives, and one sends.
@@ -65,7 +65,7 @@ impl Socket {
     ) -> io::Result<usize> {
         let mut receive = |socket: SockRef<'_>| socket.recv_with_flags(room, libc::MSG_DONTWAIT);
         let count = poll_fn(|context| self.incoming.poll(context, &mut receive)).await?;
-        // It had no more, and asking again would only delay the work on these.
+        // A short read has drained the socket, so skip the recv(2) that would return EAGAIN.
         self.incoming.would_block.set(count < room.len());
         Ok(count)
     }
@@ -112,14 +112,14 @@ impl Acceptor {
     }
 }
 
-/// Receiving, or sending.
+/// The readiness state of one direction of a socket.
 struct Direction {
     socket: Rc<OwnedFd>,
     events: libc::c_short,
     would_block: Cell<bool>,
-    /// The peer sends no more.
+    /// POLLRDHUP was reported.
     peer_has_ended: Cell<bool>,
-    /// Outlives the future that began it.
+    /// The pending readiness poll, which outlives the future that started it.
     wait: RefCell<Option<Operation>>,
 }
 
@@ -134,7 +134,7 @@ impl Direction {
         }
     }
 
-    /// Makes a call once it would not block.
+    /// Runs `call` once the socket is ready.
     fn poll<T>(
         &self,
         context: &mut Context<'_>,
@@ -159,7 +159,7 @@ impl Direction {
         let mut wait = self.wait.borrow_mut();
         let operation = wait.get_or_insert_with(|| {
             let poll = opcode::PollAdd::new(Fd(self.socket.as_raw_fd()), self.events as u32);
-            // SAFETY: it names only the socket.
+            // SAFETY: the entry refers only to the socket, which the operation owns.
             unsafe { Operation::start(poll.build(), Holds::Socket(Rc::clone(&self.socket))) }
         });
         let events = ready!(operation.poll_unpin(context));

@@ -76,7 +76,7 @@ fn tasks_and_their_sockets_end_with_the_executor() {
     assert_eq!(shard.join().unwrap().read(&mut [0]).unwrap(), 0);
 }
 
-/// There are more of them than the ring has entries, and their memory and their file are given up at once.
+/// There are more writes than ring entries, and their buffers and file are dropped immediately.
 #[test]
 fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
     const WRITES: u64 = 1_000;

@@ -1,4 +1,4 @@
-//! Timers. The kernel knows only the next one, as the time-out of the executor's sleep.
+//! User-space timers. The earliest deadline becomes the timeout of `io_uring_enter`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::executor::{Executor, current};
 
-/// When a timer is due, and a number that tells it from others of the same moment.
+/// The deadline, and a sequence number to break ties.
 type Key = (Instant, u64);
 
 #[derive(Default)]

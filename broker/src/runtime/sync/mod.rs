@@ -1,9 +1,9 @@
-//! Coordination between the tasks of one executor: notifications, a one-shot value, a bounded queue,
-//! counted permits, a monotonic counter to wait on, and the signal to stop.
+//! Synchronisation between the tasks of one executor: notifications, a oneshot channel, a bounded
+//! queue, a semaphore, an awaitable monotonic counter, and a shutdown signal.
 //!
-//! Everything here is `Rc` and `Cell`, belongs to one thread, and works the same on both back ends,
-//! because all it knows of an executor is its wakers. No borrow outlives a poll, so a caller may use
-//! these from inside any callback. What crosses threads is in `mesh`.
+//! All are single-threaded (`Rc` and `Cell`). They depend only on wakers, so they behave the same
+//! on both back ends. No borrow outlives a poll, so they may be used from any callback. For
+//! cross-thread channels, see `mesh`.
 
 mod notify;
 pub mod oneshot;
@@ -15,7 +15,7 @@ pub use notify::{Event, Notified, Notify, ShutdownSignal};
 pub use semaphore::{Permit, Semaphore};
 pub use wait_for::WaitFor;
 
-/// The other side has gone, so what was waited for can no longer happen.
+/// The other side was dropped or closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the other side of the channel is closed")]
 pub struct Closed;

@@ -144,7 +144,7 @@ impl Event {
         self.set.get()
     }
 
-    /// Completes when the flag is set; if it is cleared again before the waiter ran, waits on.
+    /// Waits until the flag is set. Keeps waiting if it is cleared again before this task runs.
     pub async fn wait(&self) {
         while !self.set.get() {
             self.changed.notified().await;
@@ -152,7 +152,7 @@ impl Event {
     }
 }
 
-/// Tells the tasks of one executor to stop. Once triggered it stays so. A clone is the same signal.
+/// Tells the tasks of one executor to stop. It cannot be reset. Clones share the signal.
 #[derive(Debug, Clone, Default)]
 pub struct ShutdownSignal(Rc<Event>);
 

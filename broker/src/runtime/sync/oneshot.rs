@@ -1,4 +1,4 @@
-//! One value from one task to another of the same executor.
+//! A oneshot channel between tasks of the same executor.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -35,12 +35,12 @@ pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
     (Sender(Rc::clone(&slot)), Receiver(slot))
 }
 
-/// Sends once; dropped unused, the receiver gets [`Closed`].
+/// Sends one value. If it is dropped instead, the receiver gets [`Closed`].
 #[derive(Debug)]
 pub struct Sender<T>(Rc<Slot<T>>);
 
 impl<T> Sender<T> {
-    /// Gives the value back when nobody waits for it any more.
+    /// Returns the value as an error if the receiver was dropped.
     pub fn send(self, value: T) -> Result<(), T> {
         if self.0.receiver_gone.get() {
             return Err(value);
@@ -67,7 +67,7 @@ impl<T> Drop for Sender<T> {
 pub struct Receiver<T>(Rc<Slot<T>>);
 
 impl<T> Receiver<T> {
-    /// The value if it is there already.
+    /// Takes the value if it has been sent.
     pub fn try_recv(&mut self) -> Option<T> {
         self.0.value.borrow_mut().take()
     }

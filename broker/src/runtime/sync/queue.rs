@@ -15,11 +15,11 @@ struct State<T> {
     senders: Cell<usize>,
     receiver_gone: Cell<bool>,
     receiver_waker: RefCell<Option<Waker>>,
-    /// One permit for each free place; senders wait in line for them.
+    /// One permit per free slot.
     room: Semaphore,
 }
 
-/// The queue holds as many items as it was made for, or its receiver has gone; the item comes back.
+/// The queue is full, or the receiver was dropped. Contains the unsent item.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TrySendError<T> {
     Full(T),
@@ -84,7 +84,7 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Waits for room, in the order the senders came.
+    /// Sends, waiting for capacity in FIFO order.
     pub async fn send(&self, item: T) -> Result<(), Closed> {
         let place = self.0.room.acquire(1).await;
         if self.0.receiver_gone.get() {
@@ -165,7 +165,7 @@ impl<T> Drop for Receiver<T> {
         self.0.receiver_gone.set(true);
         let unread = std::mem::take(&mut *self.0.items.borrow_mut());
         drop(unread);
-        // Lets every sender in the line through, to find that the receiver has gone.
+        // Wake all waiting senders, so that they see the queue closed.
         self.0.room.add_permits(Semaphore::MAX_PERMITS / 2);
     }
 }

@@ -1,4 +1,4 @@
-//! Counted permits, granted in the order they were asked for.
+//! A fair, single-threaded semaphore.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -9,8 +9,8 @@ use std::task::{Context, Poll, Waker};
 
 use super::Notify;
 
-/// A number of permits. First come, first served: a large request at the head of the line is not
-/// overtaken by smaller ones, so it cannot starve. A clone is the same semaphore.
+/// Grants permits in FIFO order, so small requests cannot starve a large one. Clones share the
+/// permits.
 #[derive(Debug, Clone)]
 pub struct Semaphore(Rc<State>);
 
@@ -45,12 +45,12 @@ impl Semaphore {
         self.0.available.get()
     }
 
-    /// Someone waits for permits.
+    /// Whether any task is waiting for permits.
     pub fn has_line(&self) -> bool {
         !self.0.line.borrow().is_empty()
     }
 
-    /// Takes permits if they are there and nobody waits ahead of this caller.
+    /// Acquires permits if they are available and no task is waiting.
     pub fn try_acquire(&self, permits: usize) -> Option<Permit> {
         if !self.0.line.borrow().is_empty() {
             return None;
@@ -63,8 +63,8 @@ impl Semaphore {
         })
     }
 
-    /// Waits in line for permits. Asking for more than will ever exist waits for ever; the caller knows
-    /// its bound.
+    /// Waits for permits in FIFO order. Never completes if `permits` exceeds the total; the caller
+    /// must rule that out.
     pub fn acquire(&self, permits: usize) -> Acquire {
         Acquire {
             state: Rc::clone(&self.0),
@@ -73,12 +73,12 @@ impl Semaphore {
         }
     }
 
-    /// Adds permits that belonged to nobody.
+    /// Adds new permits.
     pub fn add_permits(&self, permits: usize) {
         self.0.release(permits);
     }
 
-    /// Completes when permits were next given back.
+    /// Completes the next time permits are released.
     pub async fn released(&self) {
         self.0.released.notified().await;
     }
@@ -91,7 +91,7 @@ impl State {
         self.released.notify_waiters();
     }
 
-    /// Serves the line from its head for as long as the permits suffice.
+    /// Grants queued requests in order while permits suffice.
     fn grant(&self) {
         loop {
             let request = {
@@ -112,7 +112,7 @@ impl State {
     }
 }
 
-/// Future of [`Semaphore::acquire`]. Dropping it gives up the place in the line.
+/// Future of [`Semaphore::acquire`]. Dropping it cancels the request.
 #[derive(Debug)]
 #[must_use = "futures do nothing unless awaited"]
 pub struct Acquire {
@@ -165,13 +165,13 @@ impl Drop for Acquire {
                 .line
                 .borrow_mut()
                 .retain(|waiting| !Rc::ptr_eq(waiting, &request));
-            // Those behind may have been waiting for this one only.
+            // This request may have been blocking smaller ones after it.
             self.state.grant();
         }
     }
 }
 
-/// Permits held; given back on drop.
+/// Acquired permits, released on drop.
 #[derive(Debug)]
 pub struct Permit {
     state: Rc<State>,
@@ -183,7 +183,7 @@ impl Permit {
         self.permits
     }
 
-    /// Gives a part of the permits back and keeps the rest.
+    /// Releases all but `permits`.
     pub fn shrink_to(&mut self, permits: usize) {
         assert!(permits <= self.permits, "a permit cannot grow");
         let surplus = self.permits - permits;
@@ -193,7 +193,7 @@ impl Permit {
         }
     }
 
-    /// Moves so many of the permits into a permit of their own.
+    /// Moves `permits` into a new `Permit`.
     pub(crate) fn split_off(&mut self, permits: usize) -> Permit {
         assert!(permits <= self.permits, "a permit cannot grow");
         self.permits -= permits;
@@ -203,7 +203,7 @@ impl Permit {
         }
     }
 
-    /// Grows to so many permits if they are there and nobody waits.
+    /// Grows to `permits` if enough are available and no task is waiting.
     pub(crate) fn try_grow_to(&mut self, permits: usize) -> bool {
         let more = permits.saturating_sub(self.permits);
         let taken = Semaphore(Rc::clone(&self.state)).try_acquire(more);
@@ -211,7 +211,7 @@ impl Permit {
         taken.map(Permit::forget).is_some()
     }
 
-    /// Keeps the permits taken; [`Semaphore::add_permits`] may bring them back.
+    /// Drops the permits without releasing them. [`Semaphore::add_permits`] can restore them.
     pub fn forget(mut self) {
         self.permits = 0;
     }

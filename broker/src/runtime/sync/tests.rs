@@ -215,7 +215,7 @@ fn a_place_in_the_line_that_is_given_up_lets_the_next_one_through() {
         settle().await;
         drop(large);
         drop(small.await);
-        // Granted, and then given up without having been seen.
+        // Granted, but dropped before it is polled again.
         let mut granted = Box::pin(semaphore.acquire(2));
         assert!(poll_immediate(&mut granted).await.is_none());
         drop(held);

@@ -1,4 +1,4 @@
-//! Waiting until a counter that only grows has reached a value.
+//! Waiting for a monotonic counter to reach a value.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,9 +8,9 @@ use std::task::{Context, Poll, Waker};
 
 use super::Closed;
 
-/// A counter that only grows, and the tasks that wait for it. Advancing wakes just the waiters it
-/// satisfies, lowest first. Used for the journal's durable sequence, where one advance answers a whole
-/// group and must not wake the groups behind it.
+/// A monotonic counter that tasks can wait on. Advancing wakes only the waiters it satisfies,
+/// lowest first. The journal uses it for its durable sequence, where one group commit must not wake
+/// the waiters of later groups.
 #[derive(Debug)]
 pub struct WaitFor<T: Copy + Ord> {
     current: Cell<T>,
@@ -49,8 +49,7 @@ impl<T: Copy + Ord> WaitFor<T> {
         }
     }
 
-    /// The counter will move no more: every waiter, present and future, that it has not satisfied gets
-    /// [`Closed`].
+    /// Fails every unsatisfied waiter, present and future, with [`Closed`].
     pub fn close(&self) {
         self.closed.set(true);
         let waiters = std::mem::take(&mut *self.waiters.borrow_mut());

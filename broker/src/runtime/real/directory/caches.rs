@@ -1,4 +1,4 @@
-//! Small files that can be made anew, and are too many for a sync each.
+//! Writes small files that can be rebuilt, and are too numerous to fsync individually.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -30,7 +30,7 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = temporary(path);
     let written = fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, path));
     if written.is_err() {
-        // On a full disk it would take what little there is.
+        // Free the space taken by the partial file.
         let _ = fs::remove_file(&temporary);
     }
     written
