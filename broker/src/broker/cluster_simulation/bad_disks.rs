@@ -1,8 +1,9 @@
-//! The story of a cluster whose disks [lie](super::lies).
+//! The scenario for [silent disk corruption](super::lies).
 //!
-//! All topics are flushed on three replicas. In each of a few rounds, disks lie while their brokers run; then those
-//! brokers, or all, go down in any way; the disks lie again; and the brokers start in any order. A sound broker may have
-//! gone down earlier, so that only one other copy has the newest records. No round waits for the cluster to heal.
+//! All topics have `sync` durability and three replicas. In each round, disks are corrupted while
+//! their brokers run. Then those brokers, or all, stop or crash; the disks are corrupted again; and
+//! the brokers restart in random order. A healthy broker may go down first, which leaves only one
+//! other copy of the newest records. Rounds do not wait for the cluster to recover.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -53,7 +54,7 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
     for disk in &disks {
         cluster.machine(disk.node).disk().clear_faults();
     }
-    // Else the last reads may come from memory, and damage from while it ran is never met.
+    // Restart, or the final reads may be served from memory and miss the corruption.
     if cluster.plan.rounds > 0 && once_in(2) {
         let nodes: Vec<Node> = disks.iter().map(|it| it.node).collect();
         take_down(cluster, &nodes).await;
@@ -61,7 +62,7 @@ pub(super) async fn tell(cluster: &Rc<Cluster>) {
     }
 }
 
-/// Until all topics have their three replicas in sync.
+/// Waits until the internal topics exist and every ISR is full.
 async fn until_ready(cluster: &Cluster) {
     let internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
     while !whole_image(cluster).is_ok_and(|it| internal.iter().all(|name| it.topic(name).is_some()))
@@ -83,7 +84,7 @@ fn choose_disks(cluster: &Rc<Cluster>) -> Vec<BadDisk> {
         .collect()
 }
 
-/// Gives older metadata something to be ignorant of: a topic, and a replica that has moved.
+/// Moves a replica and creates a topic, so that rolled-back metadata is really stale.
 async fn change_metadata(cluster: Rc<Cluster>) {
     let mut client = Client::new(&cluster);
     pause(1..400).await;
@@ -138,7 +139,7 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
         }
         disk.remember();
         if once_in(8) {
-            // One of the start's own.
+            // Lose a write during startup.
             disk.lose_a_write();
         }
     }
@@ -151,7 +152,8 @@ async fn round(cluster: &Rc<Cluster>, disks: &mut [BadDisk]) {
     let _ = timeout(Duration::from_millis(pick(&[30, 2_000, 2_000])), serving).await;
 }
 
-/// All at once, and mostly in the same way. They stay down until they are [started](start).
+/// Stops or crashes the nodes concurrently, mostly in the same way. They stay down until
+/// [started](start).
 async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
     let endings = [
         Ending::Stop,
@@ -181,7 +183,8 @@ async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
     join_all(ends).await;
 }
 
-/// In any order: together, or so far apart that the first ones can elect without the last.
+/// Starts the nodes in random order, sometimes so far apart that the first can hold an election
+/// without the last.
 async fn start(cluster: &Rc<Cluster>, nodes: Vec<Node>) {
     for node in shuffled(nodes) {
         pause(0..pick(&[5, 5, 100, 1_500])).await;

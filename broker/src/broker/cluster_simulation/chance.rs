@@ -1,4 +1,4 @@
-//! Choices that follow from the seed.
+//! Random choices, drawn from the simulation's seed.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) fn pick<T: Clone>(choices: &[T]) -> T {
     choices[draw(0..choices.len() as u64) as usize].clone()
 }
 
-/// `None` if there is no choice.
+/// A random item, or `None` if there are none.
 pub(super) fn any<T>(choices: impl IntoIterator<Item = T>) -> Option<T> {
     let mut choices: Vec<T> = choices.into_iter().collect();
     let count = choices.len() as u64;

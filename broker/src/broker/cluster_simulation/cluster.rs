@@ -1,4 +1,5 @@
-//! The machines of one story, each with a service manager that starts its broker again when it has ended.
+//! The simulated cluster. Each machine has a service manager that restarts its broker when it
+//! exits.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::fmt::Display;
@@ -24,29 +25,30 @@ pub(super) struct Cluster {
     pub(super) servers: Vec<Server>,
     model: RefCell<Model>,
     pub(super) diary: Diary,
-    /// Those of all clients.
+    /// The connection pools of all clients.
     pub(super) wires: RefCell<Vec<Weak<Wires>>>,
     fault: RefCell<Option<String>>,
     has_failed: Event,
-    /// The node of which something was seen last, and who waits for the next.
+    /// The node that emitted the latest notable event, and the waiters for the next.
     last_seen: Cell<Node>,
     seen: Notify,
 }
 
 pub(super) struct Server {
     pub(super) machine: Machine,
-    /// Not before it has joined the story, and not after it has left it.
+    /// False before the node joins and after it leaves.
     pub(super) is_in_service: Cell<bool>,
-    /// It has a reason not to start, or to end: a disk that fails, or that is not the one the cluster knows.
+    /// The broker is allowed to fail, because its disk is faulty or was replaced.
     pub(super) may_fail: Cell<bool>,
-    /// Its disk has failed, and the plug is yet to be pulled.
+    /// The disk has failed, and a power loss is scheduled.
     pub(super) will_lose_power: Cell<bool>,
     pub(super) directory: Cell<DirectoryId>,
-    /// What its `meta.properties` says. Only stories with bad disks keep it, since only they lose `metadata` alone.
+    /// The cluster id in `meta.properties`. Tracked only in corruption scenarios, where `metadata`
+    /// can be lost on its own.
     pub(super) cluster_id: RefCell<Option<String>>,
-    /// Starts that have failed since it last served.
+    /// Failures since the last successful startup.
     pub(super) failed_starts: Cell<u32>,
-    /// While its process runs: what asks it to stop.
+    /// The shutdown signal of the running process.
     stop: RefCell<Option<Rc<Event>>>,
 }
 
@@ -90,7 +92,7 @@ impl Cluster {
         SocketAddr::new(self.machine(node).address(), PORT)
     }
 
-    /// Those in service.
+    /// The nodes in service.
     pub(super) fn nodes(&self) -> impl Iterator<Item = Node> {
         (0..self.plan.nodes).filter(|node| self.servers[*node].is_in_service.get())
     }
@@ -107,13 +109,13 @@ impl Cluster {
         self.nodes().all(|node| self.model().lives.serves(node))
     }
 
-    /// As the newest image has it.
+    /// The partition's state in the newest image.
     pub(super) fn state(&self, (topic, index): Place) -> Option<PartitionImage> {
         let image = self.model().metadata.newest()?;
         Some(image.partition(topic, index)?.1.clone())
     }
 
-    /// Starts its process, unless that runs.
+    /// Starts the node's process, unless it is running or out of service.
     pub(super) fn start(self: &Rc<Self>, node: Node) {
         let server = &self.servers[node];
         if self.is_running(node) || !server.is_in_service.get() {
@@ -154,7 +156,8 @@ impl Cluster {
         .detach();
     }
 
-    /// Its `cluster.nodes`. A broker that others have joined may do without.
+    /// The node's `cluster.nodes`. A broker that began standalone may leave it empty after others
+    /// have joined.
     fn list_of(&self, node: Node) -> Vec<IpAddr> {
         let is_joined = self.model().metadata.voters().len() > 1;
         let was_single = self.plan.grows && node == 0 && !self.model().metadata.is_given_up(node);
@@ -177,7 +180,8 @@ impl Cluster {
         }
     }
 
-    /// Its service manager does not start it again: its disk has lied, and start after start fails.
+    /// Whether restarts have been abandoned, because the disk is corrupted and startup keeps
+    /// failing.
     pub(super) fn has_given_up_on(&self, node: Node) -> bool {
         self.model().bad_disks.has_lied(node)
             && self.servers[node].failed_starts.get() >= FAILED_STARTS_MAX
@@ -207,14 +211,15 @@ impl Cluster {
         }
     }
 
-    /// Clients close their idle connections to it. A broker that stops waits two seconds for that.
+    /// Closes all clients' idle connections to the node. Its shutdown would otherwise wait two
+    /// seconds for them.
     pub(super) fn hang_up(&self, node: Node) {
         for wires in self.wires.borrow().iter().filter_map(Weak::upgrade) {
             wires.borrow_mut().remove(&node);
         }
     }
 
-    /// Ends all that runs there. It stays down until it is started.
+    /// Terminates the node's process. It stays down until started.
     pub(super) fn end(&self, node: Node, ending: Ending) {
         let server = &self.servers[node];
         let (told, counted) = match ending {
@@ -235,7 +240,7 @@ impl Cluster {
         }
     }
 
-    /// A node shows something of itself.
+    /// Passes an event from the current machine to the model.
     pub(super) fn see(&self, sight: Sight) {
         let (_, address) = World::here().unwrap();
         let is_here = |it: &Server| it.machine.address() == address;
@@ -248,7 +253,8 @@ impl Cluster {
         self.check(checked.map(drop));
     }
 
-    /// The next node that applies an image or takes over something: most can go wrong then.
+    /// Waits for the next node to apply an image or take on a role, which is when faults do most
+    /// harm.
     pub(super) async fn next_seen(&self) -> Node {
         self.seen.notified().await;
         self.last_seen.get()
@@ -263,7 +269,7 @@ impl Cluster {
         self.diary.note(what);
     }
 
-    /// Tells the model something that it may find fault with.
+    /// Runs a model check, and fails the run on a violation.
     pub(super) fn judge(&self, tell: impl FnOnce(&mut Model) -> Result<(), String>) {
         let checked = tell(&mut self.model());
         self.check(checked);
@@ -273,7 +279,7 @@ impl Cluster {
         checked.unwrap_or_else(|fault| self.fail(fault));
     }
 
-    /// The first fault ends the story.
+    /// Fails the run. Only the first violation is kept.
     pub(super) fn fail(&self, fault: String) {
         if !self.has_failed.is_set() {
             self.note("the fault shows");

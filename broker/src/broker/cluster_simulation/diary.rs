@@ -1,4 +1,4 @@
-//! What was done to the cluster and what the brokers warned of, in the order of true time. A fault is told with it.
+//! A timeline of injected faults and broker warnings, printed when a run fails.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display, Write};
@@ -16,10 +16,10 @@ use tracing_subscriber::{EnvFilter, Layer, registry};
 
 use crate::runtime::sim::World;
 
-/// So often the same warning of one machine is written down.
+/// How many repeats of one machine's warning are recorded.
 const REPEATS_MAX: u32 = 3;
 
-/// A clone is the same diary.
+/// Clones share the entries.
 #[derive(Clone, Default)]
 pub(super) struct Diary(Arc<Mutex<Entries>>);
 
@@ -41,22 +41,22 @@ impl Diary {
         self.0.lock().unwrap().lines.join("\n")
     }
 
-    /// All that brokers have logged as errors.
+    /// All messages logged at ERROR level.
     pub(super) fn errors(&self) -> Vec<String> {
         let entries = self.0.lock().unwrap();
         let errors = entries.logged.keys().filter(|it| it.1 == Level::ERROR);
         errors.map(|(_, _, words)| words.clone()).collect()
     }
 
-    /// A warning or error of this machine that has these words.
+    /// Finds a warning or error from `machine` that contains `words`.
     pub(super) fn find(&self, machine: IpAddr, words: &str) -> Option<String> {
         let entries = self.0.lock().unwrap();
         let mut lines = entries.logged.keys().filter(|it| it.0 == machine);
         lines.find(|it| it.2.contains(words)).map(|it| it.2.clone())
     }
 
-    /// Takes the warnings and errors of this thread until the result is dropped. What `RUST_LOG` asks for goes to the
-    /// test's output, each line with the true time and the machine.
+    /// Captures this thread's warnings and errors until the guard is dropped. Lines enabled by
+    /// `RUST_LOG` go to the test's output, prefixed with the global time and the machine.
     pub(super) fn listen(&self) -> DefaultGuard {
         // While `tracing` knows a single subscriber, a thread without one can disable a log line for all threads.
         static SECOND: LazyLock<Dispatch> =

@@ -1,4 +1,4 @@
-//! What is done to the cluster. Each fault is a task that undoes it after a while, so faults overlap.
+//! Random fault injection. Each fault is a task that reverts it after a while, so faults overlap.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::metadata::DirectoryId;
 use crate::runtime::sim::{Fault, Operation, Weather};
 use crate::runtime::{Task, sleep, spawn, timeout};
 
-/// Does harm for as long as the plan says.
+/// Injects faults for the plan's duration.
 pub(super) async fn do_harm(cluster: &Rc<Cluster>) {
     let mut under_way: Vec<Task<()>> = Vec::new();
     if cluster.plan.grows {
@@ -62,7 +62,8 @@ async fn join_later(cluster: Rc<Cluster>, node: Node) {
     cluster.start(node);
 }
 
-/// Any node, the controller, a leader that lacks followers, or a node that has just taken a step.
+/// Picks a random node, the controller, the leader of an under-replicated partition, or a node that
+/// has just changed state.
 async fn victim(cluster: &Cluster) -> Node {
     let chosen = match draw(0..4) {
         0 => None,
@@ -85,7 +86,7 @@ fn weak_leader(cluster: &Cluster) -> Option<Node> {
     any(weak.filter_map(|it| it.leader)).map(node_of)
 }
 
-/// Shorter than an election's time-out, or longer than a session.
+/// Sleeps for anything from less than an election timeout to more than a session timeout.
 async fn a_while() {
     pause(1..pick(&[50, 600, 2_500])).await;
 }
@@ -110,7 +111,7 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
             cluster.tell(node, "has its disk back");
             disk.resume();
         }
-        // It outlasts the healing: a broker whose disk has failed needs a restart.
+        // Detached, to outlive `heal`: a broker needs a restart after a disk failure.
         8 => spawn(fail_the_disk(Rc::clone(cluster), node)).detach(),
         9 => {
             cluster.tell(node, "has its wall clock set");
@@ -133,7 +134,8 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
     }
 }
 
-/// What the node appends as a leader reaches nobody, and then it is killed: its log has to be cut.
+/// Blocks the node's outgoing traffic and then kills it, so that it must truncate its unreplicated
+/// appends.
 async fn die_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
     let (world, here) = (&cluster.world, cluster.machine(node));
     let others = || {
@@ -159,7 +161,7 @@ async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node], ending: Ending) {
     }
 }
 
-/// Those between this node and all others, or some.
+/// Cuts or delays the routes between this node and some or all others.
 async fn harm_routes(cluster: &Cluster, node: Node) {
     let (world, here) = (&cluster.world, cluster.machine(node));
     let is_all = once_in(2);
@@ -190,7 +192,7 @@ async fn harm_routes(cluster: &Cluster, node: Node) {
     }
 }
 
-/// One write or flush fails. After a while somebody pulls the plug.
+/// Fails one write or fsync, and cuts the power a little later.
 async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
     let server = &cluster.servers[node];
     if server.may_fail.replace(true) {
@@ -214,10 +216,10 @@ async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
     cluster.start(node);
 }
 
-/// The node comes back with an empty disk, or never. An operator does what the cluster asks for then.
+/// The node returns with an empty disk, or never. An operator then removes its old registration.
 async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
     let server = &cluster.servers[node];
-    // A new cluster waits for all that it lists, and says so: no operator here shortens a list.
+    // A new cluster waits for every listed node, and no simulated operator edits the list.
     let image = cluster.model().metadata.newest();
     let is_formed = image.is_some_and(|it| !it.brokers.is_empty());
     let is_for_good = cluster.brokers().count() > 3 && once_in(2) && is_formed;
@@ -231,7 +233,7 @@ async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
     cluster.start(node);
 }
 
-/// It stays down until it is started.
+/// Installs an empty disk. The node stays down until started.
 pub(super) fn replace_the_disk(cluster: &Cluster, node: Node) {
     let server = &cluster.servers[node];
     cluster.end(node, Ending::PowerCut);

@@ -1,28 +1,30 @@
-//! Disks that lie: they report no error, and return other bytes than they were given.
+//! Silent disk corruption: the disk reports no error, but returns data other than what was written.
 //!
-//! **Fault model.** Beside all that a [sound disk](crate::runtime::sim::SimulatedDisk) may do, a *bad* one may
+//! **Fault model.** Beyond what a [healthy disk](crate::runtime::sim::SimulatedDisk) may do, a
+//! *bad* one may
 //!
 //! | at any time | |
 //! |---|---|
-//! | flip a bit | in a file of any kind; often in the last write, or in the header of a batch |
-//! | shorten a file | to any length |
+//! | flip a bit | in any kind of file; often in the last write, or in a batch header |
+//! | truncate a file | to any length |
 //! | lose a write | the write succeeds and the file grows, but the old bytes stay |
-//! | misplace a write | the write is lost, and its bytes replace others, in the same file or another |
-//! | lose a file or a folder | of any kind |
+//! | misdirect a write | the write is lost, and its bytes land elsewhere in this file or another |
+//! | lose a file or directory | of any kind |
 //!
 //! | while its broker is down | |
 //! |---|---|
-//! | take a folder back | to any earlier instant: the whole data folder, `metadata`, `journal`, `data`, or a partition's |
+//! | roll back a directory | the data directory, `metadata`, `journal`, `data`, or a partition's |
 //! | come back empty | |
 //!
-//! Some lies leave no trace: a folder that went back, or a lost last write, looks like one that never got further. If
-//! all copies of a record go that way, no broker can know. So one disk of a story has the whole [`Reach`]. Further bad
-//! disks damage only what another of their files vouches for, and leave the metadata alone: if two of three voters
-//! forget an entry, the cluster has no single history left to be judged by.
+//! Some faults are undetectable: a rollback or a lost last write looks like a disk that never got
+//! further. If that hits every copy of a record, no broker can know. So only one disk per run has
+//! the full [`Reach`]. Other bad disks corrupt only data that another of their files can verify,
+//! and spare the metadata: if two of three voters forget an entry, there is no single history to
+//! check against.
 //!
-//! Not in the model: a voter that stays away for longer than `controller.quorum.restart.timeout.ms`;
-//! `meta.properties`, which is read before the simulated part of a start; reads that return other
-//! bytes each time; and a process whose memory goes back together with its disk.
+//! Not modelled: a voter that is down for longer than `controller.quorum.restart.timeout.ms`;
+//! `meta.properties`, which is read before the simulated part of startup; reads that return
+//! different bytes each time; and a process whose memory is rolled back with its disk.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -42,14 +44,14 @@ use crate::metadata::DirectoryId;
 use crate::runtime::sim::{FolderCopy, SimulatedDisk};
 use crate::runtime::{BLOCK, Event};
 
-/// Base offset, length, leader epoch and magic: what the checksum of a batch leaves out.
+/// The fields that a batch's CRC does not cover: base offset, length, leader epoch and magic.
 const UNCHECKED_BYTES: u64 = 17;
 
-/// Which files a bad disk damages.
+/// Which files a bad disk may corrupt.
 #[derive(Clone)]
 pub(super) enum Reach {
     Everything,
-    /// This partition's folder, and now and then `start.checkpoint`.
+    /// This partition's directory, and occasionally `start.checkpoint`.
     Partition(PathBuf),
 }
 
@@ -57,7 +59,7 @@ pub(super) struct BadDisk {
     cluster: Rc<Cluster>,
     pub(super) node: Node,
     reach: Reach,
-    /// Of the whole data folder, each with its time.
+    /// Timestamped snapshots of the data directory.
     copies: Vec<(Duration, FolderCopy)>,
 }
 
@@ -79,13 +81,13 @@ impl BadDisk {
         note_lie(&self.cluster, self.node, kind, what);
     }
 
-    /// Keeps the present state, to go back to it later.
+    /// Takes a snapshot for a later rollback.
     pub(super) fn remember(&mut self) {
         let copy = self.disk().copy_folder(Path::new("")).unwrap();
         self.copies.push((self.cluster.world.age(), copy));
     }
 
-    /// One lie about what the disk holds.
+    /// Corrupts or removes one random file or directory.
     pub(super) fn lie_while_running(&self) {
         let Some(file) = self.any_file() else {
             return;
@@ -114,7 +116,8 @@ impl BadDisk {
         }
     }
 
-    /// One of the next writes to a kind of file is lost, or misplaced. The event is set then.
+    /// Loses or misdirects one of the next writes under a chosen directory. The returned event is
+    /// set when that happens.
     pub(super) fn lose_a_write(&self) -> Rc<Event> {
         let folder = match &self.reach {
             Reach::Everything => PathBuf::from(pick(&["journal", "data", "metadata", ""])),
@@ -151,7 +154,8 @@ impl BadDisk {
         told
     }
 
-    /// Each kind of file is as likely as any other, however many there are of it. Segments and journals count more.
+    /// Picks a kind of file first, so that rare kinds are hit too. Segments and journals get extra
+    /// weight.
     fn any_file(&self) -> Option<PathBuf> {
         let is_any_partition = matches!(self.reach, Reach::Everything);
         let leaves_partition = once_in(6);
@@ -203,7 +207,8 @@ impl BadDisk {
         }
     }
 
-    /// In the newest write to a journal, or to the metadata log: a start cannot tell that from a torn write.
+    /// Flips a bit in the latest write to a journal or the metadata log. Recovery cannot
+    /// distinguish that from a torn write.
     pub(super) fn flip_in_last_write(&self, folder: &str) {
         let is_log = |path: &Path| {
             let name = path.file_name().unwrap().to_str().unwrap();
@@ -244,7 +249,7 @@ impl BadDisk {
         }
     }
 
-    /// To a state that was [remembered](Self::remember), if the folder was there.
+    /// Rolls a directory back to a random [snapshot](Self::remember) that contains it.
     pub(super) fn go_back(&self, folder: &Path) {
         let copies = self.copies.iter();
         let parts = copies.filter_map(|(time, copy)| Some((time, copy.part(folder)?)));
@@ -261,7 +266,7 @@ impl BadDisk {
         let server = &self.cluster.servers[self.node];
         server.directory.set(DirectoryId::draw());
         server.cluster_id.take();
-        // They belong to the `meta.properties` that is gone.
+        // The snapshots belong to the old directory id.
         self.copies.clear();
         self.lied("emptied disks", "comes back empty");
     }
@@ -278,14 +283,14 @@ fn is_zeros(bytes: &[u8]) -> bool {
     bytes.chunks(BLOCK).all(|it| it == &[0; BLOCK][..it.len()])
 }
 
-/// One that holds more than zeros, or else the first.
+/// A random non-zero block, or the first block if there is none.
 fn any_used_block(bytes: &[u8]) -> Range<u64> {
     let used = bytes.chunks(BLOCK).enumerate().filter(|it| !is_zeros(it.1));
     let start = any(used).map_or(0, |(index, _)| index * BLOCK);
     start as u64..bytes.len().min(start + BLOCK) as u64
 }
 
-/// One before the zeros with which the range ends.
+/// A random position in `range`, excluding trailing zeros.
 fn any_used_byte(bytes: &[u8], range: Range<u64>) -> u64 {
     let within = &bytes[range.start as usize..range.end as usize];
     let last = within.iter().rposition(|it| *it != 0).unwrap_or(0);

@@ -1,13 +1,14 @@
-//! Whole brokers on simulated machines, under one seed.
+//! Deterministic simulation of a whole cluster.
 //!
-//! Three to five nodes form a cluster from equal configurations, or join a single broker. While [`clients`] change
-//! topics and voters, move replicas, produce, read, commit and run transactions, [`faults`] take power, processes,
-//! routes and disks away. Or [`bad_disks`] lie, or [`progress`] is checked under a lasting fault, or one
-//! of the [`scenes`] is played.
-//! Then everything heals. The [`model`] checks as the story
-//! goes, and at its end; `broker/docs/simulation.md` lists what.
+//! Three to five nodes bootstrap a cluster from identical configurations, or join a standalone
+//! broker. The [`clients`] change topics and voters, reassign replicas, produce, fetch, commit
+//! offsets and run transactions, while [`faults`] injects power losses, crashes, network partitions
+//! and disk failures. Alternatively, [`bad_disks`] corrupts data, [`progress`] checks liveness
+//! under a permanent fault, or one of the scripted scenarios in [`scenes`] runs. Finally all faults
+//! are healed. The [`model`] checks invariants throughout and at the end;
+//! `broker/docs/simulation.md` lists them.
 //!
-//! A fault is told with all that was done to the cluster. `RUST_LOG=info` adds what the brokers log.
+//! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -33,11 +34,12 @@ use model::Counts;
 use plan::Plan;
 use story::Told;
 
-/// A run of so many seeds must see everything happen that is expected.
+/// A run of at least this many seeds must cover every expected event.
 const SEEDS_THAT_MUST_SEE_ALL: usize = 100;
-/// For that it may go on to so many. The rarest things happen with about one seed in thirty, so 100 can miss them.
+/// The run is extended up to this many seeds to reach coverage. The rarest events occur in about
+/// one seed in thirty, so 100 can miss them.
 const SEEDS_TO_SEE_ALL_MAX: usize = 500;
-/// Within so many seeds each planted bug shows.
+/// Each canary must be caught within this many seeds.
 const SEEDS_OF_A_CANARY: u64 = 200;
 
 const OF_EVERY_BROKER: &[&str] = &[
@@ -150,8 +152,8 @@ fn nothing_stands_still() {
     run_seeds(4, Plan::progress, 1, &expected);
 }
 
-/// Runs each seed so many times, and prints how often what happened in all seeds together. The first fault ends the
-/// run, unless `CORELOG_TEST_KEEP_GOING` is set.
+/// Runs each seed `times` times, and prints the total event counts. Stops at the first failure,
+/// unless `CORELOG_TEST_KEEP_GOING` is set.
 fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     let mut totals = Counts::new();
     let missing = |totals: &Counts| expected.iter().find(|what| !totals.contains_key(*what));
@@ -189,7 +191,8 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     assert!(!must_see_all || missing.is_none(), "no {missing:?}");
 }
 
-/// Plants a bug. One of the first seeds must end in a fault whose first line has these words, and pass without the bug.
+/// Plants a canary. One of the first `seeds` seeds must fail with `words` in the first line of its
+/// message, and must pass without the canary.
 fn catch<C: Copy + Debug>(
     (plant, canary): (impl Fn(Option<C>), C),
     words: &str,
@@ -208,7 +211,7 @@ fn catch<C: Copy + Debug>(
     run(seed).unwrap_or_else(|fault| panic!("seed {seed}, without {canary:?}: {fault}"));
 }
 
-/// Chance alone finds these too, without a scene.
+/// Declares tests for canaries that random faults catch without a scripted scenario.
 macro_rules! caught {
     ($($name:ident: $module:ident::$canary:ident;)+) => {$(
         #[test]

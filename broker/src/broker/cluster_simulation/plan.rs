@@ -1,4 +1,4 @@
-//! What kind of cluster a seed has, and the configuration of its nodes.
+//! The cluster topology, workload and broker configuration of a run, drawn from the seed.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -29,32 +29,35 @@ pub(super) fn rack_of(node: Node) -> String {
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) nodes: usize,
-    /// The first node begins as a single broker, and the others join it in the course of the story.
+    /// The first node starts standalone, and the others join during the run.
     pub(super) grows: bool,
-    /// Controllers that are no brokers.
+    /// The dedicated controllers.
     pub(super) dedicated: Range<Node>,
     /// No faults: brokers are only drained and restarted, one after the other.
     pub(super) is_gentle: bool,
     /// An operator moves replicas and leaders.
     pub(super) has_moves: bool,
-    /// Faults do not wait until the cluster stands.
+    /// Faults begin before the cluster has formed.
     pub(super) has_early_faults: bool,
-    /// One disk may be lost. Then three voters are kept, so that the quorum outlives it.
+    /// One disk may be lost. At least three voters are kept, so that the quorum survives it.
     pub(super) loses_a_disk: bool,
-    /// So many nodes have a disk that [lies](super::lies). With any, the story is that of [`super::bad_disks`].
+    /// The number of disks to [corrupt](super::lies). If not zero, the run uses
+    /// [`super::bad_disks`].
     pub(super) bad_disks: usize,
-    /// Of that story. With none, a broker loses files while it runs, and nobody restarts it.
+    /// Rounds of corruption. With zero, a running broker loses files and the test does not restart
+    /// it.
     pub(super) rounds: usize,
     /// How long faults go on.
     pub(super) length: Duration,
-    /// The story is that of [`super::progress`].
+    /// Runs the liveness scenario in [`super::progress`].
     pub(super) checks_progress: bool,
     /// `shard.memory.bytes`
     pub(super) memory: ByteSize,
     has_secret: bool,
     pub(super) session_ms: u64,
     lag_ms: u64,
-    /// How long a voter that starts waits for absent ones. With a bad disk it must outlast every absence.
+    /// How long a starting voter waits for absent ones. With a bad disk, it must exceed every
+    /// outage.
     restart_ms: u64,
     ledgers_of_groups: u32,
     has_racks: bool,
@@ -79,7 +82,7 @@ impl Plan {
             length: Duration::from_millis(draw(1_500..4_000)),
             checks_progress: false,
             memory: ByteSize::mib(256),
-            // A broker without a list knows its peers by nothing else.
+            // Without `cluster.nodes`, a broker can authenticate peers only by the secret.
             has_secret: grows || once_in(2),
             session_ms: pick(&[1_000, 1_000, 3_000]),
             lag_ms: pick(&[300, 300, 1_500]),
@@ -106,7 +109,8 @@ impl Plan {
         }
     }
 
-    /// For a scene: three brokers, and a quorum beside them that outlasts whatever is done to them.
+    /// For scripted scenarios: three brokers, and three dedicated controllers that broker faults do
+    /// not affect.
     pub(super) fn apart() -> Self {
         Self {
             nodes: 6,
@@ -115,7 +119,7 @@ impl Plan {
         }
     }
 
-    /// For a scene: three brokers that are the voters.
+    /// For scripted scenarios: three brokers that are also the voters.
     pub(super) fn together() -> Self {
         Self {
             nodes: 3,
@@ -159,7 +163,7 @@ impl Plan {
         }
     }
 
-    /// The timeouts are the defaults, because those that no setting changes are made for them.
+    /// Uses the default timeouts, because the broker's hard-coded ones are tuned to them.
     pub(super) fn progress() -> Self {
         Self {
             checks_progress: true,
@@ -190,7 +194,7 @@ impl Plan {
         }
     }
 
-    /// The same for all nodes, but for the id and what is about the machine. No `list`: a single broker.
+    /// A node's configuration. An empty `list` makes it a standalone broker.
     pub(super) fn config(&self, node: Node, address: IpAddr, list: &[IpAddr]) -> BrokerConfig {
         let listed = list.iter().enumerate();
         let listed = listed.map(|(node, address)| format!("{}@{address}:{PORT}", id_of(node)));
@@ -227,7 +231,7 @@ impl Plan {
         for (key, value) in settings {
             layers.flag(key, &value).unwrap();
         }
-        // Smaller than a user may set them, so that a few records bring checkpoints and cost little.
+        // Sizes below the allowed minimums, so that a few records trigger checkpoints cheaply.
         let mut config = layers.build().unwrap();
         config.metadata_snapshot_interval_bytes = self.snapshot_interval;
         config.journal_file_bytes = ByteSize::mib(1);
@@ -238,14 +242,15 @@ impl Plan {
         let half = ByteSize::bytes(self.memory.get() / 2);
         config.socket_request_max_bytes = config.socket_request_max_bytes.min(half);
         if self.checks_progress {
-            // Seldom, as by default: a checkpoint frees memory, and so hides a wait that would not end.
+            // Rare checkpoints, as by default: a checkpoint frees memory, which could mask a
+            // deadlock.
             config.journal_checkpoint_bytes = ByteSize::mib(64);
-            // A group may carry a whole chunk of a large batch.
+            // A journal group may carry a whole chunk of a large batch.
             config.journal_file_bytes = ByteSize::mib(2);
         }
         config.offsets_topic_num_partitions = self.ledgers_of_groups;
         config.transaction_state_log_num_partitions = 1;
-        // And shorter, so that they run out within a story.
+        // Short timeouts, so that they expire during a run.
         config.replica_lag_time_max = Duration::from_millis(self.lag_ms);
         config.leader_imbalance_check_interval_seconds = 1;
         config.log_cleaner_backoff = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! A broker's process on a simulated machine: what `Broker` does with threads, sockets and a folder.
+//! A broker process on a simulated machine: the counterpart of `Broker`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub(super) struct Process {
     pub(super) config: BrokerConfig,
     pub(super) shards: u16,
     pub(super) incarnation: Incarnation,
-    /// These two are what the data folder's properties say.
+    /// This and `cluster_id` stand in for `meta.properties`.
     pub(super) directory: DirectoryId,
     pub(super) cluster_id: Option<String>,
 }

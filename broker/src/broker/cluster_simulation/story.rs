@@ -1,4 +1,5 @@
-//! One run: the cluster starts, clients use it while it is harmed, it heals, and all is read.
+//! Runs one seed: starts the cluster, runs the workload under faults, heals them, and verifies all
+//! data.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,13 +20,13 @@ use crate::runtime::sim::World;
 use crate::runtime::timeout;
 use crate::witness;
 
-/// In virtual time: so long a sound cluster has to form, and a healed one to be whole again.
+/// Virtual time allowed for the cluster to form, and to recover after healing.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-/// Three times what a busy cluster takes in a virtual second. More is a loop without a pause.
+/// Three times a busy cluster's steps per virtual second. More indicates a busy loop.
 const STEPS_A_SECOND_MAX: u64 = 30_000;
-/// And so many for each start, which takes little virtual time.
+/// Extra steps allowed per startup, which takes little virtual time.
 const STEPS_A_START_MAX: u64 = 3_000;
-/// And so many for each 4 KiB, or part of it, of a batch of [`progress`].
+/// Extra steps allowed per 4 KiB, rounded up, of each batch in [`progress`].
 const STEPS_A_BLOCK_MAX: u64 = 1_000;
 
 #[derive(PartialEq, Eq, Debug)]
@@ -34,8 +35,8 @@ pub(super) struct Told {
     pub(super) trace: u64,
 }
 
-/// Clients use a cluster while it is harmed at random. An error is a fault in words, with what was done to the
-/// cluster before. A broker's panic is one too.
+/// Runs the plan's random workload and faults. An error describes the violation or panic, followed
+/// by the event log.
 pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
     play(seed, plan, async |cluster| {
         if cluster.plan.bad_disks > 0 {
@@ -52,7 +53,7 @@ pub(super) fn run(seed: u64, plan: fn() -> Plan) -> Result<Told, String> {
     })
 }
 
-/// As [`run`], with something else between the start of the cluster and its healing.
+/// Like [`run`], but runs `middle` between cluster formation and healing.
 pub(super) fn play(
     seed: u64,
     plan: fn() -> Plan,
@@ -119,10 +120,11 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     }
 }
 
-/// A broker heals damage by itself, which would hide damage of its own making. So none may find any on a sound disk.
+/// Fails if a broker found corruption on a healthy disk. Automatic repair would otherwise mask
+/// corruption caused by the broker itself.
 fn check_sound_disks(cluster: &Cluster) {
     let mut findings = vec!["the metadata of this node cannot be used"];
-    // Elsewhere a disk may fail, or a replica may have lost what its durability allows.
+    // In other scenarios a disk may fail, or a replica may lose what its durability allows.
     if cluster.plan.bad_disks > 0 {
         findings.push(".damaged");
     }

@@ -1,4 +1,5 @@
-//! A job that reads `input`, and writes an output for each input in one transaction with its offsets.
+//! A consume-transform-produce job. It writes one output per `input` record, and commits its
+//! offsets in the same transaction.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -15,10 +16,10 @@ use crate::group::coordinator::Commit;
 use crate::partition::Refusal;
 
 pub(super) const JOBS: u32 = 3;
-/// What it reads for one transaction.
+/// The fetch size for one transaction.
 const READ_BYTES: usize = 12 << 10;
 
-/// Runs for ever; whenever it cannot go on, it begins anew, as another member.
+/// Runs forever, restarting as a new group member after each fatal error.
 pub(super) async fn run(world: &Rc<World>, number: u32) {
     loop {
         let _ = run_once(world, number).await;
@@ -52,7 +53,7 @@ async fn run_once(world: &Rc<World>, number: u32) -> Result<(), Refusal> {
             is_idle = false;
             let transaction = world.model().begin();
             let written = process(world, &producer, &member, transaction, partition, &found).await;
-            // After an abort it asks the group where it stands.
+            // After an abort, the position is reloaded from the committed offset.
             if producer.end(transaction, written).await? {
                 positions.insert(partition, found.next);
             }
@@ -71,7 +72,7 @@ async fn process(
     partition: i32,
     found: &Read,
 ) -> Result<(), Refusal> {
-    // A zombie: its partitions go to the others meanwhile.
+    // Become a zombie: sleep long enough to lose the partitions in a rebalance.
     let fall_asleep = async || {
         if world.mishap(20) {
             world.pause(15_000..50_000).await;

@@ -1,4 +1,4 @@
-//! A broker of two shards with its controller, without listeners. It starts as a real one does.
+//! A two-shard broker with its controller but no listeners. It follows the real startup sequence.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -31,7 +31,7 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// `None` where the disk fails.
+    /// Returns `None` on a disk failure.
     pub(super) async fn start(storage: &Storage, world: &World) -> Option<Self> {
         let config = BrokerConfig::default();
         let (node, controller) = alone::start(storage, SHARDS).await?;
@@ -103,7 +103,7 @@ impl Broker {
         }
     }
 
-    /// The coordinators' own too, so that their segments are small and compacted.
+    /// Creates the internal topics too, to give them small, frequently compacted segments.
     pub(super) async fn create_topics(&self, world: &World) {
         let topic = |name: &str, durabilities: &[&str], is_compacted: bool| {
             let mut configs = vec![
@@ -161,7 +161,8 @@ fn groups() -> CoordinatorConfig {
     }
 }
 
-/// So small that some dozen transactions bring checkpoints, reads from the disk, and key maps that are full.
+/// Small limits, so that a few dozen transactions cause checkpoints, disk reads and full compaction
+/// maps.
 fn log_options(world: &World) -> LogOptions {
     LogOptions {
         journal: JournalOptions {

@@ -1,4 +1,4 @@
-//! A job's membership in its group, by either protocol.
+//! A job's group membership, using the classic or the consumer protocol.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -65,7 +65,8 @@ impl Member {
         }
     }
 
-    /// Between two transactions. True if others may have had its partitions since the last.
+    /// Call between transactions. Returns true if another member may have owned its partitions
+    /// since the last call.
     pub(super) async fn keep_up(&mut self) -> bool {
         let changed = match self.world.is_classic {
             true => self.keep_up_classic().await,
@@ -152,7 +153,7 @@ impl Member {
             panic!("a join has another answer");
         };
         self.joined = Some((joined.member_id.clone(), joined.generation));
-        // Every generation moves the partitions on.
+        // Rotate the assignment with every generation.
         let count = joined.members.len() as i32;
         let assignments = (0..).zip(joined.members).map(|(turn, member)| {
             let own = (0..PARTITIONS).filter(|it| (it + joined.generation) % count == turn);

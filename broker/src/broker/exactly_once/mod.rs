@@ -1,14 +1,14 @@
-//! Transactions on a simulated machine of two shards, whose power goes, whose process dies and whose
-//! disk fails and fills up.
+//! Exactly-once semantics on a simulated two-shard broker, under power loss, process crashes, disk
+//! errors and a full disk.
 //!
-//! Producers of both protocols write transactions to `input` and to the compacted `table`; two of them
-//! fight over one transactional id. Three jobs of one group read `input`, and write an output for each
-//! input together with their offsets. Clients outlive the broker, or die with it; their requests are
-//! lost or come late. Readers of both isolation levels look on all the time, and the [`model`] says
-//! what they may see.
+//! Producers of both transaction protocols write to `input` and to the compacted `table`; two of
+//! them compete for one transactional id. Three jobs in one group consume `input`, and commit one
+//! output per record together with their offsets. Clients may outlive the broker or die with it,
+//! and their requests may be lost or delayed. Consumers at both isolation levels run throughout,
+//! and the [`model`] checks what they see.
 //!
-//! Every way to get this wrong passes the tests in which nothing fails at the wrong moment. The
-//! canaries show that these seeds find the moment.
+//! Bugs in this area show only when a fault hits a narrow window. The canaries prove that the seeds
+//! hit those windows.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -35,13 +35,13 @@ use machine::Broker;
 use world::World;
 
 const SEEDS: u64 = 10;
-/// So many seeds see everything happen that the model counts.
+/// A run of at least this many seeds must cover every event that the model counts.
 const SEEDS_THAT_SEE_ALL: u64 = 100;
-/// Within so many seeds each planted bug shows.
+/// Each canary must be caught within this many seeds.
 const SEEDS_OF_A_CANARY: u64 = 200;
-/// Three transactions before a producer needs a new id.
+/// Three transactions before the producer epoch is exhausted.
 const LATE_EPOCH: i16 = 32_764;
-/// In virtual time. Whatever ends at all has ended long before; hanging transactions have not.
+/// In virtual time. Ample for everything except a hanging transaction.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
@@ -114,7 +114,8 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     });
     simulator.kill();
 
-    // They wait for nothing but tasks of the simulation, so they outlive it and find their connections closed.
+    // The clients await only simulated tasks, so they survive a crash and see their connections
+    // closed.
     let producers = (0..4).map(|number| producer::run(&world, number).boxed_local());
     let jobs = (0..job::JOBS).map(|number| job::run(&world, number).boxed_local());
     let others = [
@@ -127,7 +128,7 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
         simulator.run_until(longest, async {
             let trouble = plant_trouble(&world, &disk);
             if let Some(broker) = Broker::start(&storage, &world).await {
-                // Not before: a start takes a partition out of service whose files it cannot read.
+                // Only after startup, which would take an unreadable partition offline.
                 if trouble == Some(Operation::Read) {
                     disk.fail_nth(Operation::Read, world.draw(1..100), Fault::Device);
                 }
@@ -172,8 +173,7 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     Ok(counts)
 }
 
-/// Lets something go wrong with the disk in this life of the broker, or nothing. A read that is to fail is left
-/// to the caller.
+/// May schedule a disk fault for this run of the broker. The caller must inject read faults itself.
 fn plant_trouble(world: &Rc<World>, disk: &SimulatedDisk) -> Option<Operation> {
     use Operation::{Allocate, Read, SyncData, Write};
     let operation = *[SyncData, Write, Read, Allocate].get(world.draw(0..12) as usize)?;

@@ -1,10 +1,9 @@
-//! What was written, told and shown, and whether it fits together.
+//! The reference model for transactions. It checks that:
 //!
-//! - A transaction has one outcome, whoever is told or shown it, and when. It is committed only if its
-//!   producer asked for that.
-//! - A record has one place and one offset, and no committed reader passes a committed one by.
-//! - Last stable offsets and the group's offsets never go back.
-//! - In the end a committed transaction is there whole, and each input has one output.
+//! - a transaction has one outcome for all observers, and commits only if its producer asked;
+//! - a record has one partition and offset, and no `read_committed` consumer skips a committed one;
+//! - last stable offsets and committed group offsets never decrease;
+//! - at the end, every committed transaction is complete, and each input has exactly one output.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,14 +12,13 @@ use corelog_protocol::{ErrorCode, TransactionOutcome};
 
 use super::world::{Place, Topic};
 
-/// Counts transactions.
 pub(super) type Number = usize;
 /// A record of `input`: its partition and its offset.
 pub(super) type Input = (i32, i64);
-/// What reading committed gives of each partition.
+/// Each partition's records under `read_committed`.
 pub(super) type Everything = BTreeMap<Place, Vec<(i64, Value)>>;
 
-/// What a record says: which one of which transaction it is.
+/// A record's payload: its transaction, and its index in that transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Value {
     pub(super) transaction: Number,
@@ -49,7 +47,7 @@ impl Value {
 struct Transaction {
     records: Vec<Record>,
     is_commit_sent: bool,
-    /// And who learnt it first.
+    /// The outcome and its first observer.
     outcome: Option<(TransactionOutcome, String)>,
 }
 
@@ -57,18 +55,18 @@ struct Transaction {
 struct Record {
     place: Place,
     key: u8,
-    /// What it is the output of.
+    /// The input that this record was derived from.
     input: Option<Input>,
-    /// Once it was acknowledged.
+    /// Set once acknowledged.
     offset: Option<i64>,
 }
 
-/// What happened, so that a run in which nothing does cannot pass.
+/// Coverage counters, so that a run cannot pass vacuously.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     committed: u64,
     aborted: u64,
-    /// Their producers never learnt what became of the commit.
+    /// Commits whose outcome the producer never learnt.
     unanswered: u64,
     outputs: u64,
     compacted_away: u64,
@@ -79,7 +77,7 @@ pub(super) struct Counts {
     pub(super) late_requests: u64,
     /// Producers whose epochs ran out.
     pub(super) new_ids: u64,
-    /// Of the simulator's steps.
+    /// The simulator's trace digest.
     pub(super) trace: u64,
 }
 
@@ -127,12 +125,12 @@ impl Counts {
 #[derive(Debug, Default)]
 pub(super) struct Model {
     transactions: Vec<Transaction>,
-    /// The highest last stable offset that was shown, and in which life of the broker.
+    /// The highest last stable offset observed, and the broker incarnation that reported it.
     stable: BTreeMap<Place, (i64, u32)>,
     offsets_of_the_group: BTreeMap<i32, i64>,
     /// How many committed records readers found between two offsets.
     spans: Vec<(Place, Range<i64>, usize)>,
-    /// The first.
+    /// The first violation.
     fault: Option<String>,
     pub(super) counts: Counts,
 }
@@ -191,7 +189,7 @@ impl Model {
         self.counts.unanswered += 1;
     }
 
-    /// Its producer has the answer to a commit or an abort.
+    /// Records the outcome that the producer received.
     pub(super) fn told(&mut self, transaction: Number, outcome: TransactionOutcome) {
         self.counts.unanswered -= u64::from(self.transactions[transaction].is_commit_sent);
         self.shown(transaction, outcome, || "its producer".to_owned());
@@ -228,14 +226,15 @@ impl Model {
         self.spans.push((place, offsets, records));
     }
 
-    /// What the last stable offset is at least. Records without a transaction may not outlive the broker.
+    /// A lower bound on the last stable offset. For `output` it resets on restart, because
+    /// non-transactional records may be lost.
     pub(super) fn stable(&self, place: Place, life: u32) -> i64 {
         let known = self.stable.get(&place);
         let known = known.filter(|(_, then)| place.0 != Topic::Output || *then == life);
         known.map_or(0, |(stable, _)| *stable)
     }
 
-    /// It was `least` when the reader asked, in the life `asked`.
+    /// `least` was the lower bound when the request was sent, in incarnation `asked`.
     pub(super) fn shown_stable(
         &mut self,
         place: Place,
@@ -262,7 +261,7 @@ impl Model {
             .unwrap_or(0)
     }
 
-    /// It was `least` when the reader asked.
+    /// `least` was the known offset when the request was sent.
     pub(super) fn shown_offset_of_the_group(&mut self, partition: i32, offset: i64, least: i64) {
         if offset < least {
             self.fail(format!(
@@ -290,7 +289,7 @@ impl Model {
             .flatten()
             .map(|(_, value)| *value)
             .collect();
-        // Of a key in `table` only the last committed record has to be there.
+        // Compaction only has to keep the last committed record of each key.
         let mut last: BTreeMap<(Place, u8), (Option<i64>, Value)> = BTreeMap::new();
         for (number, transaction) in self.transactions.iter().enumerate() {
             if !matches!(transaction.outcome, Some((TransactionOutcome::Commit, _))) {

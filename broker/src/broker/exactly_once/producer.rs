@@ -20,7 +20,7 @@ use crate::partition::{Identity, ProduceCommand, Protocol, Refusal, Sender, Tran
 use crate::runtime::{Instant, now, unix_millis};
 use crate::transaction::{Answer, Command};
 
-/// All that may be said to a producer that keeps the rules.
+/// The errors that a well-behaved producer may receive.
 const EXPECTED: &[ErrorCode] = &[
     GAVE_UP,
     ErrorCode::ProducerFenced,
@@ -55,7 +55,7 @@ pub(super) async fn run(world: &Rc<World>, number: u32) {
     }
 }
 
-/// Always to `input`, where no compaction hides what became of the transaction.
+/// Always includes `input`, where compaction cannot hide the transaction's outcome.
 async fn write_some(
     world: &World,
     producer: &Producer,
@@ -69,14 +69,14 @@ async fn write_some(
         let writes = places.map(|place| (place, vec![None; world.draw(1..3) as usize]));
         producer.write(transaction, writes.collect()).await?;
         if world.mishap(15) {
-            // Over several segments, or beyond its time-out.
+            // Let the transaction span several segments, or time out.
             world.pause(5_000..60_000).await;
         }
     }
     Ok(())
 }
 
-/// Puts records among the outputs that belong to no transaction, and may be lost as their topic allows.
+/// Writes non-transactional records to `output`. They may be lost as the topic's durability allows.
 pub(super) async fn run_without_transactions(world: &Rc<World>) {
     let wire = Wire::new(world);
     let places = Topic::Output.places().collect::<Vec<_>>();
@@ -106,7 +106,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    /// Takes the transactional id over.
+    /// Initialises the transactional id, which fences its previous owner.
     pub(super) async fn new(world: &Rc<World>, id: &str) -> Result<Self, Refusal> {
         let (wire, id) = (
             Wire::with_late_requests(world),
@@ -130,7 +130,7 @@ impl Producer {
         })
     }
 
-    /// Writes one batch to each place at once, with a record for each input named, or for none.
+    /// Writes one batch to each partition concurrently, with one record per list entry.
     pub(super) async fn write(
         &self,
         transaction: Number,
@@ -209,8 +209,8 @@ impl Producer {
         expected(&self.world, "a commit of offsets", sent.await).map(drop)
     }
 
-    /// Commits what was `written`, mostly; otherwise it aborts. True if it is committed. After an error
-    /// the producer is of no use.
+    /// Usually commits if `written` is `Ok`, and otherwise aborts. Returns whether it committed.
+    /// After an error, discard the producer.
     pub(super) async fn end(
         &mut self,
         transaction: Number,
@@ -238,7 +238,7 @@ impl Producer {
         if is_sound || self.protocol == Protocol::V2 {
             self.send_end(TransactionOutcome::Abort).await?;
         } else {
-            // Its sequences may have gaps: it needs a new epoch, which aborts (KIP-360).
+            // The sequences may have gaps, so bump the epoch, which also aborts (KIP-360).
             let init = |connected| Command::Init {
                 current: Some(self.identity),
                 timeout_ms: self.timeout_ms,
@@ -271,7 +271,7 @@ impl Producer {
         self.sequences.take();
     }
 
-    /// What a producer of the first protocol does itself.
+    /// AddPartitionsToTxn, which only V1 producers send.
     async fn enlist(&self, partitions: Vec<TopicPartition>) -> Result<(), Refusal> {
         if self.protocol == Protocol::V2 || partitions.is_empty() {
             return Ok(());

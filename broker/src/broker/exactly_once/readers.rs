@@ -1,4 +1,4 @@
-//! Those who look on: whatever they are shown goes to the model.
+//! Consumers that pass everything they see to the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -21,14 +21,14 @@ use crate::runtime::now;
 
 use IsolationLevel::{ReadCommitted, ReadUncommitted};
 
-/// Stands for any refusal of a fetch that has no reason, and ends its repetitions.
+/// Replaces any unjustified fetch error. It is not retriable, so it ends the retries.
 const WRONGLY_REFUSED: ErrorCode = ErrorCode::UnknownServerError;
 
-/// What one fetch brought.
+/// The result of one fetch.
 pub(super) struct Read {
-    /// The transactions' records that the reader may use, each with its offset.
+    /// The transactional records visible to the consumer, with their offsets.
     pub(super) records: Vec<(i64, Value)>,
-    /// Of each batch with a transaction's records `true`, of each marker `false`.
+    /// In log order: `true` for each transactional record, `false` for each marker.
     opens: Vec<(ProducerId, bool)>,
     pub(super) next: i64,
     marks: Marks,
@@ -40,17 +40,17 @@ pub(super) async fn run(world: &Rc<World>) {
     join4(followers, tables, rove(world), watch_offsets(world)).await;
 }
 
-/// Reads what is committed as soon as it is.
+/// Tails a partition with `read_committed`.
 async fn follow(world: &Rc<World>, place: Place) {
     let (wire, mut next) = (Wire::new(world), 0);
     loop {
         let found = read(world, &wire, place, next, ReadCommitted, 1 << 20, true).await;
-        // A power cut may have taken records that belong to no transaction.
+        // A power loss may have dropped non-transactional records, so restart on errors.
         next = found.map_or(0, |found| found.next);
     }
 }
 
-/// Reads from the start again and again, where compaction is at work.
+/// Rereads a compacted partition from the start, repeatedly.
 async fn read_again(world: &Rc<World>, place: Place) {
     let (wire, mut next) = (Wire::new(world), 0);
     loop {
@@ -64,7 +64,7 @@ async fn read_again(world: &Rc<World>, place: Place) {
     }
 }
 
-/// Reads of any size, anywhere and a little beyond what is stable, at either level.
+/// Fetches with a random size, isolation level and offset, up to just past the last stable offset.
 async fn rove(world: &Rc<World>) {
     let (wire, places) = (Wire::new(world), all_places().collect::<Vec<_>>());
     loop {
@@ -87,7 +87,7 @@ async fn watch_offsets(world: &Rc<World>) {
     }
 }
 
-/// One fetch, sorted as Kafka's consumers sort it.
+/// Fetches once, and filters aborted records as a Kafka consumer does.
 pub(super) async fn read(
     world: &World,
     wire: &Wire,
@@ -119,7 +119,7 @@ pub(super) async fn read(
                     .is_some_and(|it| from > it.high_watermark.get());
                 let is_wrong = match refusal.code {
                     ErrorCode::OffsetOutOfRange => !is_beyond,
-                    // No byte is ever damaged here.
+                    // This simulation injects no corruption.
                     ErrorCode::CorruptMessage => true,
                     code => !code.is_retriable(),
                 };
@@ -150,7 +150,7 @@ pub(super) async fn read(
         marks,
     };
     let (mut listed, mut aborted) = (fetched.aborted, BTreeSet::new());
-    // What lies below a transaction's stable batch is flushed.
+    // Everything up to a stable transactional batch has been fsynced.
     let mut lasting = from;
     for batch in split_batches(&fetched.data).map(Result::unwrap) {
         found.next = batch.next_offset().get();
@@ -203,7 +203,7 @@ pub(super) async fn read(
     Ok(found)
 }
 
-/// Where the jobs go on in a partition of `input`; `None` while a transaction may change that.
+/// The group's committed offset for a partition of `input`; `None` while it is unstable.
 pub(super) async fn offset_of_the_group(
     world: &World,
     wire: &Wire,
@@ -267,7 +267,7 @@ pub(super) async fn all_are_stable(world: &Rc<World>) {
     }
 }
 
-/// Returns when the group has committed offsets behind all inputs.
+/// Waits until the group has committed offsets past all inputs.
 pub(super) async fn all_inputs_are_taken(world: &Rc<World>) {
     let wire = Wire::new(world);
     for place in Topic::Input.places() {
@@ -302,7 +302,7 @@ pub(super) async fn read_everything(world: &Rc<World>) -> Everything {
     everything
 }
 
-/// All records of a partition, and a producer whose last ones no marker follows.
+/// Returns all records of a partition, and a producer with an open transaction, if any.
 async fn read_all(
     world: &Rc<World>,
     place: Place,

@@ -1,4 +1,5 @@
-//! A client's connection: requests and answers take time, are lost, or come after their client gave up.
+//! A simulated client connection. Requests and responses may be delayed or lost, and a request may
+//! arrive after its client has given up.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -11,12 +12,12 @@ use crate::partition::Refusal;
 use crate::runtime::{Instant, now, oneshot, sleep, spawn};
 use crate::shard::Router;
 
-/// What a request ends with whose client has stopped asking.
+/// The error when the client stops retrying.
 pub(super) const GAVE_UP: ErrorCode = ErrorCode::NetworkException;
 
 pub(super) struct Wire {
     world: Rc<World>,
-    /// When the connection was accepted, and in which life of the broker.
+    /// When the connection was accepted, and by which broker incarnation.
     connected: Cell<Option<(Instant, u32)>>,
     has_late_requests: bool,
 }
@@ -37,8 +38,8 @@ impl Wire {
         }
     }
 
-    /// Repeats a request as clients do, until it has an answer that counts, or gives up. The request is given the
-    /// time of its connection.
+    /// Retries a request until it gets a definite response, or randomly gives up. `request`
+    /// receives the connection's accept time.
     pub(super) async fn ask<T: 'static, Answer>(
         &self,
         request: impl Fn(Router, Instant) -> Answer,

@@ -1,4 +1,4 @@
-//! What all clients of one run have in common: chance, the model, and the broker of the moment.
+//! State shared by all clients of a run: randomness, the model, and the current broker.
 
 use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::ops::Range;
@@ -14,7 +14,7 @@ use crate::log::TopicPartition;
 use crate::runtime::{Notify, oneshot, sleep, spawn};
 use crate::shard::Router;
 
-/// Of every topic: one for each shard.
+/// Partitions per topic: one for each shard.
 pub(super) const PARTITIONS: i32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ pub(super) enum Topic {
     Input,
     /// Compacted.
     Table,
-    /// It also gets records without a transaction.
+    /// Also receives non-transactional records.
     Output,
 }
 
@@ -52,11 +52,10 @@ pub(super) struct World {
     /// The jobs' group speaks the classic protocol.
     pub(super) is_classic: bool,
     pub(super) topic_ids: OnceCell<Vec<TopicId>>,
-    /// A task of the simulation holds them, so that they end with it.
+    /// Owned by a simulated task, so that a crash drops them.
     routers: RefCell<Weak<Vec<Router>>>,
     /// Counts the broker's starts.
     life: Cell<u32>,
-    /// Nothing is lost, late or slow any more.
     is_calm: Cell<bool>,
     end_sent: Notify,
 }
@@ -93,7 +92,7 @@ impl World {
         self.draw(0..of) < times
     }
 
-    /// Something goes wrong once in so many times, until the world has calmed down.
+    /// True with probability `1 / once_in`, until faults are disabled.
     pub(super) fn mishap(&self, once_in: u64) -> bool {
         !self.is_calm.get() && self.chance(1, once_in)
     }
@@ -117,7 +116,7 @@ impl World {
         .detach();
     }
 
-    /// Of any shard: half of all requests cross the mesh.
+    /// A random shard's router, so that half of all requests cross the mesh.
     pub(super) fn router(&self) -> Router {
         let routers = self.routers.borrow().upgrade().unwrap();
         routers[self.draw(0..routers.len() as u64) as usize].clone()
@@ -130,7 +129,7 @@ impl World {
         }
     }
 
-    /// Sleeps for so many µs, or until the broker stops.
+    /// Sleeps for a random number of microseconds, or until the broker stops.
     pub(super) async fn pause(&self, micros: Range<u64>) {
         let duration = Duration::from_micros(self.draw(micros));
         let (wake, woken) = oneshot::channel();
@@ -146,7 +145,8 @@ impl World {
         self.end_sent.notify_waiters();
     }
 
-    /// After some transactions, while one is being ended: most can go wrong then.
+    /// Resolves after some transactions, in the middle of a commit or abort, when a crash does most
+    /// harm.
     pub(super) async fn moment_to_stop(&self) {
         for _ in 0..self.draw(3..30) {
             self.end_sent.notified().await;

@@ -1,31 +1,31 @@
-//! The simulated disk, and what it may do to those who trust it.
+//! The simulated disk and its fault model.
 //!
-//! **Fault model.** A write changes what reads see when it completes, and reaches the platter for
-//! certain when a `sync_data` of its file completes that was *submitted after* the write had completed.
-//! A sync that was already under way does not cover it. The same holds for truncation and allocation. A
-//! created, renamed or removed name is certain once a `sync_dir` of its directory covers it in the same
-//! way; syncing a file does not save its name, and syncing a directory does not save the name of the
-//! directory itself. A `sync_together` covers its files and their names. On a disk that *flushes as one*, a
-//! `sync_data` also covers direct writes to other files, where they only replace bytes that are certain.
+//! **Durability.** A write is visible to reads once it completes. It is durable once a `sync_data`
+//! of its file completes that was *submitted after* the write completed; an fsync already in flight
+//! does not cover it. The same holds for truncation and allocation. A created, renamed or removed
+//! directory entry is durable once a `sync_dir` of its directory covers it in the same way. Syncing
+//! a file or directory does not persist its own entry. `sync_together` covers its files and their
+//! entries. With `set_flushes_as_one`, a `sync_data` also covers direct writes to other files, if
+//! they only overwrite durable bytes.
 //!
-//! When the **power goes**, each change that is not certain, in flight or complete, is independently
-//! kept, dropped, or, if it is a write, torn at sectors of 512 bytes; a write may leave its growth of
-//! the file behind without its bytes, or its bytes without the growth. Each uncovered change of names is
-//! kept or lost. When the **process dies**, completed changes stay visible and uncertain, and those in
+//! On **power loss**, each non-durable change, in flight or complete, is independently kept,
+//! dropped, or (for a write) torn at 512-byte sectors. An extending write may keep its new length
+//! without its data, or its data without the length. Each non-durable directory change is kept or
+//! lost. On a **process crash**, completed changes stay visible but not durable, and those in
 //! flight are kept, dropped or torn.
 //!
-//! Each operation takes a while drawn from the seed, so that operations under way together complete in
-//! any order; now and then one takes very long. A write that fails by an injected fault may have
-//! reached the disk in part. A failed sync makes nothing certain. Reads have no side effects and are
-//! never torn.
+//! Latencies are drawn from the seed, with occasional outliers, so concurrent operations complete
+//! in any order. A write that fails by an injected fault may be partly applied. A failed fsync
+//! makes nothing durable. Reads have no side effects and are never torn.
 //!
-//! What was certain is damaged only where a test makes the disk **lie**: by [`SimulatedDisk::flip_bit`],
-//! [`overwrite`](SimulatedDisk::overwrite), [`shorten`](SimulatedDisk::shorten), [`lose`](SimulatedDisk::lose),
-//! [`lose_writes`](SimulatedDisk::lose_writes) and [`restore`](SimulatedDisk::restore).
+//! Durable data is **corrupted** only when a test asks for it, with [`SimulatedDisk::flip_bit`],
+//! [`overwrite`](SimulatedDisk::overwrite), [`shorten`](SimulatedDisk::shorten),
+//! [`lose`](SimulatedDisk::lose), [`lose_writes`](SimulatedDisk::lose_writes) or
+//! [`restore`](SimulatedDisk::restore).
 //!
-//! The disk may be **full**, of bytes or of files: then what needs more is refused whole. Space that a
-//! power cut could bring back into use is not free; when it is all that is left, the disk makes
-//! everything certain that is complete, as file systems do, and it is.
+//! The disk can be **full**, out of bytes or inodes; an operation that needs more then fails
+//! without effect. Freed space is reusable only once its release is durable. Before reporting
+//! ENOSPC, the disk makes all completed changes durable, as real file systems do.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -49,10 +49,10 @@ mod operations;
 pub use lies::FolderCopy;
 pub(in crate::runtime) use operations::{SimulatedCachedFile, SimulatedFile};
 
-/// What a new directory takes.
+/// Bytes needed to create a directory.
 const DIRECTORY: u64 = 4096;
 
-/// What a fault hook is asked about.
+/// The kind of operation passed to a fault hook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Open,
@@ -107,13 +107,13 @@ type Completion = Box<dyn FnOnce(&SimulatedDisk)>;
 struct Inode {
     /// What reads see.
     current: Image,
-    /// What the platter holds for certain.
+    /// What is guaranteed to survive a power loss.
     durable: Image,
     /// Completed changes that no sync has covered, oldest first, with their sequence.
     pending: Vec<(u64, Change)>,
     /// It is written through the page cache.
     is_cached: bool,
-    /// The sequence of its last completed write, and the bytes that this covered.
+    /// The sequence number and byte range of the last completed write.
     last_write: Option<(u64, Range<u64>)>,
 }
 
@@ -124,13 +124,14 @@ struct State {
     /// Changes that were submitted and have not completed, with the file they belong to.
     in_flight: BTreeMap<u64, (u64, Change)>,
     next_inode: u64,
-    /// Grows with every completed change; a sync covers the changes below its own start.
+    /// Incremented for every completed change. An fsync covers the changes numbered below the value
+    /// at its submission.
     next_sequence: u64,
-    /// Grows with every crash; handles and operations of an earlier life have no effect.
+    /// Incremented on every crash, which invalidates earlier handles and operations.
     life: u64,
-    /// Grows with every power cut.
+    /// Incremented on every power loss.
     boot: u32,
-    /// Bytes, and files, that it has room for.
+    /// Limits on bytes and on inodes.
     capacity: Option<u64>,
     most_files: Option<u64>,
     syncs_together: bool,
@@ -138,18 +139,19 @@ struct State {
     counters: DiskCounters,
     hook: Option<FaultHook>,
     is_write_lost: Option<WriteHook>,
-    /// While it is stalled: what would have completed meanwhile.
+    /// `Some` during a stall, with the deferred completions.
     stalled: Option<Vec<Completion>>,
 }
 
-/// A disk in memory. A clone is the same disk.
+/// An in-memory disk. Clones share it.
 #[derive(Clone)]
 pub struct SimulatedDisk(Rc<RefCell<State>>);
 
 impl SimulatedDisk {
     pub fn new(seed: u64) -> Self {
         Self(Rc::new(RefCell::new(State {
-            // Not the executor's own stream: what the disk draws must not shift what tasks draw.
+            // A separate random stream, so that disk activity does not shift the tasks' random
+            // numbers.
             random: StdRng::seed_from_u64(seed ^ 0xD15C_D15C_D15C_D15C),
             namespace: Namespace::new(),
             inodes: BTreeMap::new(),
@@ -169,12 +171,12 @@ impl SimulatedDisk {
         })))
     }
 
-    /// Asks `hook` before each operation; a fault it returns is how that operation ends.
+    /// Calls `hook` before each operation, which fails if the hook returns a fault.
     pub fn set_fault_hook(&self, hook: impl FnMut(Operation, &Path) -> Option<Fault> + 'static) {
         self.0.borrow_mut().hook = Some(Box::new(hook));
     }
 
-    /// Lets the `nth` operation of this kind from now on fail, counted from 1.
+    /// Fails the `nth` following operation of this kind, counting from 1.
     pub fn fail_nth(&self, operation: Operation, nth: u64, fault: Fault) {
         let mut seen = 0;
         self.set_fault_hook(move |asked, _| {
@@ -188,12 +190,12 @@ impl SimulatedDisk {
         (state.hook, state.is_write_lost) = (None, None);
     }
 
-    /// No operation completes from now on, and none fails.
+    /// Makes all operations hang until `resume`.
     pub fn stall(&self) {
         self.0.borrow_mut().stalled.get_or_insert_default();
     }
 
-    /// Ends a stall: what has waited completes.
+    /// Ends a stall, and completes the deferred operations.
     pub fn resume(&self) {
         let waited = self.0.borrow_mut().stalled.take();
         waited
@@ -207,21 +209,21 @@ impl SimulatedDisk {
         self.0.borrow_mut().capacity = capacity;
     }
 
-    /// Someone else takes all room but for so many bytes; `None` gives everything back.
+    /// Leaves only `bytes` free, as if another program filled the disk. `None` removes the limit.
     pub fn leave_room(&self, bytes: Option<u64>) {
         let mut state = self.0.borrow_mut();
         state.make_certain();
         state.capacity = bytes.map(|bytes| state.used() + bytes);
     }
 
-    /// So many files more can be made, whatever room there is for their bytes; `None` is no limit.
+    /// Leaves only `files` inodes free. `None` removes the limit.
     pub fn leave_files(&self, files: Option<u64>) {
         let mut state = self.0.borrow_mut();
         state.make_certain();
         state.most_files = files.map(|files| state.namespace.kept_files().len() as u64 + files);
     }
 
-    /// Whether files can be synced together, as on most file systems.
+    /// Sets whether `sync_together` is supported, as on most file systems.
     pub fn set_syncs_together(&self, syncs_together: bool) {
         self.0.borrow_mut().syncs_together = syncs_together;
     }
@@ -231,7 +233,7 @@ impl SimulatedDisk {
         self.0.borrow_mut().flushes_as_one = flushes_as_one;
     }
 
-    /// Damages one bit, on the platter too.
+    /// Flips one bit, durably.
     pub fn flip_bit(&self, path: &Path, position: u64, bit: u8) -> io::Result<()> {
         let mut state = self.0.borrow_mut();
         let inode = state.namespace.file(path)?;
@@ -251,7 +253,7 @@ impl SimulatedDisk {
         Some(image.read(0, usize::try_from(image.len()).ok()?))
     }
 
-    /// What would be left of a file for certain if the power went now, were its name to survive.
+    /// The file's durable contents, whether or not its directory entry is durable.
     pub fn durable_contents(&self, path: &Path) -> Option<Vec<u8>> {
         let mut state = self.0.borrow_mut();
         let inode = state.namespace.file(path).ok()?;
@@ -269,7 +271,7 @@ impl SimulatedDisk {
             .collect()
     }
 
-    /// Gives a file another name, durably, as an operator does with `ln`.
+    /// Creates a hard link, durably.
     pub fn link(&self, path: &Path, other: &Path) -> io::Result<()> {
         let mut state = self.0.borrow_mut();
         let sequence = state.next_sequence();
@@ -279,7 +281,7 @@ impl SimulatedDisk {
         Ok(())
     }
 
-    /// Puts a file on the platter at once, with the directories above it: a fixture.
+    /// Creates a fixture file and its parent directories, instantly and durably.
     pub fn put(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.0.borrow_mut();
         let sequence = state.next_sequence();
@@ -299,8 +301,8 @@ impl SimulatedDisk {
         Ok(())
     }
 
-    /// Returns a function that makes the disk what it is now, with all that is uncertain. Both are for a machine
-    /// that has stopped.
+    /// Returns a function that restores the disk's current state, including non-durable changes.
+    /// Take and restore snapshots only while the machine is stopped.
     pub fn snapshot(&self) -> impl Fn() + use<> {
         let (disk, state) = (self.clone(), self.0.borrow());
         let then = (state.namespace.clone(), state.inodes.clone(), state.boot);
@@ -314,7 +316,7 @@ impl SimulatedDisk {
         self.0.borrow().counters
     }
 
-    /// The power goes: see the fault model.
+    /// Simulates a power loss; see the fault model.
     pub fn power_cut(&self) {
         let mut state = self.0.borrow_mut();
         let State {
@@ -326,7 +328,7 @@ impl SimulatedDisk {
         } = &mut *state;
         let mut uncertain: BTreeMap<u64, Vec<Change>> = BTreeMap::new();
         for (inode, change) in std::mem::take(in_flight).into_values() {
-            // Any of those in flight may reach the platter before any other.
+            // Changes in flight may be persisted in any order.
             let changes = uncertain.entry(inode).or_default();
             let index = random.next_u64() as usize % (changes.len() + 1);
             changes.insert(index, change);
@@ -351,7 +353,7 @@ impl SimulatedDisk {
         state.boot += 1;
     }
 
-    /// The process dies and the machine lives on: see the fault model.
+    /// Simulates a process crash without a reboot; see the fault model.
     pub fn process_death(&self) {
         let mut state = self.0.borrow_mut();
         for (id, change) in std::mem::take(&mut state.in_flight).into_values() {
@@ -384,13 +386,13 @@ impl SimulatedDisk {
         self.0.borrow().boot
     }
 
-    /// Cuts off the handles of the life that ends.
+    /// Invalidates all open handles.
     pub(super) fn detach_handles(&self) {
         self.0.borrow_mut().life += 1;
     }
 
     fn fault(&self, operation: Operation, path: &Path) -> Option<Fault> {
-        // Taken out meanwhile, so that a hook may look at the disk.
+        // Taken out during the call, so that the hook may inspect the disk.
         let mut hook = self.0.borrow_mut().hook.take()?;
         let fault = hook(operation, path);
         let mut state = self.0.borrow_mut();
@@ -400,7 +402,7 @@ impl SimulatedDisk {
         fault
     }
 
-    /// Carries out an operation after its delay, whether or not its caller still waits then.
+    /// Runs an operation after its latency, even if the caller has dropped the future.
     async fn operate<T: 'static>(
         &self,
         operation: Operation,
@@ -434,7 +436,7 @@ impl SimulatedDisk {
             if state.life == life {
                 let result = action(&mut state);
                 drop(state);
-                // The caller may have lost interest.
+                // The caller may have dropped the future.
                 let _ = sender.send(result);
             }
         };
@@ -519,7 +521,7 @@ impl State {
         }
     }
 
-    /// Makes the changes of a file durable that were complete before `covered`.
+    /// Makes the file's changes with a sequence number below `covered` durable.
     fn commit(&mut self, inode: u64, covered: u64) {
         let file = self.inode(inode);
         for (sequence, change) in std::mem::take(&mut file.pending) {
@@ -531,7 +533,8 @@ impl State {
         }
     }
 
-    /// Makes the writes durable that were complete before `covered` and need no more than the device's flush.
+    /// Makes in-place overwrites below `covered` durable in all files, as a device cache flush
+    /// does.
     fn flush_device(&mut self, covered: u64) {
         for file in self.inodes.values_mut().filter(|file| !file.is_cached) {
             let pending = file.pending.iter();
@@ -543,7 +546,7 @@ impl State {
         }
     }
 
-    /// Refuses what would need more than there is.
+    /// Fails with ENOSPC unless `bytes` more fit.
     fn find_room(&mut self, bytes: u64) -> io::Result<()> {
         let Some(capacity) = self.capacity.filter(|_| bytes > 0) else {
             return Ok(());
@@ -557,7 +560,7 @@ impl State {
         Ok(())
     }
 
-    /// Bytes in use, those included that a power cut would bring back.
+    /// Bytes in use, including those whose release is not yet durable.
     fn used(&self) -> u64 {
         let kept = self.namespace.kept_files();
         let files = kept.iter().filter_map(|inode| self.inodes.get(inode));
@@ -566,14 +569,14 @@ impl State {
             .sum()
     }
 
-    /// The same, once what is complete is certain.
+    /// Bytes in use once all completed changes are durable.
     fn used_now(&self) -> u64 {
         let files = self.namespace.files();
         let files = files.iter().filter_map(|(_, inode)| self.inodes.get(inode));
         files.map(|file| file.current.space()).sum()
     }
 
-    /// Makes every change certain that is complete.
+    /// Makes all completed changes durable.
     fn make_certain(&mut self) {
         self.namespace.commit_all();
         for file in self.inodes.values_mut() {

@@ -1,4 +1,4 @@
-//! The clock and the timers of one simulation, and which task runs next.
+//! The deterministic scheduler, with its virtual clock and timers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -55,9 +55,9 @@ pub(in crate::runtime) struct Core {
     seed: u64,
     random: RefCell<StdRng>,
     now: Cell<u64>,
-    /// The machine whose task runs.
+    /// The machine of the running task.
     host: RefCell<Rc<Host>>,
-    /// The thread of that task.
+    /// The simulated thread of the running task.
     thread: Cell<Option<u64>>,
     tasks: RefCell<BTreeMap<u64, Spawned>>,
     ready: Arc<Ready>,
@@ -69,7 +69,7 @@ pub(in crate::runtime) struct Core {
 }
 
 impl Core {
-    /// With one machine, at this address or at all.
+    /// Starts with one machine. Without an `address`, that machine owns every address.
     pub(super) fn new(seed: u64, address: Option<IpAddr>) -> Self {
         let host = Rc::new(Host::new(0, address, TRUE_RATE));
         Self {
@@ -104,8 +104,8 @@ impl Core {
         self.trace.get()
     }
 
-    /// Adds bytes that went to a disk or over the network to the trace. Only a world does: a `Simulator`
-    /// moves many more of them.
+    /// Hashes disk or network bytes into the trace. Skipped for a `Simulator`, which moves far more
+    /// data than a `World`.
     pub(super) fn note_bytes(&self, place: u64, bytes: &[u8]) {
         if self.host.borrow().address.is_some() {
             self.note(place);
@@ -118,12 +118,12 @@ impl Core {
         self.trace.set(mixed);
     }
 
-    /// The machine whose task runs.
+    /// The machine of the running task.
     pub(super) fn host(&self) -> Rc<Host> {
         Rc::clone(&self.host.borrow())
     }
 
-    /// Does something as that machine.
+    /// Runs `act` with `host` as the current machine.
     pub(super) fn on<T>(&self, host: &Rc<Host>, act: impl FnOnce() -> T) -> T {
         let before = self.host.replace(Rc::clone(host));
         let thread = self.thread.take();
@@ -133,12 +133,12 @@ impl Core {
         output
     }
 
-    /// The true time.
+    /// The global time, free of any machine's drift.
     pub(super) fn now(&self) -> Instant {
         Instant::from_nanos(self.now.get())
     }
 
-    /// The time on the clock of the machine whose task runs.
+    /// The current machine's monotonic clock.
     pub(in crate::runtime) fn shown_now(&self) -> Instant {
         self.host.borrow().shown_at(self.now())
     }
@@ -162,8 +162,7 @@ impl Core {
         id
     }
 
-    /// Runs an action at a point of the virtual clock, whether or not the task that asked for it still
-    /// lives then: the device finishes what it was given.
+    /// Schedules an action. Like submitted I/O, it runs even if the requesting task is dropped.
     pub(super) fn run_at(&self, at: Instant, action: impl FnOnce() + 'static) {
         let key = (at.as_nanos(), self.fresh_id());
         self.events
@@ -171,7 +170,7 @@ impl Core {
             .insert(key, Event::Run(Box::new(action)));
     }
 
-    /// Sleeps by the clock of the machine whose task runs.
+    /// Sleeps by the current machine's clock.
     pub(in crate::runtime) async fn sleep(self: &Rc<Self>, duration: Duration) {
         let deadline = self.host().time_of(self.shown_now() + duration);
         self.sleep_until(deadline).await;
@@ -198,7 +197,8 @@ impl Core {
         .await;
     }
 
-    /// Runs the root on the first machine, and all tasks beside it. `None`: the limit was reached.
+    /// Runs `root` on the first machine, along with all other tasks. Returns `None` if the limit is
+    /// reached first.
     pub(super) fn run<T>(
         self: &Rc<Self>,
         limit: Limit,
@@ -285,7 +285,7 @@ impl Core {
         self.note(now);
     }
 
-    /// Drops every task and every event that has not happened. Destructors may spawn; those tasks go too.
+    /// Drops all tasks and pending events, including tasks spawned by their destructors.
     pub(super) fn clear(self: &Rc<Self>) {
         let _entered = backend::enter(Backend::Simulated(Rc::clone(self)));
         loop {

@@ -5,21 +5,21 @@ use std::net::IpAddr;
 
 use super::super::time::Instant;
 
-/// The rate of a clock that is right. One that gains 5 % has 5 % more.
+/// The fixed-point rate of a clock without drift.
 pub(super) const TRUE_RATE: u64 = 1 << 16;
 
 /// Wall clock at the start of every simulation: 2023-11-14T22:13:20Z.
 const START_UNIX_MILLIS: i64 = 1_700_000_000_000;
 
 pub(super) struct Host {
-    /// Its place among the machines. The first one is the test's.
+    /// The machine's index. The test runs on machine 0.
     pub(super) number: usize,
     /// `None` for the only machine of a `Simulator`, which has every address.
     pub(super) address: Option<IpAddr>,
     rate: u64,
     /// Milliseconds that its wall clock is ahead.
     pub(super) skew: Cell<i64>,
-    /// Grows whenever its tasks are ended.
+    /// Incremented on every crash.
     pub(super) life: Cell<u64>,
     pub(super) has_power: Cell<bool>,
     /// While it is paused: the tasks that were woken meanwhile.
@@ -39,13 +39,13 @@ impl Host {
         }
     }
 
-    /// What its monotonic clock shows at a true time.
+    /// Converts global time to this machine's monotonic clock.
     pub(super) fn shown_at(&self, time: Instant) -> Instant {
         let nanos = u128::from(time.as_nanos()) * u128::from(self.rate) / u128::from(TRUE_RATE);
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// The first true time at which its monotonic clock shows this.
+    /// The earliest global time at which this machine's monotonic clock reaches `shown`.
     pub(super) fn time_of(&self, shown: Instant) -> Instant {
         if self.rate == TRUE_RATE {
             return shown;

@@ -8,18 +8,18 @@ use rand::rngs::StdRng;
 
 const PAGE: usize = 4096;
 
-/// What a device writes as one: a torn write keeps or loses whole sectors.
+/// The unit of atomic writes: a torn write keeps or loses whole sectors.
 const SECTOR: usize = 512;
 
-/// The content of a file. Pages are shared with the write that brought them and between clones, so that the image
-/// on the platter and the image that reads see cost little more than one.
+/// A file's contents. Pages are copy-on-write, and shared with the originating write and between
+/// clones, so the durable and current images cost little more than one.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Image {
     pages: BTreeMap<u64, Page>,
     len: u64,
-    /// Space held up to here, whatever the length.
+    /// The end of the preallocated space, which is independent of the length.
     held: u64,
-    /// Every byte below was written, if only with a zero.
+    /// There are no holes below this position.
     filled: u64,
 }
 
@@ -36,7 +36,7 @@ impl Image {
         self.filled
     }
 
-    /// Bytes that it takes from the disk.
+    /// The disk space used, in bytes.
     pub(super) fn space(&self) -> u64 {
         round_up(self.len.max(self.held))
     }
@@ -90,14 +90,14 @@ impl Image {
         }
     }
 
-    /// What other images share stays as it is.
+    /// Copies the page first, because other images may share it.
     fn change_page(&mut self, page: u64, change: impl FnOnce(&mut [u8])) {
         let mut bytes: Rc<[u8]> = self.page(page).into();
         change(Rc::get_mut(&mut bytes).expect("a new copy"));
         self.pages.insert(page, Page(bytes, 0));
     }
 
-    /// Cuts the file, or extends it with zeroes.
+    /// Truncates the file, or extends it with zeroes.
     pub(super) fn set_len(&mut self, len: u64) {
         if len < self.len {
             let (last, within) = locate(len);
@@ -145,7 +145,7 @@ impl Change {
         }
     }
 
-    /// Bytes that a file takes from the disk after this change.
+    /// The disk space that the file uses after this change.
     pub(super) fn space_after(&self, image: &Image) -> u64 {
         let held = match self {
             Self::SetLen(_) => 0,
@@ -155,7 +155,7 @@ impl Change {
         round_up(self.len_after(image.len).max(held))
     }
 
-    /// It changes nothing but bytes that were written before.
+    /// Whether this only overwrites previously written bytes.
     pub(super) fn is_in_place(&self, image: &Image) -> bool {
         matches!(self, Self::Write { .. }) && self.len_after(0) <= image.filled
     }
@@ -172,9 +172,8 @@ impl Change {
         }
     }
 
-    /// Applies what the power cut left of a change that no sync covered: all, nothing, or, of a write,
-    /// any of its sectors. A write that grew the file may lose the growth although its sectors reached
-    /// the platter, and the other way round.
+    /// Applies what a power loss leaves of a non-durable change: all, nothing, or any subset of a
+    /// write's sectors. An extending write's new length survives independently of its data.
     pub(super) fn apply_damaged(&self, image: &mut Image, random: &mut StdRng) {
         let Self::Write { position, bytes } = self else {
             if random.next_u32().is_multiple_of(2) {

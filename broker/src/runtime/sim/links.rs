@@ -1,12 +1,11 @@
-//! What lies between the two ends of a simulated connection.
+//! Packet delivery between the two ends of a simulated TCP connection.
 //!
-//! From one machine to another leads a *route*, which may be slow or cut, each direction by itself. A piece
-//! that finds its route cut, or the machine behind it without power, waits with all that follows it and is
-//! tried again, as TCP does. If it has not come through within [`PATIENCE`], the end that sent it fails, and
-//! the other is not told. A piece that comes to an end that is gone is answered with a reset, which takes the
-//! route back. A dial needs both directions.
+//! Each direction between two machines has a *route*, which may be delayed or cut. If the route is
+//! cut or the destination has no power, a packet is retransmitted, and later ones queue behind it.
+//! After [`PATIENCE`] the sending end fails, and the other end is not notified. A packet that
+//! reaches a closed end triggers a reset over the reverse route. Connecting needs both directions.
 //!
-//! Left out: that a cut in one direction stops the other one's acknowledgements, and so in the end its bytes.
+//! Not modelled: a one-way cut also blocks the other direction's ACKs, and so eventually its data.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,26 +19,26 @@ use super::super::time::Instant;
 use super::executor::Core;
 use super::host::Host;
 
-/// How long a dial or a piece is tried. Linux takes minutes; this lets a short story see the end of it.
+/// How long a connect or a packet is retried. Linux takes minutes; this fits in a short scenario.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
-/// The longest pause between two tries.
+/// The longest interval between retries.
 const RETRY: Duration = Duration::from_millis(200);
-/// Probes of a silent peer before keepalive gives up, the first wait included.
+/// Idle periods before keepalive gives up: the initial one and three probes.
 const KEEPALIVE_WAITS: u32 = 4;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Route {
     pub(super) is_cut: bool,
-    /// Nothing passes of connections that were dialled this way.
+    /// Drops all traffic of connections opened in this direction.
     pub(super) is_port_closed: bool,
-    /// Added to what the weather takes.
+    /// Added to the random delay from `NetworkFaults`.
     pub(super) delay: Duration,
 }
 
 /// The machines, and the routes between them.
 pub(super) struct Routes {
     pub(super) hosts: RefCell<Vec<Rc<Host>>>,
-    /// Those that were ever changed, by the numbers of the machines from and to which they lead.
+    /// Modified routes, keyed by source and destination machine.
     changed: RefCell<BTreeMap<(usize, usize), Route>>,
 }
 
@@ -71,7 +70,7 @@ impl Routes {
         to.has_power.get() && !self.route(from, to).is_cut
     }
 
-    /// The machine at this address, once a dial has got there and back.
+    /// Simulates the TCP handshake, and returns the machine at `address`.
     pub(super) async fn reach(
         &self,
         core: &Rc<Core>,
@@ -105,29 +104,28 @@ fn next_try(core: &Core) -> Instant {
     core.now() + RETRY / 4 * (1 + core.random_below(4) as u32)
 }
 
-/// What arrives together.
 pub(super) enum Piece {
     Bytes(Vec<u8>),
-    /// The writer has ended its direction.
+    /// FIN.
     End,
-    /// The writer's machine knows no such connection.
+    /// RST.
     Reset,
 }
 
-/// One direction.
+/// One direction of a connection.
 #[derive(Default)]
 pub(super) struct Pipe {
     /// Arrived and not read.
     pub(super) arrived: VecDeque<u8>,
-    /// Taken from the writer and not read.
+    /// Bytes written but not yet read, including those in flight.
     pub(super) taken: usize,
-    /// Pieces that did not come through.
+    /// Packets awaiting retransmission.
     waiting: Vec<Piece>,
-    /// Nothing arrives before this.
+    /// Later packets must not arrive before this time.
     last_arrival: Option<Instant>,
-    /// The writer has ended its direction, ...
+    /// The writer has sent FIN.
     pub(super) ended: bool,
-    /// ... and the reader may know.
+    /// The FIN has reached the reader.
     pub(super) end_arrived: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
@@ -142,7 +140,7 @@ impl Pipe {
     }
 }
 
-/// What the weather has done to a connection.
+/// The fault injected into a connection, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Up,
@@ -150,23 +148,23 @@ pub(super) enum State {
     Cut,
 }
 
-/// What a machine knows of a connection to another.
+/// The state of one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Open,
-    /// Its owner has dropped it. What it had written is still sent.
+    /// Dropped by its owner. Data already written is still delivered.
     Closed,
     Failed(io::ErrorKind),
-    /// The power went.
+    /// The machine lost power.
     Forgotten,
 }
 
-/// One connection. Its arrays are by the end: 0 has dialled, 1 has accepted.
+/// One connection. Arrays are indexed by endpoint: 0 connected, 1 accepted.
 pub(super) struct Link {
     core: Weak<Core>,
     pub(super) hosts: [Rc<Host>; 2],
     pub(super) ends: [Cell<End>; 2],
-    /// By the end that writes.
+    /// Indexed by the writing endpoint.
     pub(super) pipes: [RefCell<Pipe>; 2],
     pub(super) state: Cell<State>,
     pub(super) window: usize,
@@ -219,7 +217,7 @@ impl Link {
         self.pipes.iter().for_each(Pipe::wake);
     }
 
-    /// When what this end sends now arrives.
+    /// Draws the arrival time of a packet sent now, preserving order.
     pub(super) fn arrival(&self, core: &Core, from: usize) -> Instant {
         let route = (core.network().routes).route(&self.hosts[from], &self.hosts[1 - from]);
         let nanos = u64::try_from(self.delay.as_nanos()).unwrap_or(u64::MAX - 1);
@@ -277,7 +275,7 @@ impl Link {
 
     fn arrive(self: &Rc<Self>, from: usize, piece: Piece) {
         let to = 1 - from;
-        // Bytes that follow some that were given up would leave a hole.
+        // Once the sender has timed out, delivering later bytes would leave a gap in the stream.
         let has_given_up = matches!(self.ends[from].get(), End::Failed(_));
         match (piece, self.ends[to].get()) {
             _ if self.state.get() != State::Up => {}
@@ -295,7 +293,7 @@ impl Link {
         }
     }
 
-    /// Keepalive of one end: looks after `idle`, and again for as long as the connection is in use.
+    /// Sends a keepalive probe every `idle` while the endpoint is open.
     pub(super) fn probe(self: &Rc<Self>, end: usize, idle: Duration, unanswered: u32) {
         let (core, link) = (self.core(), Rc::downgrade(self));
         core.run_at(core.now() + idle, move || {

@@ -1,14 +1,13 @@
-//! The simulated twin: a deterministic executor, a virtual clock, a disk and a network that can
-//! fail.
+//! Deterministic simulation: an executor, a virtual clock, and a disk and network with fault
+//! injection.
 //!
-//! Everything that happens follows from the seed: which ready task runs next, how long each I/O takes,
-//! what a power cut leaves behind. The same program with the same seed takes the same steps, as long as
-//! it takes its time, randomness and I/O from `runtime` and does not depend on the order of a
-//! `HashMap`. The clock stands still while tasks run, but for a microsecond a step, and jumps to the
-//! next timer when nothing is ready.
+//! The seed decides which ready task runs next, how long each I/O takes, and what survives a power
+//! loss. A run is reproducible as long as the program takes time, randomness and I/O only from
+//! `runtime`, and does not depend on `HashMap` order. The clock advances one microsecond per poll,
+//! and jumps to the next timer when no task is ready.
 //!
-//! A [`Simulator`] is one machine, which a test stops from outside. A [`World`] has several, and the test
-//! runs among them.
+//! A [`Simulator`] is one machine, which the test crashes from outside. A [`World`] has several
+//! machines, and the test runs on one of them.
 
 mod disk;
 mod executor;

@@ -1,4 +1,4 @@
-//! The directories of the simulated disk, as programs see them and as the platter holds them.
+//! The simulated disk's directory tree, in its current and its durable state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,7 +17,7 @@ pub(super) enum Entry {
 
 type Directories = BTreeMap<u64, BTreeMap<String, Entry>>;
 
-/// One atomic change of names: what it removes and what it adds. A rename is both.
+/// An atomic change of directory entries. A rename both removes and adds one.
 #[derive(Debug, Clone)]
 struct NameChange {
     sequence: u64,
@@ -118,7 +118,7 @@ impl Namespace {
         &self.current[&directory]
     }
 
-    /// The directory that holds the path's last name, and that name.
+    /// Splits a path into its parent directory and file name.
     fn parent(&self, path: &Path) -> io::Result<(u64, String)> {
         let mut names = names(path)?;
         let name = names.pop().ok_or_else(|| os_error(libc::EINVAL))?;
@@ -256,7 +256,7 @@ impl Namespace {
         files
     }
 
-    /// Every file that has a name, or would have one after a power cut.
+    /// The inodes linked in the current or the durable tree.
     pub(super) fn kept_files(&self) -> BTreeSet<u64> {
         let directories = self.current.values().chain(self.durable.values());
         let entries = directories.flat_map(BTreeMap::values);
@@ -267,7 +267,7 @@ impl Namespace {
         files.collect()
     }
 
-    /// How many names a file has.
+    /// The hard link count.
     pub(super) fn links(&self, inode: u64) -> u64 {
         let entries = self.current.values().flat_map(BTreeMap::values);
         entries
@@ -287,7 +287,7 @@ impl Namespace {
         }
     }
 
-    /// Makes every change durable, for tests that prepare a disk.
+    /// Makes every change durable.
     pub(super) fn commit_all(&mut self) {
         for change in std::mem::take(&mut self.pending) {
             change.apply(&mut self.durable);

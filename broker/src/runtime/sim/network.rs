@@ -1,17 +1,14 @@
-//! The simulated network: connections between tasks, which can go wrong. What lies between two
-//! machines is in `links`.
+//! Simulated TCP connections with fault injection. Routing between machines is in `links`.
 //!
-//! What happens to the bytes follows from the seed. A write is taken in part, and what was taken
-//! arrives in pieces, each after a delay of its own, but never before the piece ahead of it; a read
-//! returns any part of what has arrived. So a frame is cut at any byte. A direction takes a window of
-//! bytes that were not read, and then its writer waits. In bad [`Weather`] a connection may, at any
-//! moment of its life,
-//! - be cut: both ends get an error, and what was under way is lost;
-//! - fall silent: what is sent from then on never arrives and nobody is told, as when the peer lost its
-//!   power. Keepalive notices, if it was set.
+//! The seed decides on short writes, packet sizes, delays and short reads, so a frame may be split
+//! at any byte. Each direction buffers one window of unread bytes, and then blocks the writer.
+//! Depending on [`Weather`], a connection may at any time
+//! - be reset: both ends get an error, and data in flight is lost;
+//! - go silent: further data is dropped without an error, as if the peer had lost power. Keepalive
+//!   detects this, if enabled.
 //!
-//! Bytes are never changed, reordered or doubled: that is TCP's promise. An end that is dropped with
-//! bytes it has not read cuts the connection, as Linux does.
+//! As with TCP, bytes are never altered, reordered or duplicated. As on Linux, closing a socket
+//! with unread data resets the connection.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -29,21 +26,20 @@ use super::host::Host;
 use super::links::{End, Link, Piece, Pipe, Routes, State};
 use super::ports::Ports;
 
-/// Bytes that arrive together at most.
 const LARGEST_PIECE: u64 = 32 << 10;
 
-/// How bad the network is, for connections made from now on.
+/// The faults to inject into new connections.
 #[derive(Debug, Clone, Copy)]
 pub struct Weather {
-    /// The longest delay of a piece.
+    /// The maximum delay of a packet.
     pub delay: Duration,
-    /// The most bytes under way and unread in one direction; each connection gets any part of it.
+    /// The maximum of unread bytes per direction. Each connection gets a random window up to this.
     pub window: usize,
-    /// Connections that are cut, in a hundred.
+    /// The percentage of connections that are reset.
     pub cut_percent: u64,
-    /// Connections that fall silent, in a hundred.
+    /// The percentage of connections that go silent.
     pub silent_percent: u64,
-    /// The latest that either happens after the connection was made.
+    /// Either fault strikes within this time of connecting.
     pub life: Duration,
 }
 
@@ -58,7 +54,7 @@ impl Weather {
     };
 }
 
-/// The network of one simulation. A clone is the same network.
+/// A handle to a simulation's network. Clones share it.
 #[derive(Clone)]
 pub struct SimulatedNetwork(pub(super) Rc<Core>);
 
@@ -68,12 +64,11 @@ impl SimulatedNetwork {
     }
 }
 
-/// What the core holds of the network.
 pub(super) struct Network {
     weather: Cell<Weather>,
     pub(super) routes: Routes,
     pub(super) ports: Ports,
-    /// Accepted, and not yet a connection of an executor.
+    /// Connections that currently belong to no executor.
     accepted: RefCell<BTreeMap<u64, SimulatedStream>>,
     next_id: Cell<u64>,
 }
@@ -95,7 +90,7 @@ impl Network {
         drop(self.accepted.take());
     }
 
-    /// The same for one machine.
+    /// Like `clear`, for one machine.
     pub(super) fn clear_host(&self, host: &Host) {
         self.ports.close(|number| number == host.number);
         let (its, others): (BTreeMap<_, _>, _) = (self.accepted.take().into_iter())
@@ -105,8 +100,8 @@ impl Network {
     }
 }
 
-/// A connection that no executor owns: it may be passed between threads, though the machine has one.
-/// Dropped, it is closed.
+/// A connection that belongs to no executor. It is `Send`, like its real counterpart, and closes on
+/// drop.
 #[derive(Debug)]
 pub(in crate::runtime) struct SimulatedSocket(u64);
 
@@ -133,7 +128,7 @@ impl Drop for SimulatedSocket {
 pub(in crate::runtime) struct SimulatedStream {
     core: Rc<Core>,
     link: Rc<Link>,
-    /// 0: who connected; 1: who accepted.
+    /// 0 for the connecting end, 1 for the accepting end.
     end: usize,
     local_addr: SocketAddr,
     peer_addr: SocketAddr,
@@ -197,7 +192,7 @@ impl SimulatedStream {
         &self.link.pipes[1 - self.end]
     }
 
-    /// A part of `most`, all of it half of the time.
+    /// Returns `most` half of the time, and otherwise a random count in `1..=most`.
     fn part_of(&self, most: usize) -> usize {
         match self.core.random_below(2) {
             0 => most,
@@ -274,14 +269,15 @@ impl SimulatedStream {
         }
     }
 
-    /// Ends both directions: nothing more is read here.
+    /// Shuts down both directions.
     pub(in crate::runtime) fn shutdown(&self) {
         self.shutdown_write();
         self.incoming().borrow_mut().end_arrived = true;
         Pipe::wake(self.incoming());
     }
 
-    /// Looks for a peer that is silent: the connection is cut when it has been for four times `idle`.
+    /// Enables keepalive, which fails the connection if the peer stays unreachable for several
+    /// `idle` periods.
     pub(in crate::runtime) fn set_keepalive(&self, idle: Duration) {
         self.link.probe(self.end, idle, 0);
     }
@@ -306,7 +302,7 @@ impl Drop for SimulatedStream {
         let (has_arrived, is_under_way) = (!pipe.arrived.is_empty(), pipe.taken > 0);
         drop(pipe);
         if self.link.leaves_the_machine() {
-            // What is under way finds the end closed when it comes.
+            // Data still in flight triggers its own reset on arrival.
             if has_arrived {
                 self.link.send(self.end, Piece::Reset);
             }
@@ -318,7 +314,7 @@ impl Drop for SimulatedStream {
             let at = self.link.arrival(&self.core, self.end);
             self.core.run_at(at, move || link.cut());
         } else {
-            // Who writes to an end that is gone learns it.
+            // Make the peer's writes fail with EPIPE.
             self.incoming().borrow_mut().ended = true;
             Pipe::wake(self.incoming());
         }

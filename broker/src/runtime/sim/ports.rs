@@ -1,4 +1,4 @@
-//! Who listens where on the simulated network.
+//! Listening sockets on the simulated network.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -14,7 +14,7 @@ use super::network::{SimulatedSocket, SimulatedStream};
 
 const FIRST_FREE_PORT: u16 = 40_000;
 
-/// The listening sockets of all machines, by a number that is never given twice.
+/// The listening sockets of all machines, keyed by a unique id.
 #[derive(Default)]
 pub(super) struct Ports {
     listening: RefCell<BTreeMap<u64, Rc<Backlog>>>,
@@ -22,11 +22,11 @@ pub(super) struct Ports {
     last_port: Cell<Option<u16>>,
 }
 
-/// One listening socket, with the connections that nobody has accepted yet.
+/// A listening socket and its accept queue.
 pub(super) struct Backlog {
     host: usize,
     address: SocketAddr,
-    /// It is closed with the last of its clones.
+    /// The reference count; the socket closes at zero.
     clones: Cell<usize>,
     waiting: RefCell<VecDeque<SimulatedStream>>,
     acceptors: RefCell<Vec<Waker>>,
@@ -40,7 +40,7 @@ impl Ports {
         port
     }
 
-    /// Who gets the connections to this address of this machine.
+    /// Finds the socket that listens on `address` at `host`.
     pub(super) fn find(&self, host: &Host, address: SocketAddr) -> Option<Rc<Backlog>> {
         let listening = self.listening.borrow();
         let found = listening.values().find(|it| {
@@ -50,7 +50,7 @@ impl Ports {
         found.cloned()
     }
 
-    /// Closes the sockets of the machines whose numbers are chosen.
+    /// Closes the sockets of the machines that match the predicate.
     pub(super) fn close(&self, is_chosen: impl Fn(usize) -> bool) {
         let (closed, open): (BTreeMap<_, _>, _) =
             (self.listening.take().into_iter()).partition(|(_, backlog)| is_chosen(backlog.host));
@@ -83,7 +83,7 @@ impl Backlog {
     }
 }
 
-/// A listening socket that no executor owns: it may be passed between threads, though the machine has one.
+/// A listening socket that belongs to no executor. It is `Send`, like its real counterpart.
 #[derive(Debug)]
 pub(in crate::runtime) struct SimulatedPort {
     id: u64,

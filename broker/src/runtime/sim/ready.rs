@@ -1,4 +1,5 @@
-//! The tasks that were woken. A set, not a list: the order of wake-ups within a step has no influence.
+//! The runnable tasks. They form a set, so that the order of wake-ups within a step does not affect
+//! scheduling.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
@@ -19,7 +20,7 @@ impl Ready {
         }
     }
 
-    /// Takes the one whose place `choose` gives, which is told how many there are.
+    /// Removes the task at the index that `choose` picks, given the task count.
     pub(super) fn take(&self, choose: impl FnOnce(usize) -> usize) -> Option<u64> {
         let mut ids = self.ids();
         let count = ids.len();

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-/// `usual` seeds from 0 on, unless `CORELOG_TEST_SEEDS` and `CORELOG_TEST_FIRST_SEED` say otherwise.
-/// When the loop over them panics, the seed it was at is named.
+/// Seeds `0..usual`, unless overridden by `CORELOG_TEST_SEEDS` and `CORELOG_TEST_FIRST_SEED`.
+/// Prints the current seed if the loop panics.
 pub(crate) fn seeds(usual: u64) -> Seeds {
     let first = variable("CORELOG_TEST_FIRST_SEED").unwrap_or(0);
     let count = variable("CORELOG_TEST_SEEDS").unwrap_or(usual);
@@ -13,7 +13,7 @@ pub(crate) fn seeds(usual: u64) -> Seeds {
     }
 }
 
-/// As many seeds of `of_seed` steps as make `usual` random steps, or `CORELOG_TEST_STEPS`.
+/// Enough seeds, at `of_seed` steps each, for a total of `usual` steps or `CORELOG_TEST_STEPS`.
 pub(crate) fn seeds_for_steps(usual: u64, of_seed: u64) -> Seeds {
     let steps = variable("CORELOG_TEST_STEPS").unwrap_or(usual);
     seeds(steps.div_ceil(of_seed))
@@ -31,7 +31,7 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    /// Goes on for one seed more.
+    /// Extends the run by one seed.
     pub(crate) fn add_one(&mut self) {
         self.left.end += 1;
     }

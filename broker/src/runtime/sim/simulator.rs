@@ -1,4 +1,4 @@
-//! Runs a program on the simulated executor, and cuts its power.
+//! A single-machine simulation with crash injection.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -35,12 +35,12 @@ impl Simulator {
         self.core.seed()
     }
 
-    /// The machine's disk: the same one every time.
+    /// The machine's disk, which persists across crashes.
     pub fn disk(&self) -> SimulatedDisk {
         self.disk.clone()
     }
 
-    /// The machine's network. Its connections end with the power, how bad it is stays.
+    /// The machine's network. A crash closes its connections but keeps the fault settings.
     pub fn network(&self) -> SimulatedNetwork {
         SimulatedNetwork(Rc::clone(&self.core))
     }
@@ -49,20 +49,20 @@ impl Simulator {
         self.core.now()
     }
 
-    /// A digest of every step taken: two runs that agree here took the same way.
+    /// A digest of all scheduling steps, for checking determinism.
     pub fn trace(&self) -> u64 {
         self.core.trace()
     }
 
-    /// Polls of tasks so far; the finest measure of where to stop.
+    /// The number of task polls so far.
     pub fn steps(&self) -> u64 {
         self.core.steps()
     }
 
-    /// Runs until the root future finishes; tasks it spawned and detached stay for the next run.
+    /// Runs until `root` finishes. Detached tasks carry over to the next run.
     ///
     /// # Panics
-    /// With the seed, when nothing is ready and no timer is set: the program waits for itself.
+    /// On deadlock, when no task is ready and no timer is set. The message includes the seed.
     pub fn run<T>(&mut self, root: impl Future<Output = T>) -> T {
         self.core
             .run(Limit::Never, root)
@@ -80,8 +80,8 @@ impl Simulator {
         self.core.run(Limit::Steps(steps), root)
     }
 
-    /// The power goes: every task is dropped and the disk loses what no sync covered, as
-    /// [`SimulatedDisk`] says. The next `run` is the machine after its restart.
+    /// Simulates a power loss: drops all tasks, and applies the fault model of [`SimulatedDisk`].
+    /// The next `run` is the machine after its reboot.
     pub fn crash(&mut self) {
         self.drop_tasks();
         self.disk.power_cut();
@@ -103,7 +103,7 @@ impl Simulator {
 
 impl Drop for Simulator {
     fn drop(&mut self) {
-        // Tasks hold the core and the core holds the tasks.
+        // Break the reference cycle between the core and its tasks.
         self.core.clear();
     }
 }

@@ -101,7 +101,7 @@ fn a_run_stops_at_its_deadline_and_goes_on_later() {
     assert_eq!(simulator.run(receiver), Ok(42));
 }
 
-/// A broker acknowledged a record because its write and its sync had returned. Then the power went.
+/// A broker acknowledges a record after its write and fsync have returned, and then loses power.
 #[test]
 fn a_power_cut_keeps_what_a_sync_covered() {
     for seed in 0..200 {

@@ -1,8 +1,8 @@
-//! Several simulated machines under one seed, with one true clock and one network.
+//! A multi-machine simulation with one seed, one global clock and one network.
 //!
-//! Each machine has an address, tasks, a disk, a wall clock, and a monotonic clock that runs up to 5 % fast or
-//! slow: an [`Instant`] means something only on the machine that read it. A task belongs to the machine of the
-//! task that spawned it. The test runs on a machine of its own, whose clocks are right, and does harm from there.
+//! Each machine has an address, tasks, a disk, a wall clock, and a monotonic clock that drifts by
+//! up to 5 %, so an [`Instant`] is meaningful only on the machine that read it. A task runs on the
+//! machine that spawned it. The test injects faults from its own machine, whose clocks are exact.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -19,7 +19,7 @@ use super::host::{Host, TRUE_RATE};
 use super::network::{SimulatedNetwork, Weather};
 
 const ADDRESS_OF_THE_TEST: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
-/// The most that a machine's wall clock is wrong at first, in milliseconds.
+/// The maximum initial wall clock skew.
 const LARGEST_SKEW: u64 = 2_000;
 
 /// A clone is the same world.
@@ -40,10 +40,10 @@ pub struct World {
 }
 
 impl World {
-    /// Runs a story to its end. Then every task is dropped.
+    /// Runs a scenario to completion, then drops all tasks.
     ///
     /// # Panics
-    /// With the seed, when nothing is ready and no timer is set: the story waits for itself.
+    /// On deadlock, when no task is ready and no timer is set. The message includes the seed.
     pub fn run<T>(seed: u64, story: impl AsyncFnOnce(World) -> T) -> T {
         let ending = Ending(Rc::new(Core::new(seed, Some(ADDRESS_OF_THE_TEST.into()))));
         let core = Rc::clone(&ending.0);
@@ -76,17 +76,17 @@ impl World {
         self.core.seed()
     }
 
-    /// The true time, on whichever machine it is asked for.
+    /// The global time, which is the same on every machine.
     pub fn now(&self) -> Instant {
         self.core.now()
     }
 
-    /// True time since the world began.
+    /// Global time since the simulation began.
     pub fn age(&self) -> Duration {
         Duration::from_nanos(self.now().as_nanos())
     }
 
-    /// The age of the world that runs on this thread, and the address of the machine whose task this is.
+    /// The simulation's age and the current machine's address; `None` outside a `World`.
     pub fn here() -> Option<(Duration, IpAddr)> {
         let Backend::Simulated(core) = backend::current()? else {
             return None;
@@ -105,12 +105,13 @@ impl World {
         self.core.steps()
     }
 
-    /// For all connections that are made from now on.
+    /// Sets the faults for connections made from now on.
     pub fn set_weather(&self, weather: Weather) {
         SimulatedNetwork(Rc::clone(&self.core)).set_weather(weather);
     }
 
-    /// Nothing passes between the two. Bytes and dials wait, for ten seconds at most.
+    /// Partitions two machines in both directions. Data and connection attempts time out after ten
+    /// seconds.
     pub fn cut(&self, one: &Machine, other: &Machine) {
         self.cut_one_way(one, other);
         self.cut_one_way(other, one);
@@ -121,13 +122,14 @@ impl World {
         routes.change(&from.host, &to.host, |route| route.is_cut = true);
     }
 
-    /// A firewall drops the connections that `from` dials to `to`, old and new. Those that `to` dials go on.
+    /// Acts as a firewall that drops existing and new connections opened by `from` to `to`. Those
+    /// opened by `to` are unaffected.
     pub fn close_port(&self, from: &Machine, to: &Machine) {
         let routes = &self.core.network().routes;
         routes.change(&from.host, &to.host, |route| route.is_port_closed = true);
     }
 
-    /// What one sends to the other from now on takes so much longer.
+    /// Sets an additional one-way latency.
     pub fn delay(&self, from: &Machine, to: &Machine, delay: Duration) {
         let routes = &self.core.network().routes;
         routes.change(&from.host, &to.host, |route| route.delay = delay);
@@ -147,7 +149,7 @@ impl World {
     }
 }
 
-/// Tasks hold the core and the core holds the tasks: this parts them, also after a panic.
+/// Breaks the reference cycle between the core and its tasks, even after a panic.
 struct Ending(Rc<Core>);
 
 impl Drop for Ending {
@@ -156,7 +158,7 @@ impl Drop for Ending {
     }
 }
 
-/// One machine of a [`World`]. A clone is the same machine.
+/// One machine of a [`World`]. Clones share it.
 #[derive(Clone)]
 pub struct Machine {
     core: Rc<Core>,
@@ -169,44 +171,45 @@ impl Machine {
         self.host.address.expect("a world's machine has an address")
     }
 
-    /// The disk that it has now. [`SimulatedDisk::stall`] stalls it.
+    /// The current disk, on which tests inject faults such as [`SimulatedDisk::stall`].
     pub fn disk(&self) -> SimulatedDisk {
         self.disk.borrow().clone()
     }
 
-    /// Starts a task there, and gives the machine its power back if it had none.
+    /// Spawns a task on the machine, powering it on if needed.
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.power_on();
         self.core.on(&self.host, || self.core.spawn(task).detach());
     }
 
-    /// As [`Machine::spawn`], for what a process gives to `launch_shard`: when it finishes, every task ends that
-    /// stems from it.
+    /// Like [`Machine::spawn`], but simulates `launch_shard`: when `root` finishes, all tasks
+    /// descended from it are cancelled.
     pub fn spawn_thread(&self, root: impl Future<Output = ()> + 'static) {
         self.power_on();
         self.core.on(&self.host, || self.core.spawn_thread(root));
     }
 
-    /// As [`Machine::spawn`], and gives the task's output; `None` if the machine has ended it.
+    /// Like [`Machine::spawn`], but yields the task's output, or `None` if the machine crashes
+    /// first.
     pub fn run<T: 'static, F: Future<Output = T> + 'static>(
         &self,
         task: F,
     ) -> impl Future<Output = Option<T>> + use<T, F> {
         let (sender, output) = oneshot::channel();
-        // Nobody needs to wait for it.
+        // The caller may have dropped the future.
         self.spawn(async move { drop(sender.send(task.await)) });
         async { output.await.ok() }
     }
 
-    /// The power goes: its tasks are dropped, its disk loses what no sync covered, and its peers hear nothing.
-    /// Once it has power again, it resets the connections on which they send.
+    /// Simulates a power loss: tasks are dropped, unsynced writes may be lost, and peers are not
+    /// notified. Once powered on again, the machine resets old connections when they carry traffic.
     pub fn cut_power(&self) {
         self.host.has_power.set(false);
         self.end_tasks();
         self.disk().power_cut();
     }
 
-    /// It answers on the network again, though nothing runs there.
+    /// Makes the machine reachable again, without starting any task.
     pub fn power_on(&self) {
         self.host.has_power.set(true);
     }
@@ -218,19 +221,20 @@ impl Machine {
         self.disk().process_death();
     }
 
-    /// The power goes, and the machine gets an empty disk.
+    /// Cuts the power and installs an empty disk.
     pub fn replace_disk(&self) {
         self.cut_power();
         self.disk
             .replace(SimulatedDisk::new(self.core.random_u64()));
     }
 
-    /// Its tasks stand still (SIGSTOP). Its clocks and its disk go on, and it takes dials and bytes.
+    /// Suspends all tasks, like SIGSTOP. Clocks and disk keep running, and connections and data are
+    /// still accepted.
     pub fn pause(&self) {
         self.host.held.borrow_mut().get_or_insert_default();
     }
 
-    /// Ends a pause, as the end of its tasks does too.
+    /// Resumes the tasks. A crash also ends a pause.
     pub fn resume(&self) {
         self.core.resume(&self.host);
     }

@@ -1,4 +1,5 @@
-//! Creates topics of every durability that stay, and others that it changes and deletes.
+//! The admin client. Creates permanent topics of every durability, and temporary ones that it
+//! alters and deletes.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
@@ -11,12 +12,13 @@ use super::super::chance::{draw, once_in, pause, pick};
 use super::super::model::Change;
 use super::client::{Client, FOR_EVER, TIMEOUT_MS, Target};
 
-/// How the names of the topics begin that are never deleted, compacted or led uncleanly.
+/// The name prefix of topics that are never deleted or compacted, and do not allow unclean
+/// elections.
 pub(super) const LASTING: &str = "lasting";
-/// The one of them that is flushed on three replicas.
+/// The permanent topic with `sync` durability and three replicas.
 pub(super) const SAFEST: &str = "lasting-sync";
 const DURABILITIES: [&str; 3] = ["sync", "written", "memory"];
-/// Longer than any story: no record expires.
+/// Longer than any run, so that no record expires.
 const RETENTION_MS: u64 = 1_000_000_000;
 pub(crate) const COMPACTED: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
@@ -41,7 +43,7 @@ pub(crate) fn topic(
     }
 }
 
-/// Six to nine partitions that stay.
+/// Creates the permanent topics, with six to nine partitions in total.
 pub(super) async fn create_lasting(client: &mut Client) {
     let most = client.cluster.brokers().count().min(3);
     let (weak, any) = (pick(&DURABILITIES[1..]), pick(&DURABILITIES));
@@ -69,13 +71,13 @@ pub(super) async fn create_lasting(client: &mut Client) {
     create(client, FOR_EVER, topics).await;
 }
 
-/// One topic after the other is created, changed and deleted.
+/// Creates, alters and deletes one topic after another.
 pub(super) async fn run(mut client: Client) {
     let mut number = 0;
     loop {
         number += 1;
         let name = format!("passing-{number}");
-        // Once only: a request that comes late must not make it again after its deletion.
+        // No retries: a delayed duplicate could recreate the topic after its deletion.
         let replicas = client.cluster.brokers().count().min(pick(&[1, 3, 3]));
         let new = topic(&name, 1, replicas, &[("durability", pick(&DURABILITIES))]);
         if !create(&mut client, 1, vec![new]).await {
@@ -92,14 +94,14 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// False without an answer.
+/// Returns false if no attempt got a definite response.
 pub(crate) async fn create(client: &mut Client, tries: u32, topics: Vec<NewTopic>) -> bool {
     let request = CreateTopicsRequest {
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
         topics,
     };
-    // As Kafka's does, a cluster with too few live brokers refuses. That passes too.
+    // As in Kafka, too few live brokers cause INVALID_REPLICATION_FACTOR. Treat that as transient.
     let error_of = |it: &CreateTopicsResponse| {
         let mut errors = it.topics.iter().map(|topic| topic.error);
         match errors.find(|it| ![ErrorCode::None, ErrorCode::TopicAlreadyExists].contains(it)) {

@@ -1,5 +1,5 @@
-//! The last client of a story in which several disks have lied. The cluster need not heal. But all that it serves is
-//! as it was written, and each partition that lacks something has been reported.
+//! The final check when several disks were corrupted. The cluster need not recover, but everything
+//! it serves must be intact, and every data loss must have been reported.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use super::{moves, reader, scrubber};
 use crate::metadata::MetadataImage;
 use crate::runtime::timeout;
 
-/// In virtual time: for the cluster to heal as far as it can, and again for the reads.
+/// Virtual time allowed for recovery, and again for the reads.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(in super::super) async fn audit(cluster: &Rc<Cluster>) {
@@ -57,7 +57,8 @@ pub(in super::super) async fn audit(cluster: &Rc<Cluster>) {
     });
 }
 
-/// As much as the leader serves in time. Where there is none, an operator may elect what is left.
+/// Reads as much as the leader serves in time. May request an unclean election if there is no
+/// leader.
 async fn read(cluster: &Rc<Cluster>, place: Place, is_internal: bool) -> Vec<Stored> {
     let (mut client, mut log) = (Client::new(cluster), Log::default());
     if cluster.state(place).unwrap().leader.is_none() && once_in(2) {
@@ -66,7 +67,7 @@ async fn read(cluster: &Rc<Cluster>, place: Place, is_internal: bool) -> Vec<Sto
     let reading = async {
         let mut breaks = cluster.model().breaks(place);
         while log.end < cluster.model().partitions.committed_end(place) {
-            // The metadata that clients get has no internal topics.
+            // Clients drop internal topics from their metadata, so look the leader up directly.
             let leader = cluster.state(place).unwrap().leader.map(node_of);
             let (source, from) = ((leader.map_or(Target::Any, Target::Node), place), log.end);
             if is_internal {
@@ -75,7 +76,7 @@ async fn read(cluster: &Rc<Cluster>, place: Place, is_internal: bool) -> Vec<Sto
                 let isolation = IsolationLevel::ReadUncommitted;
                 reader::fetch(&mut client, source, &mut log, isolation, 0).await;
             }
-            // What was read before a loss need not be there any more.
+            // Start over: records read before a loss may be gone.
             if cluster.model().breaks(place) != breaks {
                 (log, breaks) = (Log::default(), cluster.model().breaks(place));
             }
@@ -88,7 +89,7 @@ async fn read(cluster: &Rc<Cluster>, place: Place, is_internal: bool) -> Vec<Sto
     log.records
 }
 
-/// How an operator learns that the partition lacks something.
+/// Finds the signal by which an operator would learn of the partition's data loss.
 fn report_of(cluster: &Cluster, image: &MetadataImage, place: Place) -> Option<&'static str> {
     let name = cluster.model().name_of(place).to_owned();
     let is_in_quarantine = |path: &Path| {
@@ -96,7 +97,7 @@ fn report_of(cluster: &Cluster, image: &MetadataImage, place: Place) -> Option<&
         folder.is_some_and(|it| it.starts_with(&name))
     };
     let mut files = (cluster.nodes()).flat_map(|node| cluster.machine(node).disk().files());
-    // An error is about this partition, or about a whole broker.
+    // A logged error counts if it names this partition, or no topic at all.
     let is_about_it = |error: &String| {
         let id = format!("{}-{}", place.0, place.1);
         let mut topics = image.topics();

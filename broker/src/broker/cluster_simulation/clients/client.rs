@@ -1,4 +1,4 @@
-//! What every client does: find the broker, ask it, and try again.
+//! Broker discovery, requests and retries for all simulated clients.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,18 +20,17 @@ use super::super::plan::{Node, id_of, node_of, rack_of};
 use super::wire::Wire;
 use crate::runtime::timeout;
 
-/// How much longer than its time-out a client waits for an answer before it drops the connection.
+/// How long past the request timeout a client waits before it drops the connection.
 const GRACE_MS: u32 = 100;
-/// What requests name as their time-out.
+/// The default request timeout.
 pub(super) const TIMEOUT_MS: u32 = 500;
-/// For a request that is repeated until it is answered.
 pub(crate) const FOR_EVER: u32 = u32::MAX;
 
-/// Whom a request is for.
+/// The destination of a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Target {
     Any,
-    /// Whatever it takes itself for.
+    /// This node, whatever its role.
     Node(Node),
     Leader(Place),
     Group(&'static str),
@@ -44,20 +43,20 @@ pub(super) struct Answer<A> {
     pub(super) by: Life,
 }
 
-/// The connections of one client that wait for its next request.
+/// A client's idle connections.
 pub(crate) type Wires = RefCell<BTreeMap<Node, (Wire, Life)>>;
 
 pub(crate) struct Client {
     pub(super) cluster: Rc<Cluster>,
-    /// What its produces name as their time-out.
+    /// The timeout of its produce requests.
     pub(crate) timeout_ms: u32,
-    /// A request that is not answered by its deadline is a fault, unless it is so large that a broker may delay
-    /// reading it.
+    /// Fail the run if a request misses its deadline. Large requests are exempt, because a broker
+    /// may delay reading them.
     pub(crate) insists_on_answers: bool,
-    /// It names the rack of each broker that it dials, so that followers serve its reads.
+    /// Claim the rack of whichever broker it connects to, so that followers serve its fetches.
     is_in_every_rack: bool,
     wires: Rc<Wires>,
-    /// As some broker told them, which may be behind.
+    /// Cached metadata, which may be stale.
     topics: Option<Vec<TopicMetadata>>,
     coordinators: BTreeMap<Target, Node>,
 }
@@ -84,8 +83,8 @@ impl Client {
         }
     }
 
-    /// Sends a request up to so many times, until its answer has no error that passes. `None`: it has none such,
-    /// and may or may not be carried out, now or later.
+    /// Sends a request up to `tries` times, retrying transient errors. `None` means that the
+    /// outcome is unknown: the request may have taken effect, or may do so later.
     pub(super) async fn ask<A: Message>(
         &mut self,
         tries: u32,
@@ -132,7 +131,8 @@ impl Client {
         answer.ok()?
     }
 
-    /// Sends all requests before it reads an answer. Returns the answers that came in time, each in its request's place.
+    /// Sends all requests before reading any response. Returns the responses in request order, with
+    /// `None` for missing ones.
     pub(super) async fn ask_at_once<A: Message>(
         &mut self,
         target: Target,
@@ -168,7 +168,7 @@ impl Client {
         Duration::from_millis((self.timeout_ms + GRACE_MS).into())
     }
 
-    /// The connection that it has, or a new one.
+    /// Reuses an idle connection, or opens one.
     async fn take_wire(&mut self, node: Node) -> Option<(Wire, Life)> {
         if let Some(connected) = self.wires.borrow_mut().remove(&node) {
             return Some(connected);
@@ -218,7 +218,7 @@ impl Client {
         Some(node_of(broker))
     }
 
-    /// Without the internal ones.
+    /// Topic metadata, excluding internal topics.
     async fn topics(&mut self) -> Option<&[TopicMetadata]> {
         if self.topics.is_none() {
             let mut told: MetadataResponse =
@@ -233,7 +233,8 @@ impl Client {
         self.topics = None;
     }
 
-    /// A partition that has a leader, of a topic whose name begins so. Waits for one.
+    /// Waits for and picks a partition that has a leader, among the topics whose name starts with
+    /// `prefix`.
     pub(super) async fn any_place(&mut self, prefix: &str) -> Place {
         loop {
             let topics = self.topics().await.into_iter().flatten();
@@ -251,7 +252,8 @@ impl Client {
         }
     }
 
-    /// True for success. An error that does not pass and is not among the `possible` ones is a fault.
+    /// Returns true on success. Fails the run on an error that is neither transient nor in
+    /// `possible`.
     pub(super) fn expect(&self, what: &str, error: ErrorCode, possible: &[ErrorCode]) -> bool {
         if error != ErrorCode::None && !passes(error) && !possible.contains(&error) {
             self.cluster

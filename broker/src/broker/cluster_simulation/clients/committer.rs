@@ -1,4 +1,4 @@
-//! Commits offsets for two groups, and asks for them again.
+//! Commits offsets for two groups, and fetches them back.
 
 use corelog_protocol::native::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic,
@@ -20,14 +20,14 @@ pub(super) async fn run(mut client: Client) {
         commit(&mut client, Target::Group(group), group, topic, offset).await;
         pause(20..250).await;
         if once_in(2) {
-            // A coordinator that is deposed may not know it.
+            // Also try arbitrary brokers, which may be stale coordinators.
             let target = pick(&[Target::Group(group), Target::Any]);
             check(&mut client, 1, target, group).await;
         }
     }
 }
 
-/// One try. True if it is acknowledged.
+/// Commits once, and returns whether that was acknowledged.
 pub(crate) async fn commit(
     client: &mut Client,
     target: Target,
@@ -58,7 +58,7 @@ pub(crate) async fn check(client: &mut Client, tries: u32, target: Target, group
     }
 }
 
-/// The one offset that the group has, if it has one, once no transaction may change it; `None` without an answer.
+/// Fetches the group's only offset, waiting until it is stable. The outer `None` means no response.
 pub(super) async fn fetch(
     client: &mut Client,
     tries: u32,
@@ -70,7 +70,7 @@ pub(super) async fn fetch(
         member: None,
         topics: None,
     };
-    // An offset may stay pending for ever where its transaction's coordinator has lost its disk.
+    // An offset may stay pending forever if its transaction coordinator has lost data.
     let may_hang = {
         let model = client.cluster.model();
         model.has_lost_a_coordinator() || model.has_lost_some_of(OFFSETS_TOPIC)
@@ -114,7 +114,7 @@ pub(super) fn commit_of(topic_id: TopicId, offset: i64) -> Vec<OffsetCommitTopic
     }]
 }
 
-/// That of the request, or else that of its partition.
+/// The top-level error, or else the partition's.
 pub(super) fn error_of(answer: &OffsetCommitResponse) -> ErrorCode {
     match answer.error {
         ErrorCode::None => answer.topics[0].partitions[0].error,

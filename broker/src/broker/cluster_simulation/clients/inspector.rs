@@ -1,4 +1,5 @@
-//! The last client: it waits until the healed cluster is whole, reads all that it holds, and compares the replicas.
+//! The final check: waits until the cluster has fully recovered, reads all its data, and compares
+//! the replicas.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,12 +19,12 @@ use super::{committer, moves, producer, reader, scrubber, transactions};
 use crate::log::PartitionLog;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
 
-/// Tells in `waits_for` what it is at, for the case that this never ends.
+/// Keeps a description of the current wait in `waits_for`, to be reported on a timeout.
 pub(in super::super) async fn inspect(cluster: &Rc<Cluster>, waits_for: &RefCell<String>) {
     let mut client = Client::new(cluster);
     let mut image = until_whole(&mut client, waits_for).await;
     if cluster.plan.bad_disks > 0 {
-        // Sooner than its time-out would.
+        // Abort the open transaction without waiting for its timeout.
         waits_for.replace("the last transaction is not aborted".to_owned());
         transactions::take_over(&mut client).await;
         scrubber::read_bad_disks(cluster, &image, waits_for).await;
@@ -79,7 +80,8 @@ async fn until_whole(client: &mut Client, waits_for: &RefCell<String>) -> Arc<Me
     }
 }
 
-/// The newest image, if all nodes serve, all brokers are live and have applied it, and every partition is at rest.
+/// Returns the newest image if all nodes serve, all brokers are unfenced and have applied it, and
+/// every partition has a leader, a full ISR, and no move or recovery in progress.
 pub(in super::super) fn whole_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     let image = served_image(cluster)?;
     for topic in image.topics() {
@@ -113,7 +115,7 @@ fn served_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     if let Some(node) = cluster.nodes().find(|node| !model.lives.serves(*node)) {
         return Err(format!("node {} does not start", id_of(node)));
     }
-    // That may take back what was read of a topic below `sync`.
+    // A pending power loss could still drop records read from a topic below `sync`.
     if cluster.servers.iter().any(|it| it.will_lose_power.get()) {
         return Err("a power cut is still to come".to_owned());
     }
@@ -126,7 +128,7 @@ fn served_image(cluster: &Cluster) -> Result<Arc<MetadataImage>, String> {
     Ok(image)
 }
 
-/// Where all that held a partition was on the disk that is lost, an operator elects what is left.
+/// Requests an unclean election for partitions whose only complete copy was on the lost disk.
 async fn rescue(client: &mut Client) {
     let Ok(image) = served_image(&client.cluster) else {
         return;
@@ -148,7 +150,7 @@ fn has_no_candidate(state: &PartitionImage) -> bool {
 /// All records of a partition, once no transaction is open there.
 pub(in super::super) async fn read(client: &mut Client, place: Place) -> Vec<Stored> {
     let mut log = Log::default();
-    // A deletion may have been on its way.
+    // A delayed request may delete the topic meanwhile.
     while client.cluster.state(place).is_some() {
         let (source, isolation) = (
             (Target::Leader(place), place),
@@ -164,10 +166,11 @@ pub(in super::super) async fn read(client: &mut Client, place: Place) -> Vec<Sto
     log.records
 }
 
-/// By offset its bytes, or where the topic is compacted, by key the offset and the value of the last record.
+/// Batches by offset; for a compacted topic, the latest offset and value by key.
 type Content = BTreeMap<Vec<u8>, (Offset, Vec<u8>)>;
 
-/// Once every replica knows what is committed by now, they are equal in all that compaction keeps.
+/// Waits until every replica's high watermark has caught up, and checks that they are equal, apart
+/// from compaction.
 pub(in super::super) async fn compare_replicas(
     cluster: &Cluster,
     place: Place,

@@ -1,4 +1,4 @@
-//! The records of a partition as fetches bring them, and what has become of their transactions.
+//! A consumer's view of a partition: the fetched records and the outcomes of their transactions.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ pub(super) struct Log {
     pub(super) records: Vec<Stored>,
     /// Where the next fetch begins.
     pub(super) end: Offset,
-    /// The markers that abort.
+    /// The abort markers.
     pub(super) aborts: Vec<(ProducerId, Offset)>,
-    /// The places among the records of those that wait for a marker.
+    /// Indexes into `records` for each producer's open transaction.
     open: BTreeMap<ProducerId, Vec<usize>>,
 }
 
@@ -30,7 +30,7 @@ impl Log {
         !self.open.is_empty()
     }
 
-    /// Takes the answer to a fetch at the end. Only compaction leaves offsets out.
+    /// Appends the batches of a fetch at `end`. Offset gaps are allowed only in compacted topics.
     pub(super) fn take(
         &mut self,
         place: Place,

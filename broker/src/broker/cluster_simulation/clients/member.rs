@@ -1,4 +1,4 @@
-//! A member of a consumer group, which comes and goes.
+//! A consumer group member that repeatedly joins and leaves.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -10,7 +10,7 @@ use super::client::{Client, Target};
 const GROUP: &str = "members";
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
-/// What a member is told whose session has run out, or who has missed an answer.
+/// Errors after an expired session or a lost response. The member must rejoin.
 const ENDS_A_MEMBER: [ErrorCode; 3] = [
     ErrorCode::UnknownMemberId,
     ErrorCode::FencedMemberEpoch,

@@ -1,5 +1,5 @@
-//! Clients of the native protocol. They run on the test's machine, which reaches every broker, also one that
-//! the others cannot reach.
+//! Simulated clients of the native protocol. They run on the test's machine, so they also reach
+//! brokers that are partitioned from their peers.
 
 pub(super) mod admin;
 pub(super) mod auditor;
@@ -26,7 +26,7 @@ use super::story::PATIENCE;
 use crate::runtime::{Task, spawn, timeout};
 use client::Client;
 
-/// They go on until they are dropped. Some seeds do without some of them.
+/// Starts the clients, which run until dropped. The seed omits some of them.
 pub(super) async fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     let (client, plan) = (|| Client::new(cluster), &cluster.plan);
     let mut first = client();
@@ -60,7 +60,8 @@ pub(super) async fn start(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     clients
 }
 
-/// The clients of a story with bad disks. All that they are told must stand: they produce at acks=all.
+/// Starts the clients for the disk corruption scenario. They use acks=all, so every acknowledged
+/// record must survive.
 pub(super) fn start_strict(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
     let client = || Client::new(cluster);
     let mut clients = vec![

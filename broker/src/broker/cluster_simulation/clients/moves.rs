@@ -1,6 +1,6 @@
-//! The person who moves replicas and leaders, drains brokers, and restarts one after the other.
+//! An operator that reassigns partitions, elects leaders, drains brokers and does rolling restarts.
 //!
-//! Any refusal may be right: the cluster has rules for moves that this client does not know.
+//! Any rejection is accepted, because this client does not model the controller's rules.
 
 use std::rc::Rc;
 
@@ -23,7 +23,7 @@ pub(super) async fn run(mut client: Client) {
     let cluster = Rc::clone(&client.cluster);
     loop {
         pause(50..pick(&[200, 1_000])).await;
-        // Also of the internal topics.
+        // Includes the internal topics.
         let image = cluster.model().metadata.newest();
         let topics = image.iter().flat_map(|image| image.topics());
         let places = topics.flat_map(|topic| topic.indexed_partitions().map(|it| (topic.id, it.0)));
@@ -46,7 +46,8 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// Drains or restarts one broker after the other, each when the cluster is whole, for as long as the plan says.
+/// Drains or restarts one broker at a time for the plan's duration, waiting for a healthy cluster
+/// after each.
 pub(crate) async fn roll(cluster: &Rc<Cluster>) {
     let (mut client, until) = (
         Client::new(cluster),
@@ -83,7 +84,7 @@ async fn wait(cluster: &Cluster, check: impl Fn() -> Result<(), String>) {
     }
 }
 
-/// Mostly three.
+/// A random replica set, usually of three.
 fn any_replicas(cluster: &Cluster) -> Vec<Node> {
     let fewest = if cluster.plan.is_gentle { 2 } else { 1 };
     let mut replicas = Vec::new();
@@ -93,7 +94,7 @@ fn any_replicas(cluster: &Cluster) -> Vec<Node> {
     replicas
 }
 
-/// `None` gives up the move under way.
+/// `None` cancels the reassignment in progress.
 pub(crate) async fn reassign(client: &mut Client, place: Place, replicas: Option<Vec<Node>>) {
     let Some(topic) = name_of(client, place) else {
         return;
@@ -168,7 +169,7 @@ impl Drain {
     }
 }
 
-/// True if that is recorded.
+/// Returns whether the request succeeded.
 pub(crate) async fn drain(client: &mut Client, node: Node, drain: Drain) -> bool {
     let request = DrainBrokerRequest {
         id: id_of(node),
@@ -194,7 +195,7 @@ fn name_of(client: &Client, (topic, _): Place) -> Option<String> {
     Some(image.topic_by_id(topic)?.name.to_string())
 }
 
-/// True for success.
+/// Counts a success or logs the failure. Returns true on success.
 fn answered(client: &Client, what: &str, counted: &'static str, error: Option<ErrorCode>) -> bool {
     let is_success = error == Some(ErrorCode::None);
     match is_success {

@@ -1,4 +1,4 @@
-//! The person who changes the voters, and gives up a broker whose disk is lost.
+//! An operator that changes the voter set, and removes a broker that has lost its disk.
 
 use std::rc::Rc;
 
@@ -25,7 +25,7 @@ pub(super) async fn change_voters(mut client: Client) {
     }
 }
 
-/// Any refusal may be right: the cluster has rules for its voters that this client does not know.
+/// Any rejection is accepted, because this client does not model the rules for voters.
 pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool) {
     let cluster = Rc::clone(&client.cluster);
     if !votes {
@@ -39,7 +39,8 @@ pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool)
     cluster.note(format_args!("that is answered with {answer:?}"));
 }
 
-/// Lets the partitions of the lost disk begin anew elsewhere, which the node with its new disk waits for.
+/// Removes the broker and abandons the partitions on its lost disk. The node waits for this before
+/// it serves from its new disk.
 pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
     let (mut client, id) = (Client::new(&cluster), id_of(node));
     let is_for_good = !cluster.servers[node].is_in_service.get();

@@ -8,7 +8,7 @@ use super::super::model::Place;
 use super::client::{Client, Target};
 use super::producer::{Batch, TRIES, judge, new_producer};
 
-/// As many as a broker recognises the retries of.
+/// The number of batches per producer that a broker can deduplicate.
 const IN_FLIGHT_MAX: u64 = 5;
 
 pub(super) async fn run(mut client: Client) {
@@ -27,7 +27,7 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// Sends again, in their order, those that were not acknowledged. True once all are.
+/// Resends unacknowledged batches in order. Returns true once all are acknowledged.
 async fn send_all(client: &mut Client, place: Place, mut batches: Vec<Batch>) -> bool {
     for _ in 0..TRIES {
         let partitions: Vec<_> = batches.iter().map(|it| [it.partition()]).collect();

@@ -20,11 +20,11 @@ use crate::runtime::unix_millis;
 /// How often a batch with a sequence number is sent before its producer gives up.
 pub(super) const TRIES: u32 = 8;
 
-/// A producer's id and epoch, and where it stands in each partition.
+/// A producer's id, epoch and per-partition sequence numbers.
 pub(crate) struct Sequences {
     pub(super) id: ProducerId,
     pub(super) epoch: ProducerEpoch,
-    /// The next number, and the last record that was sent.
+    /// The next sequence number, and the last record sent.
     next: BTreeMap<Place, (Sequence, Value)>,
 }
 
@@ -41,11 +41,11 @@ pub(crate) struct Batch {
     values: Vec<Value>,
     pub(super) bytes: Vec<u8>,
     transactional_id: Option<&'static str>,
-    /// The record that its producer has sent there before.
+    /// The producer's previous record in this partition.
     follows: Option<Value>,
 }
 
-/// It never sends a record again.
+/// A non-idempotent producer, which never retries.
 pub(super) async fn run_plain(mut client: Client) {
     loop {
         let place = client.any_place("").await;
@@ -88,8 +88,8 @@ async fn rest(client: &mut Client) {
     pause(1..pick(&[10, 150])).await;
 }
 
-/// Sends a batch of new records to the leader, at acks=all. True if it is acknowledged; otherwise its sequences are of
-/// no more use.
+/// Produces a new batch with acks=all, and returns whether it was acknowledged. If not, the caller
+/// must discard `sequences`.
 pub(crate) async fn produce(
     client: &mut Client,
     place: Place,
@@ -112,7 +112,7 @@ impl Batch {
         Self::of_sizes(client, place, sequences, transaction, sizes)
     }
 
-    /// A record for each size of a value.
+    /// Builds a batch with one record for each value size.
     pub(crate) fn of_sizes(
         client: &Client,
         place: Place,
@@ -158,7 +158,7 @@ impl Batch {
         }
     }
 
-    /// What a request says of it.
+    /// The batch's entry in a produce request.
     pub(super) fn partition(&self) -> ProducePartition {
         ProducePartition {
             topic_id: self.place.0,
@@ -169,7 +169,7 @@ impl Batch {
     }
 }
 
-/// True if it is acknowledged.
+/// Returns whether the batch was acknowledged.
 pub(crate) async fn send(
     client: &mut Client,
     tries: u32,
@@ -194,7 +194,7 @@ pub(crate) async fn send(
     judge(client, batch, acks, &asked, &answer)
 }
 
-/// Tells the model of an answer. True if it acknowledges the batch.
+/// Checks a produce response against the model, and returns whether it acknowledges the batch.
 pub(super) fn judge(
     client: &Client,
     batch: &Batch,

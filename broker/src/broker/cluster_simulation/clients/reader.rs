@@ -1,5 +1,5 @@
-//! Reads partitions and asks for their ends, at the leader and at replicas that may take themselves for it. And
-//! deletes old records.
+//! Sends Fetch and ListOffsets requests to leaders and to other replicas, which may be stale
+//! leaders. Also sends DeleteRecords.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,8 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// Reads on once, and tells the model. Returns the high watermark.
+/// Fetches once at `log.end`, and checks the response against the model. Returns the high
+/// watermark.
 pub(super) async fn fetch(
     client: &mut Client,
     (target, place): (Target, Place),
@@ -113,8 +114,9 @@ pub(super) fn request_for(
     }
 }
 
-/// What a reader of committed records makes of one in a transaction: it is aborted if the answer lists a transaction
-/// of its producer that began before it, and that no marker has ended since.
+/// Classifies a transactional record as a `read_committed` consumer would. It is aborted if the
+/// response lists an aborted transaction of its producer that began at or before it, with no abort
+/// marker in between.
 fn fate_as_told(record: &Stored, log: &Log, told: &FetchPartitionResponse) -> Fate {
     let aborted = told
         .aborted
@@ -138,7 +140,7 @@ fn fate_as_told(record: &Stored, log: &Log, told: &FetchPartitionResponse) -> Fa
     })
 }
 
-/// True if it is answered.
+/// Sends ListOffsets for the latest offset, and returns whether it got a definite response.
 pub(crate) async fn list_end(
     client: &mut Client,
     tries: u32,
@@ -167,7 +169,7 @@ pub(crate) async fn list_end(
     true
 }
 
-/// Of one partition only: what is deleted cannot be missed.
+/// Deletes from one partition only, because deletion can mask data loss.
 pub(super) async fn delete_records(mut client: Client) {
     let place = client.any_place(LASTING).await;
     loop {

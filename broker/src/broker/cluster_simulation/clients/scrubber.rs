@@ -1,5 +1,6 @@
-//! Reads in full each replica on a disk that has lied, as a consumer in that broker's rack. Nothing else finds damage
-//! in old segments. A replica that meets some is copied anew, and read on then.
+//! Reads every replica on a corrupted disk in full, by fetching from followers. Nothing else
+//! detects corruption in old segments. A replica that finds some is replicated again, and the scan
+//! continues.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -44,7 +45,7 @@ pub(super) async fn read_bad_disks(
                         reader::fetch(&mut client, source, &mut log, isolation, 0).await;
                     }
                     if log.end <= from {
-                        // A refusal may have taken the position back.
+                        // OFFSET_OUT_OF_RANGE may have reset the position.
                         log = Log::from(from);
                         pause(20..50).await;
                     }
@@ -58,7 +59,8 @@ fn is_replica(cluster: &Cluster, place: Place, node: Node) -> bool {
     (cluster.state(place)).is_some_and(|it| it.replicas.contains(&id_of(node)))
 }
 
-/// One fetch of records that the model does not know. Returns where the next begins.
+/// Fetches once from an internal topic, whose records the model does not track. Returns the next
+/// offset.
 pub(super) async fn read_internal(
     client: &mut Client,
     (target, place): (Target, Place),

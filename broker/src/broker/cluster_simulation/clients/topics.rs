@@ -1,4 +1,4 @@
-//! Single requests about a topic to one broker, for scenes that judge the answers themselves.
+//! Topic requests without retries, for scenarios that check the responses themselves.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
@@ -9,7 +9,7 @@ use corelog_protocol::native::{
 use super::admin::topic;
 use super::client::{Client, Target};
 
-/// With one partition.
+/// Creates a topic with one partition.
 pub(crate) async fn create(client: &mut Client, target: Target, name: &str) -> Option<ErrorCode> {
     let request = CreateTopicsRequest {
         timeout_ms: client.timeout_ms,
@@ -21,7 +21,7 @@ pub(crate) async fn create(client: &mut Client, target: Target, name: &str) -> O
     Some(answer.message.topics[0].error)
 }
 
-/// To two partitions.
+/// Grows a topic to two partitions.
 pub(crate) async fn grow(client: &mut Client, target: Target, name: &str) -> Option<ErrorCode> {
     let request = CreatePartitionsRequest {
         timeout_ms: client.timeout_ms,

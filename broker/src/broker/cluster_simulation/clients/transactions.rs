@@ -1,4 +1,4 @@
-//! A producer whose transactions take in partitions and a group of any brokers.
+//! A transactional producer whose transactions span partitions and group offsets on any brokers.
 
 use corelog_protocol::native::{
     EndTransactionRequest, EndTransactionResponse, InitTransactionsRequest,
@@ -18,7 +18,8 @@ pub(super) const GROUP: &str = "transferred";
 const TRIES: u32 = 6;
 const TRANSACTION_TIMEOUT_MS: u32 = 1_500;
 
-/// What a producer is told whose transaction took too long, or whose coordinator has lost its disk.
+/// Errors after a transaction timeout, or after the coordinator has lost data. The producer must
+/// reinitialise.
 pub(super) const ENDS_A_PRODUCER: [ErrorCode; 5] = [
     ErrorCode::ProducerFenced,
     ErrorCode::InvalidProducerEpoch,
@@ -38,7 +39,7 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// Aborts what is open.
+/// Initialises the transactional id, which aborts any open transaction.
 pub(super) async fn take_over(client: &mut Client) -> Sequences {
     let request = InitTransactionsRequest {
         transactional_id: ID.to_owned(),
@@ -52,7 +53,8 @@ pub(super) async fn take_over(client: &mut Client) -> Sequences {
     Sequences::new(given.producer_id, given.producer_epoch)
 }
 
-/// One transaction. Returns the producer of the next; `None` if there must be a new one.
+/// Runs one transaction. Returns the producer state for the next, or `None` if the producer must
+/// reinitialise.
 async fn transact(
     client: &mut Client,
     mut producer: Sequences,

@@ -25,7 +25,7 @@ impl Wire {
         })
     }
 
-    /// It names no shard, so many requests cross the mesh.
+    /// Asks for no particular shard, so that many requests cross the mesh.
     pub(super) async fn greet(&mut self, rack: Option<String>) -> Option<()> {
         let hello = HelloRequest {
             min_version: 1,
@@ -37,7 +37,7 @@ impl Wire {
         self.ask::<HelloResponse>(&hello, &[]).await.map(drop)
     }
 
-    /// `None`: the connection is of no more use.
+    /// Sends a request and reads its response. `None` means that the connection is broken.
     pub(super) async fn ask<A: Message>(
         &mut self,
         request: &impl EncodeMessage,
@@ -62,7 +62,7 @@ impl Wire {
         Some(self.last_id)
     }
 
-    /// The next answer, with its correlation id.
+    /// Reads the next response and its correlation id.
     pub(super) async fn receive<A: Message>(&mut self) -> Option<(u32, A, Bytes)> {
         let frame = loop {
             if let Some(frame) = decode_frame(&mut self.received, &FrameLimits::default()).unwrap()
@@ -73,7 +73,7 @@ impl Wire {
             let read = self.socket.read_buf(&mut self.received).await;
             read.ok().filter(|count| *count > 0)?;
         };
-        // Anything else is the broker's last word.
+        // Any other frame means that the broker is closing the connection.
         (frame.header.kind == FrameKind::Response).then(|| {
             let message = A::decode(&frame.metadata).unwrap();
             (frame.header.correlation_id, message, frame.payload)

@@ -1,4 +1,5 @@
-//! Which disks have lied. One excuses nothing. With several a partition may lose records, if that is reported.
+//! Tracks corrupted disks. One must cause no data loss. With several, a partition may lose records,
+//! provided that the loss is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use super::{Model, Place, ensure};
 #[derive(Default)]
 pub(crate) struct BadDisks {
     nodes: BTreeSet<Node>,
-    /// Partitions that could not be read to their end at last, and where that stopped.
+    /// The offsets at which the final reads got stuck.
     unreadable_from: BTreeMap<Place, Offset>,
 }
 
@@ -41,7 +42,7 @@ impl Model {
         self.bad_disks.nodes.insert(node);
     }
 
-    /// A reader is sent on to this offset. It skips nothing but what somebody has deleted.
+    /// Checks that a log start offset given to a consumer skips only deleted records.
     pub(crate) fn told_start(&self, place: Place, start: Offset) -> Result<(), String> {
         let partition = &self.partitions.0[&place];
         ensure!(
@@ -53,12 +54,13 @@ impl Model {
         Ok(())
     }
 
-    /// A leader has taken over without all that was committed, or the partition cannot be read to its end.
+    /// Whether a leader took over without all committed records, or the partition cannot be read to
+    /// its end.
     pub(crate) fn is_short(&self, place: Place) -> bool {
         self.breaks(place) > 0 || self.bad_disks.unreadable_from.contains_key(&place)
     }
 
-    /// How many leaders have taken over that may lack something.
+    /// The number of leaders that took over with possible data loss.
     pub(crate) fn breaks(&self, place: Place) -> usize {
         self.partitions.0[&place].history.breaks.len()
     }

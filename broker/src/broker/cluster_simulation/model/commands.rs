@@ -1,4 +1,4 @@
-//! Commands that were answered with success: no image from then on is without them.
+//! Checks that every acknowledged admin command is reflected in all later images.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,22 +7,22 @@ use corelog_protocol::{ProducerId, TopicId};
 use super::{Model, ensure};
 use crate::metadata::MetadataImage;
 
-/// What a command does to a topic, whose name is never used again.
+/// A command's effect on a topic. Topic names are never reused.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     Created(TopicId),
     Deleted,
     Partitions(usize),
-    /// Each command has a number of its own, which it gives `retention.ms`.
+    /// Each command sets a unique `retention.ms`.
     Retention(u64),
 }
 
 #[derive(Default)]
 pub(crate) struct Commands {
     answered: Vec<(String, Change)>,
-    /// Retentions that were asked for without success. They may take effect at any later time.
+    /// Unacknowledged retention changes, which may take effect at any later time.
     in_doubt: BTreeSet<u64>,
-    /// By topic, the last that was answered.
+    /// The last acknowledged retention of each topic.
     retentions: BTreeMap<String, u64>,
     producers: BTreeSet<ProducerId>,
 }
@@ -39,7 +39,8 @@ impl Commands {
 }
 
 impl Model {
-    /// The broker that answers has applied the change, so the newest image has it.
+    /// Records an acknowledged change. The responding broker has applied it, so the newest image
+    /// must contain it.
     pub(crate) fn answered(&mut self, topic: &str, change: Change) -> Result<(), String> {
         self.count("commands answered");
         if let Change::Retention(millis) = change {

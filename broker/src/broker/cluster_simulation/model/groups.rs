@@ -1,5 +1,5 @@
-//! The offsets that groups commit, and what their members are assigned. One client commits for each group, a
-//! higher offset every time.
+//! Checks committed offsets and partition assignments. Each group has one committer, whose offsets
+//! increase.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,14 +9,14 @@ use crate::metadata::OFFSETS_TOPIC;
 #[derive(Default)]
 pub(crate) struct Groups {
     commits: BTreeMap<String, Commits>,
-    /// In the one group that has members, who was given a partition under each member epoch.
+    /// The owner of each partition in each member epoch. Only one group has members.
     owners: BTreeMap<(Place, i32), String>,
 }
 
 #[derive(Default)]
 struct Commits {
     acknowledged: Option<i64>,
-    /// Sent, and not acknowledged at the first try: a request may still be on its way.
+    /// Unacknowledged commits, which may still take effect.
     in_doubt: BTreeSet<i64>,
 }
 
@@ -26,7 +26,7 @@ impl Groups {
         commits.in_doubt.insert(offset);
     }
 
-    /// Of a commit that was sent once.
+    /// The commit must not have been retried.
     pub(crate) fn acknowledged(&mut self, group: &str, offset: i64) {
         let commits = self.commits.get_mut(group).unwrap();
         commits.in_doubt.remove(&offset);

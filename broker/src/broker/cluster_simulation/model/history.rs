@@ -1,7 +1,8 @@
-//! What the leaders of one partition have committed, and what they have shown of it.
+//! The committed history of one partition, across its leaders.
 //!
-//! Logs are compared by their leader epochs: that an offset and an epoch stand for the same bytes everywhere is
-//! checked apart. A history only grows, but for its *breaks*, where a leader takes over that may lack something.
+//! Logs are compared by leader epoch; `replicas` checks that an offset and epoch identify the same
+//! batch everywhere. A history only grows, except at *loss points*, where a leader that may lack
+//! committed records takes over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,27 +12,27 @@ use corelog_protocol::{LeaderEpoch, Offset};
 use super::super::plan::Node;
 use super::ensure;
 
-/// Which leaders wrote a stretch of a log.
+/// A range of a log, with the leader epochs that wrote it.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Stretch {
     pub(super) start: Offset,
     pub(super) end: Offset,
-    /// Each with the offset at which it begins. None where compaction may have moved those.
+    /// Each epoch with its start offset. Empty if compaction may have moved those offsets.
     pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
-/// What the leader of one epoch has shown.
+/// The offsets that the leader of one epoch has exposed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reign {
-    /// In true time.
+    /// In global time.
     pub(super) began: Duration,
-    /// The end of the log that it took over.
+    /// The log end offset when it became leader.
     pub(super) inherited_end: Offset,
     pub(super) log_start: Offset,
     pub(super) high_watermark: Offset,
 }
 
-/// What leaders before `epoch` have committed from `kept` on may be lost.
+/// Records committed before `epoch` may be lost from offset `kept` on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Break {
     pub(super) epoch: LeaderEpoch,
@@ -41,23 +42,24 @@ pub(super) struct Break {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
-    /// This node took over, having lost what it had not flushed.
+    /// This node became leader after losing unsynced writes.
     Unflushed(Node),
-    /// Somebody asked for an unclean election, or a disk is gone: anything may be lost.
+    /// An unclean election or a lost disk, so any record may be lost.
     Unclean,
 }
 
 #[derive(Default, Debug)]
 pub(super) struct History {
-    /// It ends at the highest high watermark.
+    /// Ends at the highest high watermark.
     pub(super) committed: Stretch,
-    /// Those since the last break.
+    /// Only those since the last loss point.
     pub(super) reigns: BTreeMap<LeaderEpoch, Reign>,
     pub(super) breaks: Vec<Break>,
 }
 
 impl Stretch {
-    /// Where the two part, or the first of them ends. What either has deleted is not compared.
+    /// The offset at which the two diverge, or the shorter one ends. Deleted prefixes are not
+    /// compared.
     pub(super) fn agrees_until(&self, other: &Self) -> Offset {
         let compared = self.start.max(other.start)..self.end.min(other.end);
         if self.epochs.is_empty() || other.epochs.is_empty() {
@@ -82,12 +84,12 @@ impl Stretch {
 }
 
 impl History {
-    /// The epoch of the last break. What earlier leaders still do counts for nothing.
+    /// The epoch of the last loss point. Leaders of earlier epochs are ignored.
     pub(super) fn since(&self) -> LeaderEpoch {
         self.breaks.last().map_or(LeaderEpoch::ZERO, |it| it.epoch)
     }
 
-    /// The highest log start and high watermark that leaders up to this epoch have shown.
+    /// The highest log start offset and high watermark exposed by leaders up to `epoch`.
     pub(super) fn shown_by(&self, epoch: LeaderEpoch) -> (Offset, Offset) {
         let reigns = self.reigns.range(..=epoch).map(|(_, it)| it);
         reigns.fold((Offset::ZERO, Offset::ZERO), |(start, end), it| {
@@ -95,7 +97,8 @@ impl History {
         })
     }
 
-    /// A log holds all that leaders up to this epoch have committed, and nothing whose deletion they have shown.
+    /// Checks that `log` has every record committed up to `epoch`, and none that was reported as
+    /// deleted.
     pub(super) fn check_holds(&self, log: &Stretch, epoch: LeaderEpoch) -> Result<(), String> {
         let (start, end) = self.shown_by(epoch);
         let agreed = self.committed.agrees_until(log);
@@ -112,7 +115,7 @@ impl History {
         Ok(())
     }
 
-    /// From now on `log` is what counts, as far as it agrees with what was committed.
+    /// Truncates the committed history to its common prefix with `log`.
     pub(super) fn break_at(&mut self, epoch: LeaderEpoch, log: Stretch, cause: Cause) {
         let kept = self.committed.agrees_until(&log);
         self.breaks.push(Break { epoch, kept, cause });
@@ -134,7 +137,8 @@ impl History {
         self.reigns.insert(epoch, reign);
     }
 
-    /// The leader of an epoch that has begun lets readers see this much. True if that is more than before.
+    /// Records what the leader of `epoch` exposes to consumers, and returns whether either offset
+    /// advanced. Call `begin` first.
     pub(super) fn show(
         &mut self,
         epoch: LeaderEpoch,

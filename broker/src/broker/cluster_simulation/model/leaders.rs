@@ -1,4 +1,4 @@
-//! What only a leader that is certain may answer: the end of the log, and produces at acks=1.
+//! Checks the responses that require a valid leader lease: ListOffsets, and produces with acks=1.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::{Model, Place, ensure, true_time};
 
-/// So long a leader stays certain after it has last asked, on the slowest clock.
+/// The longest that a lease can last from its renewal request, on the slowest clock.
 const CERTAINTY: Duration = Duration::from_millis(1_100);
 
-/// What was so when a request was sent.
+/// The model's state when a request was sent.
 pub(crate) struct Asked {
     place: Place,
     at: Duration,
     listed_end: Offset,
-    /// The highest that any leader had shown.
+    /// The highest exposed by any leader.
     high_watermark: Offset,
 }
 
@@ -29,7 +29,7 @@ impl Model {
         }
     }
 
-    /// The leader of this epoch has answered as only one may that is certain.
+    /// Checks that the leader of `epoch` could still hold its lease when the request was sent.
     pub(crate) fn answered_as_certain(
         &self,
         asked: &Asked,
@@ -38,7 +38,7 @@ impl Model {
         let partition = &self.partitions.0[&asked.place];
         let deposed_at = partition.history.deposed_at(epoch);
         let late = deposed_at.map_or(Duration::ZERO, |at| asked.at.saturating_sub(at));
-        // An only replica asks nobody.
+        // A sole replica needs no lease.
         ensure!(
             late <= CERTAINTY || partition.was_alone || !partition.is_unbroken(),
             "a deposed leader answers: that of {} in epoch {epoch}, {late:?} after the next took over",
@@ -47,7 +47,7 @@ impl Model {
         Ok(())
     }
 
-    /// ListOffsets has told this end. Ends never go back, whichever leader tells them.
+    /// Checks that the latest offset from ListOffsets never decreases, even across leaders.
     pub(crate) fn listed(
         &mut self,
         asked: &Asked,
@@ -67,7 +67,8 @@ impl Model {
         Ok(())
     }
 
-    /// The leader of this epoch has acknowledged the offset, at acks=1. If it handed over, its successor had it.
+    /// Checks that a record acknowledged with acks=1 survived, if `epoch` ended in a leader
+    /// transfer.
     pub(super) fn check_handed_over(
         &self,
         place: Place,

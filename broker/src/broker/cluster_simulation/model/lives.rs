@@ -1,4 +1,4 @@
-//! The starts and ends of each node, and what a record outlives of them.
+//! Tracks each node's restarts and crashes, and which durability levels survive them.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ pub(crate) enum Ending {
 struct Course {
     incarnation: Incarnation,
     has_started: bool,
-    /// The worst that happened before the next life.
+    /// The most severe exit before the next run.
     ending: Option<Ending>,
-    /// It was killed while its disk was failing: the next start trusts only what was flushed.
+    /// Killed while its disk was failing, so the next startup trusts only fsynced data.
     had_a_failing_disk: bool,
 }
 
@@ -70,7 +70,7 @@ impl Lives {
         self.0.get_mut(&node)?.last_mut()
     }
 
-    /// Its latest life.
+    /// The node's latest run.
     pub(crate) fn now(&self, node: Node) -> Life {
         let number = self.of(node).len().saturating_sub(1);
         Life { node, number }
@@ -89,7 +89,8 @@ impl Lives {
         latest.is_some_and(|it| it.has_started && it.ending.is_none())
     }
 
-    /// One of its lives has ended in a way that this durability does not outlive, or it cannot know better.
+    /// Whether any of the node's runs ended in a way that may lose data at this durability, or that
+    /// the broker must treat as such.
     pub(super) fn may_have_lost(&self, node: Node, durability: Durability) -> bool {
         self.of(node).iter().enumerate().any(|(number, course)| {
             !self.keep(Life { node, number }, durability)
@@ -97,8 +98,8 @@ impl Lives {
         })
     }
 
-    /// Whether what was acknowledged in this life was promised to outlive all that has happened since. A clean
-    /// stop flushes everything, and so does a start with what it finds.
+    /// Whether data acknowledged in this run must have survived everything since. A clean shutdown
+    /// fsyncs all data, and so does a completed startup.
     pub(super) fn keep(&self, life: Life, durability: Durability) -> bool {
         let mut courses = self.of(life.node)[life.number..].iter();
         let first = courses.next().unwrap().ending;

@@ -1,5 +1,5 @@
-//! One history of the metadata: one leader a term and an epoch, equal images at equal offsets, nothing taken
-//! back, and no shard ahead of its disk.
+//! Checks that the metadata has a single history: one leader per term and per epoch, equal images
+//! at equal offsets, no rollback, and no shard ahead of its node's disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,21 +12,20 @@ use crate::metadata::MetadataImage;
 
 #[derive(Default)]
 pub(crate) struct Metadata {
-    /// All that a shard has applied or a start has found, by their offsets, with their digests.
+    /// Every image applied by a shard or loaded at startup, by offset, with its digest.
     images: BTreeMap<i64, (u32, Arc<MetadataImage>)>,
-    /// The newest that a shard has applied on the disk that the node has now.
+    /// The newest image that each node has applied with its current disk.
     applied: BTreeMap<Node, Arc<MetadataImage>>,
-    /// Who led each term, and whether with its second disk.
+    /// Each term's leader, and whether it ran on a replacement disk.
     terms: BTreeMap<u64, (Node, bool)>,
     epochs: BTreeMap<(Place, LeaderEpoch), Life>,
-    /// The newest that were seen, with the index of their entry.
+    /// The latest voter set, with the index of its entry.
     voters: (u64, BTreeSet<BrokerId>),
-    /// Whose vote somebody has ever tried to take.
+    /// Voters whose removal was ever requested.
     doubtful_voters: BTreeSet<BrokerId>,
     lost_disk: Option<Node>,
-    /// Topics that somebody has tried to delete.
     doomed: BTreeSet<String>,
-    /// Somebody has tried to move replicas.
+    /// Whether a reassignment was ever requested.
     pub(crate) has_moves: bool,
 }
 
@@ -42,7 +41,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// True unless another shard of the node was first.
+    /// Returns false if another shard of the node has already applied the image.
     pub(super) fn applied(&mut self, node: Node, image: &Arc<MetadataImage>) -> bool {
         if (self.applied.get(&node)).is_some_and(|it| Arc::ptr_eq(it, image)) {
             return false;
@@ -53,7 +52,7 @@ impl Metadata {
         true
     }
 
-    /// True if nobody had shown it before.
+    /// Checks an image against the known ones, and returns whether it is new.
     pub(super) fn note(&mut self, image: &Arc<MetadataImage>) -> Result<bool, String> {
         if image.offset < 0 || self.applied.values().any(|it| Arc::ptr_eq(it, image)) {
             return Ok(false);
@@ -120,7 +119,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// True if nobody had led the term before.
+    /// Returns whether the term is new.
     pub(super) fn leads_term(&mut self, node: Node, term: u64) -> Result<bool, String> {
         let leader = (node, self.lost_disk == Some(node));
         let before = self.terms.insert(term, leader);
@@ -131,7 +130,8 @@ impl Metadata {
         Ok(before.is_none())
     }
 
-    /// Two starts of one broker are two leaders too: the second may lack what the first had written.
+    /// Two runs of one broker count as different leaders, because the second may lack the first's
+    /// writes.
     pub(crate) fn leads_partition(
         &mut self,
         life: Life,
@@ -147,7 +147,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// True if they are others than before.
+    /// Returns whether the voter set changed.
     pub(super) fn vote(&mut self, index: u64, voters: BTreeSet<BrokerId>) -> bool {
         if index < self.voters.0 {
             return false;
@@ -160,7 +160,7 @@ impl Metadata {
         &self.voters.1
     }
 
-    /// Those that stay voters whatever command is still on its way.
+    /// The voters that no request in flight can remove.
     pub(crate) fn sure_voters(&self) -> BTreeSet<BrokerId> {
         self.voters() - &self.doubtful_voters
     }
@@ -178,7 +178,7 @@ impl Metadata {
         self.applied.remove(&node);
     }
 
-    /// Its disk may hold less than its shards had applied.
+    /// Allows the node's disk to hold less than its shards had applied.
     pub(super) fn may_have_forgotten(&mut self, node: Node) {
         self.applied.remove(&node);
     }

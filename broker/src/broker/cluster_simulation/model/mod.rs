@@ -1,5 +1,5 @@
-//! All that was tried, answered and seen in one story, and what may follow from it. It does no I/O: a check
-//! that fails says why, in words.
+//! The reference model. It records requests, responses and broker events, and checks invariants
+//! over them. It does no I/O; a failed check returns a message.
 
 mod bad_disks;
 mod commands;
@@ -32,7 +32,7 @@ pub(super) use transactions::Transaction;
 /// A topic's partition.
 pub(super) type Place = (TopicId, PartitionIndex);
 
-/// How often what happened.
+/// Event counts, for coverage checks.
 pub(super) type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Default)]
@@ -54,13 +54,13 @@ impl Model {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// All that ran there has ended.
+    /// Records the exit of the node's process.
     pub(super) fn end(&mut self, node: Node, ending: Ending) {
         self.lives.end(node, ending);
         self.replicas.forget(node);
     }
 
-    /// True if the node has taken a step by that.
+    /// Checks a broker event, and returns whether it is a notable state change.
     pub(super) fn see(&mut self, node: Node, sight: Sight) -> Result<bool, String> {
         if let Sight::Opened(image) | Sight::Applied(image) = &sight {
             self.see_image(image)?;
@@ -111,7 +111,7 @@ fn true_time() -> Duration {
     World::here().unwrap().0
 }
 
-/// Fails with the words unless the condition holds.
+/// Returns an error with the formatted message unless the condition holds.
 macro_rules! ensure {
     ($holds:expr, $($words:tt)+) => {
         if !$holds {

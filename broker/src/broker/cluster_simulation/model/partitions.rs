@@ -1,4 +1,4 @@
-//! What images have said of each partition, and so what it may lose.
+//! Tracks each partition's metadata over time, to decide which data loss is permitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,26 +16,26 @@ pub(crate) struct Partitions(pub(super) BTreeMap<Place, Partition>);
 pub(super) struct Partition {
     pub(super) name: String,
     pub(super) history: History,
-    /// All that were ever among its replicas.
+    /// Every node that was ever a replica.
     hosts: BTreeSet<Node>,
-    /// It had no second replica at some time.
+    /// Whether it ever had a single replica.
     pub(super) was_alone: bool,
     pub(super) was_replicated: bool,
     /// The fewest replicas that ever had to hold a committed record.
     fewest_holders: usize,
-    /// All that its topic ever had.
+    /// Every durability that its topic ever had.
     durabilities: Vec<Durability>,
-    /// Compaction may change its batches within a story.
+    /// Compaction may rewrite its batches during the run.
     pub(super) is_compacted: bool,
     /// An unclean election was allowed, or asked for.
     may_be_unclean: bool,
     /// The leader epochs in which it was recovering, each with the epoch in which that began.
     pub(super) recoveries: BTreeMap<LeaderEpoch, LeaderEpoch>,
-    /// The leader epochs that began with a hand-over.
+    /// The leader epochs that began with a leader transfer.
     pub(super) handed_over: BTreeSet<LeaderEpoch>,
-    /// The most that somebody has tried to delete.
+    /// The highest offset in any DeleteRecords request.
     pub(super) doomed_below: Offset,
-    /// The highest end that ListOffsets has told.
+    /// The highest latest offset that ListOffsets has returned.
     pub(super) listed_end: Offset,
 }
 
@@ -57,7 +57,7 @@ impl Partitions {
         self.0[&place].is_compacted
     }
 
-    /// The highest high watermark that a leader has shown.
+    /// The highest high watermark exposed by any leader.
     pub(crate) fn committed_end(&self, place: Place) -> Offset {
         self.0[&place].history.committed.end
     }
@@ -99,20 +99,20 @@ impl Partition {
         weakest.unwrap()
     }
 
-    /// No leader has been seen yet of a recovery that an image up to this epoch has marked.
+    /// Whether an image up to `epoch` began a recovery whose leader has not been observed yet.
     pub(super) fn awaits_break(&self, epoch: LeaderEpoch) -> bool {
         let mut marks = self.recoveries.range(..=epoch);
         marks.any(|(_, since)| *since > self.history.since())
     }
 
-    /// Nothing was lost, and nothing was allowed to be.
+    /// Whether no data loss has occurred or been permitted.
     pub(super) fn is_unbroken(&self) -> bool {
         self.history.breaks.is_empty() && self.recoveries.is_empty()
     }
 }
 
 impl Model {
-    /// Takes an image that nobody had shown before.
+    /// Records and checks a new image.
     pub(super) fn learn(&mut self, image: &MetadataImage) -> Result<(), String> {
         for topic in image.topics() {
             for (index, state) in topic.indexed_partitions() {
@@ -159,7 +159,7 @@ impl Model {
         Ok(())
     }
 
-    /// How many of its hosts may have lost something of it.
+    /// How many of the partition's past and present replicas may have lost data.
     fn harmed_hosts(&self, partition: &Partition) -> usize {
         let durability = partition.weakest_durability();
         let is_harmed = |node: &&Node| {
@@ -170,15 +170,16 @@ impl Model {
         partition.hosts.iter().filter(is_harmed).count()
     }
 
-    /// It may lose records although no image says so: no other replica could tell, or the controller has judged by
-    /// a durability that the topic did not have when they were written. Or several disks have lied: then the loss
-    /// must be [reported](Model::is_short) in another way.
+    /// Whether the partition may lose records without being marked as recovering. That is possible
+    /// if no other replica could detect the loss, or if the topic's durability changed after the
+    /// write. It is also possible with several corrupted disks, but must then be
+    /// [reported](Model::is_short) in another way.
     pub(super) fn may_break_unmarked(&self, partition: &Partition) -> bool {
         (partition.was_alone || partition.durabilities.len() > 1 || self.bad_disks.are_several())
             && self.harmed_hosts(partition) > 0
     }
 
-    /// Why this node may lack something when it takes over.
+    /// Why `node` may lack records when it becomes leader.
     pub(super) fn cause_of_break(&self, partition: &Partition, node: Node) -> Cause {
         match partition.may_be_unclean || self.has_lost_a_disk_of(partition) {
             true => Cause::Unclean,
@@ -191,14 +192,14 @@ impl Model {
             .any(|node| self.metadata.is_given_up(*node) || self.bad_disks.is_one_of_several(*node))
     }
 
-    /// The disk that is lost may have been the last to hold all of it.
+    /// Whether the lost disk may have held the last complete copy.
     pub(crate) fn may_need_rescue(&self, place: Place) -> bool {
         let partition = &self.partitions.0[&place];
         self.has_lost_a_disk_of(partition)
             && self.harmed_hosts(partition) >= partition.fewest_holders
     }
 
-    /// Even what was flushed on all replicas in sync may be gone.
+    /// Whether even records fsynced by the whole ISR may be lost.
     pub(crate) fn may_have_lost_anything(&self, place: Place) -> bool {
         let partition = &self.partitions.0[&place];
         let has_lost_a_disk = self.has_lost_a_disk_of(partition);

@@ -1,4 +1,5 @@
-//! Every record that was sent, and what clients were told of it.
+//! Tracks every produced record with its acknowledgements and reads, to detect loss, duplication
+//! and reordering.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +11,14 @@ use super::{Life, Model, Place, Transaction, ensure};
 /// The number of a record, which is also its content.
 pub(crate) type Value = usize;
 
-/// A record's key is the rest of its value by this.
+/// A record's key is its value modulo this.
 const KEYS: usize = 7;
 
 pub(crate) fn key_of(value: Value) -> u8 {
     (value % KEYS) as u8
 }
 
-/// A broker's word that a record stands at an offset.
+/// A broker's response that places a record at an offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Promise {
     pub(crate) kind: PromiseKind,
@@ -34,7 +35,6 @@ pub(crate) enum PromiseKind {
     Read,
 }
 
-/// A record as a fetch has brought it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stored {
     pub(crate) place: Place,
@@ -46,7 +46,7 @@ pub(crate) struct Stored {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
-    /// It belongs to no transaction.
+    /// Not transactional.
     Plain,
     Open,
     Ended(TransactionOutcome),
@@ -61,7 +61,7 @@ pub(super) struct Sent {
 #[derive(Default)]
 pub(crate) struct Records {
     pub(super) sent: Vec<Sent>,
-    /// Leaders only move as planned, so acks=1 promises as much as acks=all.
+    /// All leader changes are planned, so acks=1 must be as safe as acks=all.
     pub(crate) are_moves_planned: bool,
 }
 
@@ -101,14 +101,14 @@ impl Model {
         Ok(())
     }
 
-    /// A reader was shown a record.
+    /// Checks a fetched record.
     pub(crate) fn read(&mut self, record: &Stored, promise: Promise) -> Result<(), String> {
         self.check_was_sent(record)?;
         self.check_fate(record)?;
         self.promised(record.value, promise)
     }
 
-    /// It was acknowledged, and nothing has happened that its loss could be put down to.
+    /// Whether the record was acknowledged, and no fault permits its loss.
     pub(crate) fn must_stand(&self, value: Value) -> bool {
         let Sent {
             place, promises, ..
@@ -116,7 +116,7 @@ impl Model {
         promises.iter().any(|it| self.excuse(*place, it).is_none())
     }
 
-    /// Why a promise need not be kept, if so.
+    /// The reason why an observed record is allowed to be missing, if any.
     fn excuse(&self, place: Place, promise: &Promise) -> Option<&'static str> {
         let partition = &self.partitions.0[&place];
         let is_lost_by = |it: &Break| {
@@ -153,7 +153,8 @@ impl Model {
         Ok(())
     }
 
-    /// Judges all that the partitions hold at the end, each in the order of its offsets.
+    /// Checks the final contents of all partitions. Each partition's records must be in offset
+    /// order.
     pub(crate) fn check_records(&mut self, stored: &[Stored]) -> Result<(), String> {
         let mut found: BTreeMap<Value, &Stored> = BTreeMap::new();
         let mut last_of_producers = BTreeMap::new();

@@ -1,9 +1,9 @@
-//! The logs of all running replicas, judged whenever a mark moves or an image changes who may lead.
+//! Checks the logs of all running replicas whenever their offsets or the metadata change.
 //!
-//! - Every leader takes over all that was committed before it, and so could every replica that is in sync or
-//!   eligible, at the topic's durability.
-//! - No follower takes for committed what is not.
-//! - An offset and an epoch stand for the same batch everywhere.
+//! - Every new leader, and every replica in the ISR or ELR, has all committed records at the
+//!   topic's durability.
+//! - A follower's high watermark covers only committed records.
+//! - An offset and a leader epoch identify the same batch on all replicas.
 
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
@@ -21,23 +21,23 @@ use crate::witness::SeenBatch;
 #[derive(Default)]
 pub(crate) struct Replicas {
     logs: BTreeMap<(Place, Node), Weak<PartitionLog>>,
-    /// By folder, the checksums of all batches that were ever appended.
+    /// The CRC of every batch ever appended, by partition directory.
     batches: BTreeMap<String, BTreeMap<(Offset, Option<LeaderEpoch>), u32>>,
 }
 
 impl Replicas {
-    /// Its process has ended.
+    /// Call when the node's process exits.
     pub(super) fn forget(&mut self, node: Node) {
         self.logs.retain(|(_, it), _| *it != node);
     }
 
-    /// The log that the node has open. It is read only on that node's machine.
+    /// The node's open log. Read from it only on that node's machine.
     pub(crate) fn log(&self, place: Place, node: Node) -> Option<Rc<PartitionLog>> {
         self.logs.get(&(place, node))?.upgrade()
     }
 }
 
-/// All of a log that has reached this durability.
+/// The part of a log that has reached this durability.
 fn stretch_of(log: &PartitionLog, partition: &Partition, durability: Durability) -> Stretch {
     Stretch {
         start: log.log_start_offset(),
@@ -63,7 +63,8 @@ impl Model {
         Ok(())
     }
 
-    /// A replica's marks may have moved. If it leads, it tells readers of this start.
+    /// Checks a replica after its offsets may have changed. `told_start` is `Some` for a leader:
+    /// the log start offset that it reports.
     pub(super) fn marked(
         &mut self,
         node: Node,
@@ -91,7 +92,7 @@ impl Model {
         }
     }
 
-    /// True if the leader shows more than before.
+    /// Checks a leader, and returns whether its exposed offsets advanced.
     fn led(
         &mut self,
         node: Node,
@@ -152,7 +153,7 @@ impl Model {
 
     fn check_follower(&self, place: Place, log: &PartitionLog, marks: Marks) -> Result<(), String> {
         let partition = &self.partitions.0[&place];
-        // The only replica commits what it finds, whether or not it leads.
+        // A sole replica commits its whole log, even when it is not the leader.
         if partition.was_alone || !partition.is_unbroken() {
             return Ok(());
         }
@@ -173,7 +174,8 @@ impl Model {
         hosts.try_for_each(|((_, node), _)| self.check_holder(place, *node))
     }
 
-    /// If the newest image lets this replica lead next, it holds all that is committed.
+    /// If the replica is in the ISR or ELR of the newest image, checks that it has all committed
+    /// records.
     fn check_holder(&self, place: Place, node: Node) -> Result<(), String> {
         let (partition, image) = (&self.partitions.0[&place], self.metadata.newest().unwrap());
         let (Some((_, state)), Some(log)) = (
@@ -184,7 +186,7 @@ impl Model {
         };
         let (broker, epoch) = (id_of(node), state.leader_epoch);
         let durability = partition.weakest_durability();
-        // What a start has lost takes it out of the sets with its registration.
+        // A broker that has lost data leaves the ISR and ELR only when it registers again.
         let is_registered = (image.brokers.get(&broker))
             .is_some_and(|it| Some(it.incarnation) == self.lives.incarnation(node));
         let is_vouched_for =
@@ -194,7 +196,7 @@ impl Model {
         if !state.holders().any(|it| it == broker)
             || !is_vouched_for
             || is_before_break
-            // It is judged when it leads: until then it may not know what it lacks.
+            // Checked once it leads: until then it may be unaware of the corruption.
             || self.bad_disks.has_lied(node)
             || self.may_break_unmarked(partition)
         {

@@ -1,5 +1,5 @@
-//! Every transaction that was begun: each ends the same way in all partitions, for all readers, and as its
-//! producer was told.
+//! Checks atomicity: a transaction has the same outcome in all partitions, for all consumers, and
+//! for its producer.
 
 use corelog_protocol::TransactionOutcome;
 
@@ -15,7 +15,7 @@ pub(crate) struct Transactions(Vec<Attempt>);
 #[derive(Default, Debug)]
 struct Attempt {
     is_commit_sent: bool,
-    /// The first that its producer was told, or a reader shown.
+    /// The first outcome seen by the producer or a consumer.
     outcome: Option<TransactionOutcome>,
 }
 
@@ -31,17 +31,17 @@ impl Transactions {
 }
 
 impl Model {
-    /// Transactions may stay open for ever, since nobody knows of them any more.
+    /// Whether transaction state was lost, so that transactions may hang forever.
     pub(crate) fn has_lost_a_coordinator(&self) -> bool {
         self.has_lost_some_of(TRANSACTIONS_TOPIC)
     }
 
-    /// A marker may be missing there.
+    /// Whether the partition may be missing a transaction marker.
     pub(crate) fn may_hang(&self, place: Place) -> bool {
         self.has_lost_a_coordinator() || self.may_have_lost_anything(place)
     }
 
-    /// Its producer was told this outcome, or a partition shows it.
+    /// Checks an outcome that was returned to the producer or seen in a partition.
     pub(crate) fn ended(
         &mut self,
         number: Transaction,
@@ -69,8 +69,8 @@ impl Model {
         }
     }
 
-    /// Judges all that the partitions hold at the end. The group's offset is that of the last transaction that was
-    /// committed.
+    /// Checks the final contents of all partitions, and that the group's offset is that of the last
+    /// committed transaction.
     pub(crate) fn check_transactions(
         &mut self,
         stored: &[Stored],

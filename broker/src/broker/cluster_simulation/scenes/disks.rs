@@ -1,4 +1,4 @@
-//! Scenes about disks that are empty, lose their cache, lie, or never answer.
+//! Scenarios with empty, corrupted or stalled disks, and lost write caches.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use super::super::lies::{BadDisk, Reach};
 use super::super::plan::id_of;
 use super::stage::{Stage, within};
 
-/// KIP-903. A replica that was eligible comes back with an empty disk, and nobody else is there to lead.
+/// KIP-903. An ELR member returns with an empty disk while no other replica can lead.
 pub(super) async fn an_empty_disk_under_an_old_name(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -30,7 +30,8 @@ pub(super) async fn an_empty_disk_under_an_old_name(cluster: &Rc<Cluster>) {
     stage.try_write(second, Acks::Leader).await;
 }
 
-/// A new disk has joined the quorum, and does not run while the broker with the old one is removed.
+/// A node joins the quorum with a new disk, and is down when its old broker registration is
+/// removed.
 pub(super) async fn a_new_disk_is_down_at_the_removal(cluster: &Rc<Cluster>) {
     let stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -46,14 +47,14 @@ pub(super) async fn a_new_disk_is_down_at_the_removal(cluster: &Rc<Cluster>) {
     stage.start(third).await;
 }
 
-/// nats-server#7567. A record is in the leader's log and in a follower's memory. That follower loses its power, and
-/// the two others stand still in turn.
+/// nats-server#7567. A record is in the leader's log and only in a follower's memory. That follower
+/// loses power, and the other two brokers are paused in turn.
 pub(super) async fn one_power_cut_and_two_pauses(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
     stage.pause(third);
     stage.write(1).await;
-    // A follower speaks when a flush ends, so its next records must arrive during that one.
+    // A follower reports when an fsync completes, so more records must arrive during that fsync.
     let place = stage.place;
     let writers = (0..3).map(|_| async move {
         let mut client = Client::new(cluster);
@@ -80,8 +81,9 @@ pub(super) async fn one_power_cut_and_two_pauses(cluster: &Rc<Cluster>) {
     stage.write(1).await;
 }
 
-/// nats-server#7549 and #7556. A bit flips in an old segment of the leader, from which a follower is to catch up.
-/// The damage must not be copied, and the leader gets a sound log from the replica that has one.
+/// nats-server#7549 and #7556. A bit flips in an old leader segment that a follower needs in order
+/// to catch up. The corruption must not be replicated, and the leader must be repaired from the
+/// intact replica.
 pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -112,8 +114,8 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
     stage.start(third).await;
 }
 
-/// lavinmq#2151. The leader's process lives and sends its heartbeats, and its disk completes nothing. So it
-/// cannot apply the image that deposes it either, and must doubt all the same.
+/// lavinmq#2151. The leader keeps sending heartbeats while its disk hangs. It cannot apply the
+/// image that deposes it, but must still give up its lease.
 pub(super) async fn a_disk_that_never_answers(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let leader = stage.cast()[0];

@@ -1,4 +1,4 @@
-//! Scenes about logs that part, and what is cut from them.
+//! Scenarios with log divergence and truncation.
 
 use std::rc::Rc;
 
@@ -24,15 +24,15 @@ pub(super) async fn two_restarts_in_a_row(cluster: &Rc<Cluster>) {
     stage.write(1).await;
 }
 
-/// KAFKA-6361. Two leaders each write at the same offsets what nobody copies, and then the first leads again. It has
-/// never heard of the second's epoch, and its log is the longer one. Were the second to keep its records, it could
-/// never take the first's, whose epoch is older.
+/// KAFKA-6361. Two successive leaders write unreplicated records at the same offsets, and then the
+/// first leads again. It has the longer log, and has never seen the second's epoch. Unless the
+/// second truncates, it can never append the first's records, whose epoch is older.
 pub(super) async fn three_leaders_in_three_epochs(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [first, second, third] = stage.cast();
     stage.kill(third);
     stage.until_in_sync(&[first, second]).await;
-    // Nobody crashes: else the logs would be compared, and the second would never lead.
+    // Avoid crashes, which would trigger a log comparison that the second would lose.
     stage.isolate(second);
     stage.write_alone(first, 4).await;
     stage.until_in_sync(&[first]).await;
@@ -47,8 +47,8 @@ pub(super) async fn three_leaders_in_three_epochs(cluster: &Rc<Cluster>) {
     stage.write(1).await;
 }
 
-/// KAFKA-13141. A follower has more of the old leader's log than the new one, which writes other records at those
-/// offsets. How far that follower's log reaches says nothing about them.
+/// KAFKA-13141. A follower is ahead of the new leader, which then writes different records at those
+/// offsets. The follower's log end offset must not count as acknowledging them.
 pub(super) async fn a_diverged_follower_acknowledges_nothing(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -60,8 +60,8 @@ pub(super) async fn a_diverged_follower_acknowledges_nothing(cluster: &Rc<Cluste
     stage.write(1).await;
 }
 
-/// redpanda#3039 and #3003. A batch is sent again to a leader that has copied it, to one that holds it uncommitted,
-/// and to one that has cut it away.
+/// redpanda#3039 and #3003. A batch is retried at a leader that has replicated it, at one that
+/// holds it uncommitted, and at one that has truncated it.
 pub(super) async fn retries_across_a_failover(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [first, second, third] = stage.cast();

@@ -1,4 +1,4 @@
-//! Scenes about who counts for the high watermark, and who may lead next.
+//! Scenarios about the ISR, the ELR and the high watermark.
 
 use std::rc::Rc;
 
@@ -7,8 +7,8 @@ use corelog_protocol::Acks;
 use super::super::cluster::Cluster;
 use super::stage::Stage;
 
-/// KIP-966. The set shrinks to the leader, which loses what it had not flushed and is the first to come back. Were
-/// it to lead, the others would cut away the only copies that are left.
+/// KIP-966. The ISR shrinks to the leader, which loses its unsynced writes and restarts first. If
+/// it were elected, the others would truncate the only remaining copies.
 pub(super) async fn the_last_replica_loses_power(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "written").await;
     let [leader, second, third] = stage.cast();
@@ -21,7 +21,8 @@ pub(super) async fn the_last_replica_loses_power(cluster: &Rc<Cluster>) {
     stage.try_write(leader, Acks::Leader).await;
 }
 
-/// Kafka 0.8, as Jepsen found it in 2013. The set shrinks to the leader, which goes on acknowledging, and dies.
+/// Jepsen's 2013 finding in Kafka 0.8. The ISR shrinks to the leader, which keeps acknowledging,
+/// and then dies.
 pub(super) async fn a_lonely_leader_dies(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -34,7 +35,8 @@ pub(super) async fn a_lonely_leader_dies(cluster: &Rc<Cluster>) {
     stage.write(1).await;
 }
 
-/// KIP-497. The leader wants a follower out of the set, and the controller never hears of it. It elects that one.
+/// KIP-497. The leader's ISR shrink never reaches the controller, which then elects the lagging
+/// follower.
 pub(super) async fn a_shrink_is_awaited(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, _] = stage.cast();
@@ -45,7 +47,8 @@ pub(super) async fn a_shrink_is_awaited(cluster: &Rc<Cluster>) {
     stage.write(1).await;
 }
 
-/// KAFKA-19996. The high watermark stands still below the minimum, and a follower that is far behind comes back.
+/// KAFKA-19996. The high watermark is stuck because the ISR is below `min.insync.replicas`, and a
+/// follower that is far behind returns.
 pub(super) async fn joining_below_the_minimum(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -68,7 +71,8 @@ pub(super) async fn joining_below_the_minimum(cluster: &Rc<Cluster>) {
     stage.until_deposed(leader).await;
 }
 
-/// Bufstream 0.1.0, as Jepsen found it: no fault at all, and offsets are told that nothing stands behind.
+/// Jepsen's finding in Bufstream 0.1.0: even without faults, offsets are acknowledged before they
+/// are committed.
 pub(super) async fn an_offset_is_told_after_its_commit(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "memory").await;
     let [leader, second, _] = stage.cast();

@@ -1,4 +1,4 @@
-//! Scenes about leaders and coordinators that come and go.
+//! Scenarios with leader and coordinator failover.
 
 use std::rc::Rc;
 
@@ -18,7 +18,8 @@ use crate::metadata::OFFSETS_TOPIC;
 const GROUP: &str = GROUPS[0];
 const NEIGHBOUR: &str = GROUPS[1];
 
-/// Commits the offsets until each is acknowledged, and plays on with the partition that holds them.
+/// Commits each offset until it is acknowledged, then points the fixture at the
+/// `__consumer_offsets` partition.
 async fn commit_all(stage: &mut Stage, topic: Place, offsets: impl Iterator<Item = i64>) {
     let (cluster, client) = (&stage.cluster, &mut stage.client);
     within(cluster, "a commit", async {
@@ -38,8 +39,8 @@ async fn commit_all(stage: &mut Stage, topic: Place, offsets: impl Iterator<Item
     stage.place = (ledgers, PartitionIndex::new(0));
 }
 
-/// KAFKA-20634. A commit and a produce wait at a leader that is cut off. It becomes a follower, and the next leader's
-/// records move its high watermark over their offsets.
+/// KAFKA-20634. An offset commit and a produce are pending at an isolated leader. It becomes a
+/// follower, and the new leader's records advance its high watermark past their offsets.
 pub(super) async fn a_demoted_coordinator_confirms_nothing(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let topic = stage.place;
@@ -81,8 +82,8 @@ pub(super) async fn a_demoted_coordinator_confirms_nothing(cluster: &Rc<Cluster>
     join(waiting, demotion).await;
 }
 
-/// The coordinator dies the moment it has acknowledged a commit. The next one holds the record, has not heard that
-/// it is committed, and has no follower by which to commit it.
+/// The coordinator dies right after acknowledging an offset commit. Its successor has the record
+/// above its high watermark, and no follower with which to advance it.
 pub(super) async fn a_new_coordinator_knows_the_last_commit(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let topic = stage.place;
@@ -95,7 +96,8 @@ pub(super) async fn a_new_coordinator_knows_the_last_commit(cluster: &Rc<Cluster
     check(&mut stage.client, 10, Target::Group(GROUP), GROUP).await;
 }
 
-/// redpanda#2954. A leader stands still for longer than its session, and goes on as if nothing had happened.
+/// redpanda#2954. A leader is paused for longer than its session, and resumes unaware that it was
+/// deposed.
 pub(super) async fn a_paused_leader_wakes_up(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let leader = stage.cast()[0];
@@ -111,7 +113,8 @@ pub(super) async fn a_paused_leader_wakes_up(cluster: &Rc<Cluster>) {
     stage.try_write(leader, Acks::Leader).await;
 }
 
-/// A leader is cut from the controller, and its followers keep it certain. Their word that they have left it is slow.
+/// A leader is partitioned from the controller, but its followers keep renewing its lease. It
+/// learns late that they follow a new leader.
 pub(super) async fn a_leader_hears_late_of_the_next(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let cast = stage.cast();
@@ -130,7 +133,8 @@ pub(super) async fn a_leader_hears_late_of_the_next(cluster: &Rc<Cluster>) {
     stage.try_list_end(leader).await;
 }
 
-/// The same for a coordinator, which answers on its lease alone: the next one may take no commit until that has ended.
+/// Likewise for a coordinator, which serves reads on its lease alone. Its successor must accept no
+/// commit until that lease has expired.
 pub(super) async fn a_coordinator_hears_late_of_the_next(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let topic = stage.place;
@@ -161,8 +165,8 @@ pub(super) async fn a_new_leader_lists_no_old_end(cluster: &Rc<Cluster>) {
     }
 }
 
-/// redpanda#13614. A broker starts with an image in which it leads, and is cut from the controller before it has
-/// registered.
+/// redpanda#13614. A broker starts with an image in which it is the leader, and is partitioned from
+/// the controller before it registers.
 pub(super) async fn a_slow_start_leads_nothing(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "written").await;
     let leader = stage.cast()[0];
@@ -181,8 +185,8 @@ pub(super) async fn a_slow_start_leads_nothing(cluster: &Rc<Cluster>) {
     stage.try_write(leader, Acks::Leader).await;
 }
 
-/// KAFKA-20554. A leader is drained while it acknowledges, at acks=1, records that are still on their way to its
-/// followers.
+/// KAFKA-20554. A leader is drained while records acknowledged with acks=1 are still being
+/// replicated.
 pub(super) async fn a_hand_over_loses_nothing(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();

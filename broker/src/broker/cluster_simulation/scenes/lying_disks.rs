@@ -1,4 +1,4 @@
-//! Scenes in which one disk of three lies, and the two sound ones must be enough.
+//! Scenarios in which one disk of three is corrupted, and the other two must prevent data loss.
 
 use std::cell::RefCell;
 use std::ffi::OsStr;
@@ -21,8 +21,9 @@ use crate::runtime::timeout;
 
 const FOLDER: &str = "data/scene-0";
 
-/// Two replicas hold the newest records, and lose power. On one a bit of the journal's last write flips, which looks
-/// like a torn write. It starts first. Were it to lead, the other would cut away the last copy.
+/// The two replicas with the newest records lose power. On one, a bit flips in the journal's last
+/// write, which looks like a torn write. It restarts first. If it were elected, the other would
+/// truncate the last copy.
 pub(super) async fn a_bit_flips_in_the_last_write(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -36,7 +37,8 @@ pub(super) async fn a_bit_flips_in_the_last_write(cluster: &Rc<Cluster>) {
     time_to_elect(&stage, leader).await;
 }
 
-/// All three die at once. One starts on an older copy of its folder, and the last one much later.
+/// All three brokers crash at once. One restarts on a rolled-back data directory, and the old
+/// leader much later.
 pub(super) async fn all_die_and_one_folder_goes_back(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -51,14 +53,14 @@ pub(super) async fn all_die_and_one_folder_goes_back(cluster: &Rc<Cluster>) {
     time_to_elect(&stage, leader).await;
 }
 
-/// Longer than the session of a leader that is down, unless another is elected sooner.
+/// Waits for a new leader, or for longer than the old leader's session timeout.
 async fn time_to_elect(stage: &Stage, down: Node) {
     let _ = timeout(Duration::from_secs(3), stage.until_deposed(down)).await;
     pause(50..100).await;
 }
 
-/// A stopped broker loses a closed segment, then its first one, then the partition's whole folder. Each time its start
-/// must notice: nobody reads the replica before it is in sync again.
+/// A stopped broker loses a closed segment, then its first segment, then the partition directory.
+/// Startup must detect each loss, because nothing reads the replica before it rejoins the ISR.
 pub(super) async fn segments_are_lost(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let all @ [leader, ..] = stage.cast();
@@ -127,7 +129,8 @@ pub(super) async fn a_sector_of_the_leader_is_unreadable(cluster: &Rc<Cluster>) 
     .await;
 }
 
-/// `damage` gets the stopped leader and its first segment, which is closed. That broker then leads again.
+/// Stops the leader, calls `damage` on its first (closed) segment, makes it the leader again, and
+/// reads everything.
 async fn read_from_damaged_leader(cluster: &Rc<Cluster>, damage: impl FnOnce(Node, &Path)) {
     let mut stage = Stage::set(cluster, "sync").await;
     let all @ [leader, ..] = stage.cast();
@@ -143,8 +146,8 @@ async fn read_from_damaged_leader(cluster: &Rc<Cluster>, damage: impl FnOnce(Nod
     within(cluster, "all records", reading).await;
 }
 
-/// The only replica of a partition moves to a broker, whose `metadata` then goes back to before the move. Its disk
-/// still has all records, and no other has.
+/// A partition's only replica moves to a broker, whose `metadata` is then rolled back to before the
+/// move. That broker still has the only copy of the records.
 pub(super) async fn the_metadata_goes_back(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let topic = admin::topic("single", 1, 1, &[]);
@@ -167,7 +170,7 @@ pub(super) async fn the_metadata_goes_back(cluster: &Rc<Cluster>) {
     stage.start(node).await;
 }
 
-/// The log of the metadata is open, so writes to it go on to succeed.
+/// The metadata log stays open, so writes to it still succeed.
 pub(super) async fn the_metadata_disappears(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [node, ..] = stage.cast();
@@ -179,7 +182,8 @@ pub(super) async fn the_metadata_disappears(cluster: &Rc<Cluster>) {
     stage.until("the metadata", is_back).await;
 }
 
-/// A leader dies with records that no other has, and its first checkpoint then names a format without high watermarks.
+/// A leader dies with unreplicated records. The version in `start.checkpoint` is then corrupted to
+/// one without high watermarks.
 pub(super) async fn a_bit_flips_in_the_format_of_a_checkpoint(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, second, third] = stage.cast();
@@ -196,7 +200,7 @@ pub(super) async fn a_bit_flips_in_the_format_of_a_checkpoint(cluster: &Rc<Clust
     stage.start(leader).await;
 }
 
-/// Those of the scene's partition, the oldest first.
+/// The segments of the fixture's partition, oldest first.
 fn segments(cluster: &Cluster, node: Node) -> Vec<PathBuf> {
     let files = cluster.machine(node).disk().files().into_iter();
     let is_segment =

@@ -1,8 +1,8 @@
-//! Failures that other systems have had, each played step by step. Chance would take long to meet them.
+//! Scripted scenarios that reproduce failures of other systems, which random faults would rarely
+//! hit.
 //!
-//! A scene only sets the stage: the [model](super::model) judges it as it does any story, and the seed still
-//! decides how long everything takes. Each is played as the brokers are, and then with the bugs planted that it is
-//! about.
+//! A scenario only drives the cluster: the [model](super::model) does the checking, and the seed
+//! still decides the timing. Each must pass as is, and fail with each of its canaries planted.
 
 mod disks;
 mod epochs;
@@ -23,10 +23,11 @@ use super::{catch, story};
 use crate::runtime::sim::seeds;
 use crate::{controller, log, partition, shard};
 
-/// Within so many seeds a scene shows its bug.
+/// A scenario must catch its canary within this many seeds.
 const SEEDS_OF_A_CANARY: u64 = 20;
 
-/// A test for each scene: the cluster that it needs, and each bug with words of the fault that it must lead to.
+/// Declares one test per scenario, from its plan, its canaries, and a fragment of each expected
+/// failure message.
 macro_rules! scenes {
     ($($file:ident::$scene:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),+;)+) => {$(
         #[test]

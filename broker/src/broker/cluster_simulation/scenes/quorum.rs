@@ -1,4 +1,4 @@
-//! Scenes about the metadata's voters.
+//! Scenarios about the metadata quorum.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ async fn led_by_the_controller(cluster: &Rc<Cluster>) -> (Stage, Node) {
     (stage, controller)
 }
 
-/// Its port is closed, so nobody waits for a time-out.
+/// Connections to the dead controller are refused, so failover must not wait for a timeout.
 pub(super) async fn the_controller_is_killed(cluster: &Rc<Cluster>) {
     let (stage, controller) = led_by_the_controller(cluster).await;
     let killed = now();
@@ -34,13 +34,13 @@ pub(super) async fn the_controller_is_killed(cluster: &Rc<Cluster>) {
     }
 }
 
-/// KAFKA-15489. The controller is cut off from the other voters. Its broker leads a partition, and hears from it
-/// that all is well.
+/// KAFKA-15489. The controller is partitioned from the other voters. The broker on the same node
+/// leads a partition, and still gets heartbeat responses from it.
 pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
     let (mut stage, controller) = led_by_the_controller(cluster).await;
     stage.list_end(controller).await;
     stage.isolate(controller);
-    // Whichever side is asked, what is answered holds.
+    // Whichever side gets this request, an acknowledged creation must survive.
     let topic = admin::topic("meanwhile", 1, 1, &[]);
     admin::create(&mut stage.client, 1, vec![topic]).await;
     let next = stage.until_deposed(controller).await;
@@ -51,9 +51,10 @@ pub(super) async fn the_controller_alone(cluster: &Rc<Cluster>) {
     stage.try_write(controller, Acks::Leader).await;
 }
 
-/// KAFKA-10533. All lose their power the moment one acts on a new entry. The others come back first, and elect.
+/// KAFKA-10533. All nodes lose power just as one applies a new entry. The others restart first and
+/// hold an election.
 ///
-/// The quorum's own test of this name takes the power at the moment of a vote.
+/// The quorum's test of the same name cuts the power during a vote.
 pub(super) async fn votes_survive_power(cluster: &Rc<Cluster>) {
     let stage = Stage::set(cluster, "sync").await;
     for round in 0..2 {
@@ -85,8 +86,9 @@ pub(super) async fn votes_survive_power(cluster: &Rc<Cluster>) {
     }
 }
 
-/// nats-server#7545. One voter is down, and a node that is cut off is to vote too: four voters, of which two answer,
-/// would decide nothing. Then a voter comes back with an empty disk, and has forgotten what it has promised.
+/// nats-server#7545. While one voter is down, an isolated node is proposed as a fourth, which would
+/// leave no majority. Then a voter returns with an empty disk, having forgotten its votes and
+/// entries.
 pub(super) async fn members_change_while_links_break(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let [leader, _, third] = stage.cast();
@@ -113,8 +115,9 @@ pub(super) async fn members_change_while_links_break(cluster: &Rc<Cluster>) {
     stage.start(voter).await;
 }
 
-/// Two voters hold an entry. One comes back with an empty disk, and the other dies before it has sent it anything. Under
-/// its old number the empty one would elect the third voter, which lacks the entry.
+/// Two voters hold an entry. One returns with an empty disk, and the other dies before replicating
+/// to it. If the empty one kept its Raft node id, it would elect the third voter, which lacks the
+/// entry.
 pub(super) async fn an_empty_voter_elects_nobody(cluster: &Rc<Cluster>) {
     let mut stage = Stage::set(cluster, "sync").await;
     let controller = cluster.model().metadata.controller().unwrap();

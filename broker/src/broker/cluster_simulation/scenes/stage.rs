@@ -1,4 +1,5 @@
-//! What scenes are written with: one partition on three brokers, a client, and ways to wait.
+//! The fixture for scripted scenarios: one partition with three replicas, a client, and helpers for
+//! faults and waits.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -17,7 +18,7 @@ use crate::metadata::PartitionImage;
 use crate::runtime::timeout;
 
 const TOPIC: &str = "scene";
-/// In virtual time, for each step of a scene.
+/// Virtual time allowed for each step.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 pub(super) struct Stage {
@@ -27,7 +28,8 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// A topic with a partition for each broker to lead. The first is played with, and holds a few records.
+    /// Creates a topic, with one partition per broker unless the controllers are dedicated. Selects
+    /// partition 0 and writes a few records to it.
     pub(super) async fn set(cluster: &Rc<Cluster>, durability: &str) -> Self {
         let mut client = Client::new(cluster);
         let partitions = if cluster.plan.dedicated.is_empty() {
@@ -73,7 +75,7 @@ impl Stage {
         all.try_into().unwrap()
     }
 
-    /// So many batches, each until it is acknowledged at acks=all.
+    /// Produces with acks=all until `batches` batches are acknowledged.
     pub(super) async fn write(&mut self, batches: usize) {
         let (client, place) = (&mut self.client, self.place);
         within(&self.cluster, "an acknowledgement", async {
@@ -84,13 +86,13 @@ impl Stage {
         .await;
     }
 
-    /// One try, which may fail.
+    /// Produces once, and returns whether that was acknowledged.
     pub(super) async fn try_write(&mut self, node: Node, acks: Acks) -> bool {
         let batch = Batch::new(&self.client, self.place, None, None);
         producer::send(&mut self.client, 1, Target::Node(node), &batch, acks).await
     }
 
-    /// So many batches that are acknowledged at acks=1.
+    /// Produces to `node` with acks=1 until `batches` batches are acknowledged.
     pub(super) async fn write_alone(&mut self, node: Node, batches: usize) {
         let cluster = Rc::clone(&self.cluster);
         within(&cluster, "an acknowledgement at acks=1", async {
@@ -101,13 +103,13 @@ impl Stage {
         .await;
     }
 
-    /// Until the node tells where the log ends.
+    /// Retries ListOffsets until `node` returns the latest offset.
     pub(super) async fn list_end(&mut self, node: Node) {
         let listed = reader::list_end(&mut self.client, FOR_EVER, Target::Node(node), self.place);
         within(&self.cluster, "the end of the log", listed).await;
     }
 
-    /// One try, which may fail.
+    /// Sends ListOffsets once; it may fail.
     pub(super) async fn try_list_end(&mut self, node: Node) {
         reader::list_end(&mut self.client, 1, Target::Node(node), self.place).await;
     }
@@ -130,7 +132,7 @@ impl Stage {
             .await;
     }
 
-    /// Returns who leads instead of this node.
+    /// Waits for and returns a leader other than `node`.
     pub(super) async fn until_deposed(&self, node: Node) -> Node {
         let is_so = |it: &PartitionImage| it.leader.is_some_and(|it| it != id_of(node));
         self.until("the next leader", is_so).await;
@@ -152,7 +154,7 @@ impl Stage {
             .await;
     }
 
-    /// Until the node, which is the preferred leader, leads again.
+    /// Requests elections until `node`, the preferred replica, is the leader.
     pub(super) async fn give_lead_back(&mut self, node: Node) {
         let cluster = Rc::clone(&self.cluster);
         within(&cluster, "the preferred leader", async {
@@ -190,7 +192,7 @@ impl Stage {
         }
     }
 
-    /// Only clients reach it.
+    /// Partitions the node from all others. Clients still reach it.
     pub(super) fn isolate(&self, node: Node) {
         self.cut(node, self.cluster.nodes().filter(|it| *it != node));
     }
@@ -201,7 +203,7 @@ impl Stage {
         (cluster.world).delay(cluster.machine(from), cluster.machine(to), delay);
     }
 
-    /// Gives it its routes to the dedicated controllers back.
+    /// Heals the routes between the node and the dedicated controllers.
     pub(super) fn reconnect_to_quorum(&self, node: Node) {
         let cluster = &self.cluster;
         cluster.tell(node, "reaches the controllers again");
@@ -216,7 +218,7 @@ impl Stage {
     }
 }
 
-/// A step that takes too long is a fault, which ends the story.
+/// Runs a step, and fails the run if it times out.
 pub(in super::super) async fn within<T>(
     cluster: &Cluster,
     what: &str,

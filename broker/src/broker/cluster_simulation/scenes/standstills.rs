@@ -1,4 +1,4 @@
-//! Scenes in which a core, or the partitions of one broker, would stand still.
+//! Liveness scenarios, in which a shard or a broker's partitions could stall.
 
 use std::rc::Rc;
 
@@ -15,7 +15,7 @@ const SMALL: Load = Load {
     value_bytes: 10_000,
 };
 
-/// The last chunks of the logs are more than the memory.
+/// One tail chunk per partition exceeds the shard's memory.
 pub(super) async fn many_partitions_get_a_record_each(cluster: &Rc<Cluster>) {
     let load = Load {
         partitions: 700,
@@ -25,7 +25,7 @@ pub(super) async fn many_partitions_get_a_record_each(cluster: &Rc<Cluster>) {
     Producers::start(cluster, load).await.must_progress().await;
 }
 
-/// Each core has memory for one batch, and gets one from a producer and two from leaders.
+/// Each shard has memory for one batch, but receives one from a producer and two from leaders.
 pub(super) async fn large_batches_come_from_several_leaders(cluster: &Rc<Cluster>) {
     let load = Load {
         value_bytes: LARGEST_VALUE,
@@ -40,7 +40,8 @@ pub(super) async fn the_disk_of_a_leader_is_full(cluster: &Rc<Cluster>) {
     producers.must_progress().await;
 }
 
-/// Each broker finds out when it leads. Then the leaderships stay.
+/// Each broker discovers its full disk when it becomes leader. After that, leadership must stop
+/// moving.
 pub(super) async fn all_disks_are_full(cluster: &Rc<Cluster>) {
     let mut producers = Producers::start(
         cluster,
@@ -62,7 +63,7 @@ pub(super) async fn all_disks_are_full(cluster: &Rc<Cluster>) {
     }
 }
 
-/// The controller hears that broker, which learns of no change of an ISR.
+/// The controller receives the broker's heartbeats, but the broker never learns of ISR changes.
 pub(super) async fn the_controller_cannot_dial_a_broker(cluster: &Rc<Cluster>) {
     let mut producers = Producers::start(cluster, SMALL).await;
     let controller = cluster.model().metadata.controller().unwrap();
@@ -70,7 +71,7 @@ pub(super) async fn the_controller_cannot_dial_a_broker(cluster: &Rc<Cluster>) {
     producers.must_progress().await;
 }
 
-/// The quorum stands, because its leader dials. No heartbeat arrives.
+/// The quorum stays up, because its leader opens the connections. But no broker heartbeat arrives.
 pub(super) async fn nobody_can_dial_the_controller(cluster: &Rc<Cluster>) {
     let mut producers = Producers::start(cluster, SMALL).await;
     let controller = cluster.model().metadata.controller().unwrap();
@@ -80,7 +81,7 @@ pub(super) async fn nobody_can_dial_the_controller(cluster: &Rc<Cluster>) {
     producers.must_progress().await;
 }
 
-/// Producers allow 30 s, as Java's do, and another leader is elected after 3.
+/// Producers use the Java client's 30 s timeout, while a new leader is elected after 3 s.
 pub(super) async fn a_leader_is_cut_off_under_a_patient_producer(cluster: &Rc<Cluster>) {
     let mut producers = Producers::start(cluster, SMALL).await;
     producers.set_timeout_ms(30_000);
@@ -90,7 +91,8 @@ pub(super) async fn a_leader_is_cut_off_under_a_patient_producer(cluster: &Rc<Cl
     producers.must_progress().await;
 }
 
-/// Neither of the two is the controller, so neither is fenced. The producer comes to one partition after the other.
+/// Neither broker is the controller, so neither is fenced. The producer visits the partitions one
+/// at a time.
 pub(super) async fn two_brokers_lose_each_other(cluster: &Rc<Cluster>) {
     let load = Load {
         partitions: 6,

@@ -1,4 +1,5 @@
-//! Scenes about new topics and partitions while one broker's disk keeps it from applying the metadata.
+//! Scenarios that create topics and partitions while a stalled disk keeps one broker from applying
+//! metadata.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! Damage to what the simulated disk had made certain. A test does it on purpose, and no operation reports an error.
+//! Silent corruption of durable data, injected by tests. No disk operation reports an error for it.
 
 use std::io;
 use std::ops::Range;
@@ -9,22 +9,23 @@ use super::super::image::Image;
 use super::super::namespace::Entry;
 use super::{SimulatedDisk, State};
 
-/// A folder with all below it, as a reader would have seen it at one moment.
+/// A point-in-time copy of a directory tree.
 #[derive(Clone)]
 pub struct FolderCopy {
     root: PathBuf,
-    /// Each folder comes before what it holds. A folder has no image.
+    /// In pre-order. Directories have no image.
     entries: Vec<(PathBuf, Option<Image>)>,
 }
 
 impl SimulatedDisk {
-    /// Asks `is_lost` about each direct write, with its file, position and bytes. A lost write succeeds and grows its
-    /// file, but the old bytes stay. [`SimulatedDisk::clear_faults`] ends that.
+    /// Calls `is_lost` with the path, position and bytes of each direct write. A lost write
+    /// succeeds and extends its file, but leaves the old bytes. [`SimulatedDisk::clear_faults`]
+    /// removes the hook.
     pub fn lose_writes(&self, is_lost: impl FnMut(&Path, u64, &[u8]) -> bool + 'static) {
         self.0.borrow_mut().is_write_lost = Some(Box::new(is_lost));
     }
 
-    /// Replaces bytes of a file, on the platter too. The file does not grow.
+    /// Overwrites bytes durably, without extending the file.
     pub fn overwrite(&self, path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
         self.0.borrow_mut().damage(path, |image| {
             let room = image.len().saturating_sub(position);
@@ -34,13 +35,13 @@ impl SimulatedDisk {
         })
     }
 
-    /// Cuts a file to at most `len` bytes, on the platter too.
+    /// Truncates a file to at most `len` bytes, durably.
     pub fn shorten(&self, path: &Path, len: u64) -> io::Result<()> {
         let cut = |image: &mut Image| image.set_len(len.min(image.len()));
         self.0.borrow_mut().damage(path, cut)
     }
 
-    /// Removes a file, or a folder with all below it, for good. Files that are open stay usable.
+    /// Removes a file or directory tree, durably. Open files stay usable.
     pub fn lose(&self, path: &Path) -> io::Result<()> {
         let mut state = self.0.borrow_mut();
         let sequence = state.next_sequence();
@@ -55,7 +56,7 @@ impl SimulatedDisk {
         Ok(())
     }
 
-    /// Copies a folder in one instant, as a file system's snapshot does. The empty path is the whole disk.
+    /// Takes an atomic snapshot of a directory tree. The empty path means the whole disk.
     pub fn copy_folder(&self, path: &Path) -> io::Result<FolderCopy> {
         let state = self.0.borrow();
         let image_of = |entry| match entry {
@@ -69,7 +70,7 @@ impl SimulatedDisk {
         })
     }
 
-    /// Puts a copy in the place of its folder, durably.
+    /// Rolls a directory back to a snapshot, durably.
     pub fn restore(&self, copy: &FolderCopy) -> io::Result<()> {
         match self.lose(&copy.root) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -90,7 +91,7 @@ impl SimulatedDisk {
         Ok(())
     }
 
-    /// Of the files that `matches` accepts, the one that was written last, and the bytes that this write covered.
+    /// The path and byte range of the latest write to any file that `matches` accepts.
     pub fn last_write(&self, matches: impl Fn(&Path) -> bool) -> Option<(PathBuf, Range<u64>)> {
         let state = self.0.borrow();
         let files = state.namespace.files().into_iter();
@@ -101,14 +102,14 @@ impl SimulatedDisk {
         Some((path, range))
     }
 
-    /// The bytes that the file holds after a write of these.
+    /// The bytes that a write really stores: the old ones if the write is lost.
     pub(super) fn bytes_kept(
         &self,
         (path, inode): (&Path, u64),
         position: u64,
         bytes: &[u8],
     ) -> Rc<[u8]> {
-        // Taken out meanwhile, so that the hook may damage the disk.
+        // Taken out during the call, so that the hook may corrupt the disk.
         let Some(mut is_lost) = self.0.borrow_mut().is_write_lost.take() else {
             return bytes.into();
         };
@@ -125,7 +126,7 @@ impl SimulatedDisk {
 }
 
 impl FolderCopy {
-    /// The copy of one folder within this one. `None` if there was no such folder.
+    /// The snapshot of a subdirectory, or `None` if it did not exist.
     pub fn part(&self, folder: &Path) -> Option<Self> {
         let within = self.entries.iter().filter(|it| it.0.starts_with(folder));
         let entries: Vec<_> = within.cloned().collect();
@@ -135,7 +136,8 @@ impl FolderCopy {
 }
 
 impl State {
-    /// Makes a file certain first, so that no power cut undoes the damage.
+    /// Applies `change` and makes the whole file durable, so that a power loss cannot undo the
+    /// corruption.
     fn damage(&mut self, path: &Path, change: impl FnOnce(&mut Image)) -> io::Result<()> {
         let inode = self.namespace.file(path)?;
         let file = self.inode(inode);
@@ -145,7 +147,7 @@ impl State {
         Ok(())
     }
 
-    /// The entry at `path` and all below it, each folder before what it holds.
+    /// The tree at `path`, in pre-order.
     fn walk(&self, path: &Path) -> io::Result<Vec<(PathBuf, Entry)>> {
         let entry = self.namespace.lookup(path)?;
         let mut entries = vec![(path.to_path_buf(), entry)];

@@ -182,7 +182,7 @@ impl SimulatedDisk {
     }
 }
 
-/// A file whose writes are there at once.
+/// A buffered file, whose writes complete immediately.
 pub(in crate::runtime) struct SimulatedCachedFile(SimulatedFile);
 
 impl SimulatedDisk {

@@ -1,4 +1,5 @@
-//! The life of a task: spawned on a machine, polled, and ended by its handle, its thread or its machine.
+//! Simulated tasks. A task is cancelled when its handle is dropped, its thread exits, or its
+//! machine crashes.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ pub(super) struct Spawned {
     future: Pin<Box<dyn Future<Output = ()>>>,
     waker: Waker,
     host: Rc<Host>,
-    /// The task with whose end it ends, if there is one.
+    /// The simulated thread that the task belongs to, if any.
     thread: Option<u64>,
 }
 
@@ -44,7 +45,7 @@ impl Core {
         }
     }
 
-    /// Spawns a task whose end is that of all tasks that stem from it.
+    /// Simulates a thread: when `root` finishes, all tasks descended from it are cancelled.
     pub(in crate::runtime::sim) fn spawn_thread(
         self: &Rc<Self>,
         root: impl Future<Output = ()> + 'static,
@@ -59,7 +60,8 @@ impl Core {
         self.thread.set(before);
     }
 
-    /// Polls a spawned task once. A task polled is not in the table, so it may spawn and cancel others.
+    /// Polls a task once. It is removed from the table meanwhile, so that it may spawn and cancel
+    /// others.
     pub(super) fn poll_task(&self, id: u64) {
         let task = self.tasks.borrow_mut().remove(&id);
         let Some(mut task) = task else {
@@ -81,7 +83,7 @@ impl Core {
             }
         });
         if host.life.get() != life {
-            // It has ended its own machine, and may have spawned since.
+            // The task crashed its own machine, and may have spawned more tasks afterwards.
             self.end_tasks_of(&host);
         }
     }
@@ -116,7 +118,7 @@ impl Core {
         }
     }
 
-    /// False if none is chosen.
+    /// Cancels the matching tasks, and returns whether there were any.
     fn cancel_all(&self, is_chosen: impl Fn(&Spawned) -> bool) -> bool {
         let tasks = self.tasks.borrow();
         let chosen = tasks.iter().filter(|(_, task)| is_chosen(task));

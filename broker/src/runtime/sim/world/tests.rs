@@ -19,7 +19,7 @@ fn port_of(machine: &Machine) -> SocketAddr {
     SocketAddr::new(machine.address(), 9190)
 }
 
-/// Sends back what it gets, and counts the bytes.
+/// Starts an echo server, and returns its count of received bytes.
 async fn start_echo(machine: &Machine) -> Rc<Cell<usize>> {
     let received = Rc::new(Cell::new(0));
     let counted = Rc::clone(&received);
@@ -52,7 +52,7 @@ async fn dial(from: &Machine, to: &Machine) -> Result<Connection, ErrorKind> {
     dialled.unwrap().map_err(|error| error.kind())
 }
 
-/// A client, a server that echoes, what that has received, and a connection between them.
+/// Returns a client, an echo server, the server's byte count, and a connection between them.
 async fn pair(world: &World) -> (Machine, Machine, Rc<Cell<usize>>, Connection) {
     let (client, server) = (world.add_machine(), world.add_machine());
     let received = start_echo(&server).await;
