@@ -411,6 +411,7 @@ fn a_file_that_loses_its_name_while_it_is_opened_opens_or_is_not_found() {
     });
 }
 
+/// A timeout drops a write that is still in flight. Its memory must not be reused meanwhile.
 #[test]
 fn the_memory_of_an_abandoned_write_is_not_reused_under_it() {
     on_real(|storage| async move {
