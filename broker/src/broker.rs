@@ -118,11 +118,11 @@ pub enum StartError {
     Listen { address: String, source: io::Error },
     #[error("cannot start the executor of shard {shard}: {source}")]
     Executor { shard: ShardId, source: io::Error },
-    #[error("cannot start the control thread: {0}")]
+    #[error("cannot start the HTTP thread: {0}")]
     Control(io::Error),
     #[error("shard {shard} did not start: {source}")]
     Shard { shard: ShardId, source: ShardError },
-    #[error("a shard's thread ended while it started")]
+    #[error("a shard thread exited during startup")]
     ShardEnded,
 }
 
@@ -136,7 +136,7 @@ impl Broker {
     /// the other nodes, so start each on its own thread.
     pub fn start(config: BrokerConfig) -> Result<Self, StartError> {
         let started = Self::start_unless(config, || false)?;
-        Ok(started.expect("nobody gave the start up"))
+        Ok(started.expect("startup was not cancelled"))
     }
 
     /// Like [`Broker::start`], but polls `should_cancel` while waiting for other nodes. If that
@@ -194,7 +194,7 @@ impl Broker {
         let control = Control::start(http, shards.into(), series_max, progress.clone(), ask);
         let control = control.map_err(StartError::Control)?;
         tracing::info!(
-            "starting: http://{}/health tells how far it is",
+            "starting: http://{}/health shows the progress",
             addresses.http
         );
         let mut running = Running {
@@ -213,7 +213,7 @@ impl Broker {
         if shards > 0
             && let Err(error) = data_dir.remove_unused(shards.into(), config.journal_files)
         {
-            tracing::warn!("files of shards that are not used any more stay: {error}");
+            tracing::warn!("cannot remove the files of unused shards: {error}");
         }
         progress.end();
         let ports = Ports {
@@ -394,7 +394,7 @@ fn bind_kafka(
             address: ListenAddress::new(first.host(), port).to_string(),
             source: io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "the ports that follow it, of which kafka.shard.listeners takes one for each core, end at 65535",
+                "kafka.shard.listeners needs one consecutive port for each shard, but ports end at 65535",
             ),
         })
     };

@@ -46,13 +46,13 @@ struct Logging {
 pub enum LevelError {
     #[error("there is no logger `{0}`: there are `{ROOT}`, `corelog_broker` and its modules")]
     Unknown(String),
-    #[error("`{0}` is no name of a logger")]
+    #[error("`{0}` is not a valid logger name")]
     NoName(String),
-    #[error("`{0}` is no level: there are OFF, ERROR, WARN, INFO, DEBUG and TRACE")]
+    #[error("`{0}` is not a log level: expected one of OFF, ERROR, WARN, INFO, DEBUG and TRACE")]
     NoLevel(String),
     #[error("at most {LEVELS_MAX} loggers have levels of their own")]
     TooMany,
-    #[error("this process does not log by Corelog's rules: set the levels where it was started")]
+    #[error("Corelog does not manage this process's logging: set the levels in the embedding program")]
     NotOurs,
 }
 

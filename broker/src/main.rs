@@ -57,7 +57,7 @@ fn run(config: BrokerConfig) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     loop {
         let Some(mut broker) = Broker::start_unless(config.clone(), || !stop.is_empty())? else {
-            tracing::info!("stopped before the cluster was there");
+            tracing::info!("stopped while waiting for the cluster");
             return Ok(());
         };
         print_addresses(broker.addresses());

@@ -81,8 +81,7 @@ impl Import {
                     Err(error) => {
                         tracing::error!(
                             %error,
-                            "all topics stay in `import`: nobody knows which of their records were deleted. Without \
-                             this file all come back"
+                            "all topics stay in `import`: cannot read their log start offsets. Remove this file to import them with their deleted records"
                         );
                         return Ok(Self::default());
                     }
@@ -101,7 +100,7 @@ impl Import {
             let metadata = import.join(format!("{METADATA}-0"));
             match KafkaMetadata::read(storage, &metadata).await {
                 Ok(kafka) => found.kafka = kafka,
-                Err(error) => tracing::warn!("settings of Kafka's topics stay behind: {error}"),
+                Err(error) => tracing::warn!("cannot read Kafka's topic configs, so they are not imported: {error}"),
             }
         }
         Ok(found)
@@ -167,9 +166,9 @@ impl Import {
                     tracing::error!(%error, "a topic stays in `import`");
                 }
             }
-            Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
+            Ok(outcome) => unreachable!("unexpected outcome of CreateTopics: {outcome:?}"),
             Err(error) => {
-                tracing::error!(%error, "what is in `import` stays there until the next start");
+                tracing::error!(%error, "cannot create the topics in `import`; the next startup retries");
             }
         }
     }
@@ -179,7 +178,7 @@ impl Import {
     pub(super) fn leave(&mut self) {
         if !std::mem::take(&mut self.topics).is_empty() {
             tracing::error!(
-                "what is in `import` stays there: only a broker that is alone takes partitions over. Start one \
+                "skipping `import`: only a standalone broker imports partitions. Start one \
                  without `cluster.nodes`, and let the others join it afterwards"
             );
         }
@@ -198,7 +197,7 @@ impl Import {
             tracing::error!(
                 topic,
                 missing = named(missing.map(|partition| format!("{topic}-{partition}"))),
-                "a topic stays in `import`, because folders of it are missing there: add them, or make \
+                "a topic stays in `import`, because partition directories are missing: add them, or make \
                  empty ones for partitions that are lost"
             );
             return None;
@@ -274,7 +273,7 @@ impl Import {
         storage.sync_dir(data).await?;
         storage.sync_dir(import).await?;
         for (topic, partitions) in moved {
-            tracing::info!(topic, partitions, "took over a topic from `import`");
+            tracing::info!(topic, partitions, "imported a topic from `import`");
         }
         Ok(())
     }
@@ -330,12 +329,12 @@ async fn refuse(storage: &Storage, folders: &[String]) {
     match moved {
         Ok(()) => tracing::warn!(
             folders,
-            "moved to `import/refused`: their topics are there already, with partitions of their own"
+            "moved to `import/refused`: their topics already exist"
         ),
         Err(error) => tracing::error!(
             folders,
             %error,
-            "their topics are there already, with partitions of their own: take them out of `import`"
+            "cannot move the directories of existing topics to `import/refused`: remove them from `import`"
         ),
     }
 }
@@ -355,10 +354,10 @@ async fn free_name(storage: &Storage, wanted: &Path) -> io::Result<PathBuf> {
 fn cure(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            "give the folder to the user that the broker runs as, with all that is in it (chown -R)"
+            "make the broker's user the owner of the directory and its files (chown -R)"
         }
-        io::ErrorKind::CrossesDevices => "copy the folder to the file system of the data folder",
-        _ => "mend the folder, or take it out of `import`",
+        io::ErrorKind::CrossesDevices => "copy the directory to the file system of the data directory",
+        _ => "repair the directory, or remove it from `import`",
     }
 }
 

@@ -286,7 +286,7 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
             // No shard is running yet, and no other thread sends requests.
             (_, None) => {}
             (ShardMessage::Applied { offset }, Some(controller)) => {
-                let shard = u16::try_from(from).expect("shards sit first");
+                let shard = u16::try_from(from).expect("shards have the lowest mesh ids");
                 controller.note_applied(ShardId::new(shard), offset);
             }
             (ShardMessage::Controller { command, reply }, Some(controller)) => {
@@ -304,7 +304,7 @@ pub(super) async fn answer_shards(node: &Node, mesh: &MeshPort<ShardMessage>) ->
             (ShardMessage::ClusterSnapshot { reply }, Some(controller)) => {
                 let _ = reply.send(controller.snapshot());
             }
-            (message, Some(_)) => unreachable!("that is asked of a shard: {message:?}"),
+            (message, Some(_)) => unreachable!("a shard message reached the metadata thread: {message:?}"),
         }
     }
 }

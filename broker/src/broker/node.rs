@@ -111,8 +111,8 @@ impl Parts {
 
         let participants = metadata_seat(shards) + 1;
         let mut ports = Mesh::new(participants, mesh_queue(participants, &config));
-        let metadata_port = ports.pop().expect("the metadata thread has a seat");
-        let mesh = ports.pop().expect("the control thread has a seat").sender();
+        let metadata_port = ports.pop().expect("the metadata thread has a mesh port");
+        let mesh = ports.pop().expect("the HTTP thread has a mesh port").sender();
         let (door, seats) = peer::door(shards);
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));

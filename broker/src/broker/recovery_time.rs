@@ -38,7 +38,7 @@ pub(super) async fn flush_pace(storage: &Storage, config: &BrokerConfig, shards:
     if limit < replay + sample {
         tracing::warn!(
             "journal.recovery.ms={millis} cannot be kept: this disk writes {:.0} MB/s, so with journals of {} a \
-             start after a crash may need {} ms. To come near it the broker flushes very often, which slows \
+             start after a crash may need {} ms. To approach it the broker fsyncs very often, which slows \
              topics below `sync`. Raise the limit, or lower journal.file.bytes or journal.files.",
             rate / 1e6,
             ByteSize::bytes(journals),

@@ -136,7 +136,7 @@ impl Resources {
         if of_a_shard < HUGE_PAGES_FROM
             && let Err(error) = use_small_pages()
         {
-            tracing::warn!(%error, "memory is short, and the kernel goes on to give it in huge pages");
+            tracing::warn!(%error, "memory is low, but transparent huge pages cannot be disabled");
         }
         Ok(resources)
     }

@@ -97,9 +97,9 @@ pub(super) struct Found {
 /// Why a shard did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ShardError {
-    #[error("cannot open the data folder: {0}")]
+    #[error("cannot open the data directory: {0}")]
     Storage(io::Error),
-    #[error("cannot take over what is in `import`: {0}")]
+    #[error("cannot import the partitions in `import`: {0}")]
     Import(io::Error),
     #[error(transparent)]
     Metadata(#[from] MetadataError),
@@ -288,8 +288,8 @@ async fn begin_broker(
     let took = now() - began;
     if took > config.journal_recovery.unwrap_or(LONG_RECOVERY) {
         tracing::warn!(
-            "This disk took {} ms for what the last run had not finished. A lower \
-             journal.checkpoint.bytes, now {}, makes such starts shorter, and pauses under load more \
+            "Journal recovery took {} ms. A lower \
+             journal.checkpoint.bytes, now {}, makes recovery shorter, and pauses under load more \
              frequent.",
             took.as_millis(),
             config.journal_checkpoint_bytes
@@ -306,7 +306,7 @@ async fn begin_broker(
     if known.is_confirmed
         && let Err(error) = recovered.set_aside_unplaced(storage, &topics).await
     {
-        tracing::error!(%error, "folders of partitions that do not belong here are left until the next start");
+        tracing::error!(%error, "cannot quarantine partitions that are not assigned to this broker; the next startup retries");
     }
     let moved = known.import.move_folders(storage, &image, &recovered).await;
     moved.map_err(ShardError::Import)?;
@@ -352,7 +352,7 @@ async fn serve_clients(
         async move {
             match socket.into_listener() {
                 Ok(socket) => listeners.kafka.accept(node, socket, limit).await,
-                Err(error) => tracing::error!(%error, "cannot accept Kafka's connections"),
+                Err(error) => tracing::error!(%error, "cannot accept Kafka connections"),
             }
         }
     });

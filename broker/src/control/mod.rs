@@ -91,7 +91,7 @@ impl Control {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the control thread had panicked");
+            tracing::error!("the HTTP thread panicked");
         }
     }
 }

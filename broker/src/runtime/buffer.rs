@@ -286,13 +286,13 @@ impl Lease {
     fn memory(&self) -> &Memory {
         self.memory
             .as_ref()
-            .expect("a lease has its memory until it ends")
+            .expect("the memory is taken only on drop")
     }
 
     fn memory_mut(&mut self) -> &mut Memory {
         self.memory
             .as_mut()
-            .expect("a lease has its memory until it ends")
+            .expect("the memory is taken only on drop")
     }
 }
 

@@ -242,7 +242,7 @@ fn probe_directory(report: &mut MachineReport, data_dir: &Path) {
         Err(error) if is_full(&error) => report.add(
             Severity::Warning,
             format!("{shown} has no space left: whether it takes direct I/O was not tried."),
-            "Make room: until there is some, the broker refuses produces.",
+            "Free some space: until then, the broker rejects produce requests.",
         ),
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => report.add(
             Severity::Blocker,

@@ -282,7 +282,7 @@ impl Cluster {
     /// Fails the run. Only the first violation is kept.
     pub(super) fn fail(&self, fault: String) {
         if !self.has_failed.is_set() {
-            self.note("the fault shows");
+            self.note("the violation is detected");
             let (plan, diary) = (&self.plan, self.diary.text());
             self.fault
                 .replace(Some(format!("{fault}\n{plan:?}\n{diary}")));

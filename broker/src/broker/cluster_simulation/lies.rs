@@ -273,7 +273,7 @@ impl BadDisk {
 }
 
 fn note_lie(cluster: &Cluster, node: Node, kind: &'static str, what: impl Display) {
-    cluster.tell(node, format_args!("has a DISK THAT LIES: it {what}"));
+    cluster.tell(node, format_args!("has DISK CORRUPTION: the disk {what}"));
     cluster.servers[node].may_fail.set(true);
     cluster.model().lied(node);
     cluster.model().count(kind);

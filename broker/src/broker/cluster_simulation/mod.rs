@@ -174,7 +174,7 @@ fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
         };
         for _ in 1..times {
             let again = story::run(seed, plan);
-            assert_eq!(again.as_ref(), Ok(&first), "seed {seed} takes two ways");
+            assert_eq!(again.as_ref(), Ok(&first), "seed {seed} is not deterministic");
         }
         for (what, times) in first.counts {
             *totals.entry(what).or_default() += times;

@@ -116,7 +116,7 @@ async fn tell(cluster: &Rc<Cluster>, middle: impl AsyncFnOnce(&Rc<Cluster>)) {
     let starts = cluster.model().counts.get("starts").copied().unwrap_or(0);
     let of_load = STEPS_A_BLOCK_MAX * cluster.model().counts.get("blocks of load").unwrap_or(&0);
     if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts + of_load {
-        cluster.fail(format!("something spins: {steps} steps in {age:?}"));
+        cluster.fail(format!("busy loop: {steps} steps in {age:?}"));
     }
 }
 
@@ -135,7 +135,7 @@ fn check_sound_disks(cluster: &Cluster) {
             .find_map(|it| cluster.diary.find(machine, it));
         if let Some(found) = found.filter(|_| !cluster.model().bad_disks.has_lied(node)) {
             cluster.fail(format!(
-                "node {} finds damage on a sound disk:{found}",
+                "node {} finds corruption on a healthy disk:{found}",
                 id_of(node)
             ));
         }

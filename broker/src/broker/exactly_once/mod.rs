@@ -158,7 +158,7 @@ fn run_seed(seed: u64, first_epoch: i16) -> Result<model::Counts, String> {
     let stood = world.model().where_it_stands();
     stop(&mut simulator, &world)?;
     settled.ok_or(format!(
-        "a transaction stays open, or the jobs do not get on: {stood}"
+        "a transaction stays open, or the jobs make no progress: {stood}"
     ))?;
 
     let read = simulator.run_until(PATIENCE, async {

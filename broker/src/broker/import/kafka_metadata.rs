@@ -83,7 +83,7 @@ impl KafkaMetadata {
         for (name, value) in self.settings.get(topic).into_iter().flatten() {
             match TopicConfig::canonical(name, value) {
                 Ok(_) => drop(settings.insert(name, value)),
-                Err(error) => tracing::warn!(topic, "a setting of Kafka's stays behind: {error}"),
+                Err(error) => tracing::warn!(topic, "skipping a Kafka topic config: {error}"),
             }
         }
         let settings = settings.into_iter();

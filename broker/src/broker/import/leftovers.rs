@@ -52,12 +52,12 @@ pub(super) async fn warn_of_others(storage: &Storage, others: Vec<DirEntry>) {
     let files = files
         .into_iter()
         .map(|file| match partition_of(&file.name) {
-            Some(_) => format!("{} (no folder; links are not followed)", file.name),
+            Some(_) => format!("{} (not a directory; links are not followed)", file.name),
             None => file.name,
         });
     tracing::warn!(
         names = named(folders.chain(files)),
-        "no folders of partitions, so they stay in `import`"
+        "not partition directories, so they stay in `import`"
     );
 }
 

@@ -51,7 +51,7 @@ impl Descriptors {
             self.tell(&error);
             for file in unused() {
                 if let Err(error) = file.close().await {
-                    tracing::warn!("a file did not close: {error}");
+                    tracing::warn!("cannot close an idle file: {error}");
                 }
             }
             sleep(PAUSE).await;

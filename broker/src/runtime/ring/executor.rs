@@ -203,7 +203,7 @@ impl Inbox {
         fence(Ordering::SeqCst);
         if self.is_asleep.swap(false, Ordering::Relaxed) {
             let rung = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
-            rung.expect("an eventfd counts further than anybody rings");
+            rung.expect("the eventfd counter cannot overflow");
         }
     }
 }

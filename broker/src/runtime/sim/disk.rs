@@ -468,7 +468,7 @@ impl State {
     fn inode(&mut self, inode: u64) -> &mut Inode {
         self.inodes
             .get_mut(&inode)
-            .expect("an inode lives as long as the disk's life")
+            .expect("inodes are removed only by a power loss")
     }
 
     fn create_inode(&mut self, path: &Path) -> io::Result<u64> {

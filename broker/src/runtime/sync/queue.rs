@@ -36,7 +36,7 @@ impl<T> TrySendError<T> {
 
 /// A queue of at most `capacity` items. Memory grows with use up to that bound, never beyond.
 pub fn bounded<T>(capacity: usize) -> (Sender<T>, Receiver<T>) {
-    assert!(capacity > 0, "a queue without room can pass nothing on");
+    assert!(capacity > 0, "a queue's capacity must be positive");
     let state = Rc::new(State {
         items: RefCell::new(VecDeque::new()),
         capacity,

@@ -162,7 +162,7 @@ pub(crate) async fn list_end(
         return false;
     };
     let told = &answer.message.partitions[0];
-    if client.expect("a question for the end", told.error, &[]) {
+    if client.expect("a ListOffsets request", told.error, &[]) {
         (client.cluster)
             .judge(|model| model.listed(&asked, told.leader_epoch, told.offset.unwrap()));
     }

@@ -126,6 +126,6 @@ pub(super) async fn a_disk_that_never_answers(cluster: &Rc<Cluster>) {
     stage.write(1).await;
     stage.try_list_end(next).await;
     if list_end(&mut stage.client, 1, Target::Node(leader), stage.place).await {
-        cluster.fail("a leader that has had itself deposed tells its end".to_owned());
+        cluster.fail("a leader that asked to be fenced responds to ListOffsets".to_owned());
     }
 }

@@ -227,7 +227,7 @@ pub(in super::super) async fn within<T>(
     match timeout(PATIENCE, step).await {
         Ok(output) => output,
         Err(_) => {
-            cluster.fail(format!("the scene waits in vain for {what}"));
+            cluster.fail(format!("the scenario waits in vain for {what}"));
             pending().await
         }
     }
