@@ -52,6 +52,7 @@ impl LastRuns {
         registered: Option<Incarnation>,
         has_disk_failed: bool,
     ) -> Vec<LastRun> {
+        assert!(!self.has_begun(), "a run is recorded once");
         let noted = self.read(has_disk_failed).await;
         let is_registered = |run: &&Run| Some(run.incarnation) == registered;
         let later = noted.iter().take_while(|run| !is_registered(run));
@@ -73,6 +74,7 @@ impl LastRuns {
     /// Call before journal replay, which removes the disk failure marker: the process may die
     /// before [`begin`](Self::begin).
     pub(super) async fn note_disk_failure(&self) {
+        assert!(!self.has_begun(), "the failure belongs to an earlier run");
         let runs = self.read(true).await;
         self.write(text_of(&runs)).await;
     }
@@ -80,6 +82,7 @@ impl LastRuns {
     /// Downgrades a clean shutdown to a power loss if its checkpoints have been replaced. Call
     /// before journal replay.
     pub(super) async fn verify_stop(&self) {
+        assert!(!self.has_begun(), "verification precedes recording this run");
         let found = CheckpointDigest::read(&self.storage).await;
         let mut runs = self.read(false).await;
         let is_undone = |run: &&mut Run| run.checkpoints.is_some_and(|it| it.contradicts(found));

@@ -137,6 +137,8 @@ impl Parts {
         }
         roles.extend(founds.into_iter().map(Role::Other));
         let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
+        assert_eq!(ports.len(), usize::from(shards), "one mesh port per shard");
+        assert_eq!(roles.len(), usize::from(shards), "one role per shard");
         let seated = ports.into_iter().zip(seats.shards).zip(roles).zip(0..);
         let mut logs_flushed = Vec::new();
         let mut restarts = Vec::new();

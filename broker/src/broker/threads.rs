@@ -41,6 +41,7 @@ impl Threads {
         data_dir: &Path,
         cpus: Vec<Option<usize>>,
     ) -> Result<Self, StartError> {
+        assert_eq!(cpus.len(), node.shards.len(), "one CPU entry per shard");
         let (mut threads, mut begins) = (Vec::new(), Vec::new());
         let mut storage = || {
             let ((begin, may_begin), path) = (remote::channel(), data_dir.to_owned());

@@ -268,6 +268,7 @@ impl Pool {
     }
 
     fn keep(&self, memory: Memory) {
+        debug_assert!(memory.is_unshared(), "no write uses recycled memory");
         self.kept_bytes.set(self.kept_bytes.get() + memory.len());
         self.kept.borrow_mut().push_back(memory);
     }

@@ -32,10 +32,12 @@ pub use small_files::{Behind, FileEnd, Part, PartRead, SmallFile};
 
 /// The largest single write. Larger ones add no throughput and delay the I/O queued after them.
 pub const MAX_IO: usize = 1 << 20;
+const _: () = assert!(MAX_IO.is_multiple_of(BLOCK), "split writes stay aligned");
 
 /// The largest single read. A split read costs a copy, so this fits a 1 MiB batch at any alignment,
 /// and batches after it.
 pub(super) const MAX_READ: usize = 2 * MAX_IO;
+const _: () = assert!(MAX_READ >= MAX_IO + BLOCK, "an unaligned batch fits in one read");
 
 /// How a file is opened. Every mode allows reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -83,6 +83,7 @@ impl Storage {
     }
 
     async fn fill(&self) -> io::Result<()> {
+        assert_eq!(self.reserve.turn.available(), 0, "the caller holds the lock");
         let prefix = self.reserve.prefix.borrow().clone();
         let Some(prefix) = prefix.filter(|_| !self.has_reserve()) else {
             return Ok(());
@@ -166,6 +167,7 @@ impl Storage {
     /// storage has no reserve yet, so it may use those of all the previous run's shards, and
     /// empties other files to cover a shortfall.
     async fn find_reserve(&self, bytes: u64) -> Option<PathBuf> {
+        assert_eq!(self.reserve.turn.available(), 0, "the caller holds the lock");
         let holder = self.reserve.prefix.borrow().clone();
         let prefix = holder.as_deref().unwrap_or(PREFIX);
         let mut found = self.list(Path::new("")).await.ok()?;

@@ -50,6 +50,7 @@ impl FolderSyncs {
         if let Some((kind, message)) = &*folder.failure.borrow() {
             return Err(io::Error::new(*kind, message.clone()));
         }
+        assert!(folder.succeeded.get() <= folder.begun.get(), "only a started fsync can succeed");
         if folder.succeeded.get() < wanted {
             let number = folder.begun.get() + 1;
             folder.begun.set(number);

@@ -21,6 +21,8 @@ use super::boot::name_of;
 const FS_IOC_FIEMAP: u32 = 0xC020_660B;
 const FIEMAP_EXTENT_LAST: u32 = 1;
 const EXTENTS_AT_ONCE: usize = 32;
+const _: () = assert!(std::mem::offset_of!(Map, extents) == 32, "the layout of `struct fiemap`");
+const _: () = assert!(size_of::<Extent>() == 56, "the layout of `struct fiemap_extent`");
 
 /// The device whose entire cache an fsync of this file flushes, if that is guaranteed and the file
 /// really uses direct I/O.

@@ -34,6 +34,7 @@ pub(super) fn side_by_side<T: Sync, R: Send>(items: &[T], call: impl Fn(&T) -> R
         }
         results
     });
+    assert_eq!(results.len(), items.len(), "one result per item");
     results.sort_unstable_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }

@@ -76,6 +76,7 @@ pub(in crate::runtime) fn run<T: 'static>(
         calls_left: Cell::new(0),
         spin: options.spin_before_park,
     });
+    assert!(CURRENT.with_borrow(Option::is_none), "one executor per thread");
     CURRENT.set(Some(Rc::clone(&executor)));
     let _running = Running(&executor);
     let root = spawn(root);

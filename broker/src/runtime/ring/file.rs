@@ -16,6 +16,7 @@ use io_uring::squeue::Entry;
 use io_uring::types::{Fd, FsyncFlags};
 use rustix::fs::{OFlags, fcntl_setfl, fstatfs};
 
+use super::super::buffer::BLOCK;
 use super::super::fs::OpenMode;
 use super::operations::{Holds, Operation};
 use super::{Buffer, blocking};
@@ -65,6 +66,7 @@ impl File {
         position: u64,
         len: usize,
     ) -> io::Result<ReadBytes> {
+        debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");
         let buffer = Rc::new(Buffer::new(len));
         let read = opcode::Read::new(self.fd(), buffer.start().as_ptr(), length(len));
         let holds = Holds::FileAndMemory(Arc::clone(&self.0), buffer.clone());

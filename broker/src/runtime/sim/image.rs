@@ -10,6 +10,7 @@ const PAGE: usize = 4096;
 
 /// The unit of atomic writes: a torn write keeps or loses whole sectors.
 const SECTOR: usize = 512;
+const _: () = assert!(PAGE.is_multiple_of(SECTOR), "a page has whole sectors");
 
 /// A file's contents. Pages are copy-on-write, and shared with the originating write and between
 /// clones, so the durable and current images cost little more than one.

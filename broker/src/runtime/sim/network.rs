@@ -250,6 +250,7 @@ impl SimulatedStream {
             bytes.extend_from_slice(&part[..taken]);
         }
         pipe.taken += count;
+        debug_assert!(pipe.taken <= self.link.window, "unread bytes fit in the window");
         drop(pipe);
         self.core.note_bytes(self.peer_addr.port().into(), &bytes);
         let mut rest = &bytes[..];

@@ -57,6 +57,7 @@ impl<T> State<T> {
     }
 
     fn push(&self, item: T) {
+        debug_assert!(self.items.borrow().len() < self.capacity, "the sender has acquired a slot");
         self.items.borrow_mut().push_back(item);
         self.wake_receiver();
     }
