@@ -1,14 +1,14 @@
-//! Bugs that the tests of transactions in random runs must catch.
+//! Planted bugs that the randomized transaction tests must catch.
 
 use crate::canary::canaries;
 
 canaries! {
-    /// Markers leave while the record of their decision is still on its way to the disk.
+    /// Markers are sent before the Prepare record is durable.
     MarkersBeforePrepareIsDurable,
-    /// An End of the first protocol counts, whatever connection brought it.
+    /// A V1 EndTxn is accepted from a stale connection.
     LateEndTaken,
-    /// Markers from another broker are written, whatever their round.
+    /// Markers from another broker are written even if their round is stale.
     LateMarkerTaken,
-    /// A fence, or an End of the second protocol, leaves the epoch as it is.
+    /// Fencing and a V2 EndTxn do not bump the epoch.
     EpochNotRaised,
 }

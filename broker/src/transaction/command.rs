@@ -1,4 +1,4 @@
-//! What a coordinator is asked about one transactional id, and what it answers.
+//! The transaction coordinator's commands and responses.
 
 use corelog_protocol::{TransactionOutcome, TransactionState};
 use serde::{Deserialize, Serialize};
@@ -7,40 +7,43 @@ use crate::log::TopicPartition;
 use crate::partition::{Identity, Protocol, TransactionalId};
 use crate::runtime::Instant;
 
-/// `connected` is when the connection that brought a command was accepted. It tells late requests
-/// of [`Protocol::V1`]; those of the other protocol are told by their epoch.
+/// A command for one transactional id.
+///
+/// `connected` is when the request's connection was accepted. It is used to detect stale
+/// [`Protocol::V1`] requests; stale V2 requests are fenced by their epoch.
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
-    /// A producer takes the id over, or wants a new epoch (KIP-360). Answer: [`Answer::Producer`].
+    /// InitProducerId: takes over the id, or bumps its epoch (KIP-360). Returns
+    /// [`Answer::Producer`].
     Init {
         current: Option<Identity>,
-        /// As the client sent it.
+        /// Not validated yet.
         timeout_ms: i32,
         connected: Instant,
     },
-    /// The partitions become a part of the producer's transaction. Answer: [`Answer::Done`].
+    /// Adds partitions to the producer's transaction. Returns [`Answer::Done`].
     Enlist {
         producer: Identity,
         partitions: Vec<TopicPartition>,
         protocol: Protocol,
         connected: Instant,
     },
-    /// Whether the partition is a part of the producer's open transaction. Answer: [`Answer::Done`].
+    /// Checks that the partition is in the producer's open transaction. Returns [`Answer::Done`].
     Verify {
         producer: Identity,
         partition: TopicPartition,
     },
-    /// Answer: [`Answer::Producer`], who the producer is from now on.
+    /// EndTxn. Returns [`Answer::Producer`] with the id and epoch for the next transaction.
     End {
         producer: Identity,
         outcome: TransactionOutcome,
         protocol: Protocol,
         connected: Instant,
     },
-    /// An operator ends the open transaction of exactly this producer, as its time-out would.
-    /// Answer: [`Answer::Done`], once the markers are written.
+    /// An operator aborts the open transaction of exactly this producer id and epoch, as a timeout
+    /// would. Returns [`Answer::Done`] once the markers are written.
     Abort { producer: Identity },
-    /// Answer: [`Answer::Described`].
+    /// Returns [`Answer::Described`].
     Describe,
 }
 
@@ -55,20 +58,20 @@ pub(crate) enum Answer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     All,
-    /// Those whose transaction is not decided, or lacks a marker.
+    /// Ids in Ongoing, PrepareCommit or PrepareAbort.
     Open,
 }
 
-/// Where a transactional id stands.
+/// The state of a transactional id, for DescribeTransactions and ListTransactions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Description {
     pub transactional_id: TransactionalId,
-    /// While a transaction is being ended: the producer as its markers leave it.
+    /// In Prepare, the producer id and epoch that the markers carry.
     pub producer: Identity,
     pub state: TransactionState,
     pub timeout_ms: i32,
     /// When its latest transaction began, in ms since the epoch.
     pub started_ms: Option<i64>,
-    /// Those of the transaction that is open; of one that is being ended, those that lack their marker.
+    /// The partitions of the open transaction; in Prepare, those still waiting for a marker.
     pub partitions: Vec<TopicPartition>,
 }

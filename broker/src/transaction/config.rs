@@ -4,12 +4,12 @@ use corelog_protocol::ProducerEpoch;
 
 use crate::config::BrokerConfig;
 
-/// A shard's transactional ids take one byte for so many of `shard.memory.bytes`.
+/// A shard's transactional ids may use `shard.memory.bytes` divided by this.
 const ID_MEMORY_SHARE: usize = 8;
-/// However many coordinators a shard has, each has room for a dozen of the longest ids.
+/// Enough for a dozen ids of maximum length per coordinator, however many a shard hosts.
 const LEAST_ID_MEMORY_BYTES: usize = 16 << 10;
 
-/// The settings of coordinators of transactions, under Kafka's keys where Kafka has them.
+/// Transaction coordinator settings, under Kafka's keys where they exist.
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionConfig {
     /// `transaction.state.log.num.partitions`
@@ -20,17 +20,18 @@ pub(crate) struct TransactionConfig {
     pub max_timeout: Duration,
     /// `transactional.id.expiration.ms`
     pub id_expiration: Duration,
-    /// `transaction.coordinator.ids.max`: ids of one partition of `__transaction_state`.
+    /// `transaction.coordinator.ids.max`: the limit per `__transaction_state` partition.
     pub ids_max: usize,
-    /// The memory for ids: of a shard, or [of one coordinator](Self::for_one_of).
+    /// The memory limit for ids, per shard or [per coordinator](Self::per_coordinator).
     pub id_memory_bytes: usize,
-    /// The epoch with which a producer id begins. No setting changes it: it is there for tests, which begin
-    /// near the last one.
+    /// The initial epoch of a producer id. Not configurable: tests set it to start near epoch
+    /// exhaustion.
     pub first_epoch: ProducerEpoch,
 }
 
 impl TransactionConfig {
-    /// The settings for one of a shard's coordinators. Their shares of the memory are equal, as ids are spread by a hash.
+    /// The settings for one of a shard's coordinators. Memory is split evenly, because ids are
+    /// distributed by hash.
     pub(crate) fn for_one_of(&self, coordinators: usize) -> Self {
         let share = self.id_memory_bytes / coordinators.max(1);
         Self {

@@ -1,9 +1,9 @@
-//! The transactional ids of one partition of `__transaction_state`.
+//! The coordinator for one partition of `__transaction_state`.
 //!
-//! Its owner works in turns. A turn tells the machine what has happened ([`Coordinator::handle`],
-//! [`Coordinator::marked`], [`Coordinator::tick`], [`Coordinator::supply`]) until there is no more or the
-//! machine [is full](Coordinator::is_full). Then it takes the records and makes them durable, all or none.
-//! Only after that may the turn's answers and endings leave.
+//! The caller drives it in batches. It feeds in events ([`Coordinator::handle`],
+//! [`Coordinator::marked`], [`Coordinator::tick`], [`Coordinator::supply`]) until none are left or
+//! the batch [is full](Coordinator::is_full). It then takes the records and makes them durable
+//! atomically. Only then may it send the batch's responses and markers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,27 +21,28 @@ use crate::log::TopicPartition;
 use crate::partition::{Marker, TransactionalId};
 use crate::runtime::Instant;
 
-/// How long after a reload no batch is begun for what can wait: expiries, and records of Complete. The disk
-/// that refused the last batch may still be full, and each refusal costs a load.
+/// After a reload, deferrable records (expirations and Complete) do not start a batch for this
+/// long. The disk that failed the last append may still be full, and each failure costs a reload.
 pub(super) const RESPITE: Duration = Duration::from_secs(60);
-/// For so long after [`Load::available_since`], no transaction that a load finds open times out: its producer
-/// could do nothing before, and a disk that has refused one abort may refuse the next.
+/// Transactions loaded as Ongoing do not time out until this long after [`Load::available_since`].
+/// Their producers could not make progress earlier, and a disk that failed one abort may fail the
+/// next.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
-/// `R` is the way of an answer to who asked. See the module's head.
+/// The transaction state machine. `R` is the caller's handle for routing a response.
 pub(crate) struct Coordinator<R> {
     config: TransactionConfig,
     epoch: LeaderEpoch,
-    /// Boxed, because ids that count upwards leave half of each node empty.
+    /// Boxed, because ascending ids leave each B-tree node half empty.
     pub(super) entries: BTreeMap<TransactionalId, Box<Entry>>,
     /// The sum of [`memory_of`] over the entries.
     memory_bytes: usize,
-    /// From when on ids are evicted that the load found beyond the limits.
+    /// When to start evicting loaded ids that exceed the limits.
     excess_due: Instant,
     schedule: Schedule,
     waiting: Waiting<R>,
     spare_id: Option<ProducerId>,
-    /// Ids at which a command or a time-out waits for a producer id.
+    /// Ids with a command or a timeout that needs a new producer id.
     starved: BTreeSet<TransactionalId>,
     unrecorded: Unrecorded,
     answers: Vec<(R, Result<Answer, TransactionError>)>,
@@ -49,7 +50,7 @@ pub(crate) struct Coordinator<R> {
     tally: Tally,
 }
 
-/// A transaction that is decided: each of its partitions is to get the marker.
+/// A transaction in Prepare: the marker must be written to each of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ending {
     pub id: TransactionalId,
@@ -57,23 +58,23 @@ pub(crate) struct Ending {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// What a coordinator is made of.
+/// The state from which a coordinator is built.
 pub(crate) struct Load {
     pub config: TransactionConfig,
     /// The leader epoch of its partition.
     pub epoch: LeaderEpoch,
     /// The last record of each id.
     pub values: BTreeMap<TransactionalId, TransactionValue>,
-    /// Another machine has served these ids over connections that may still be open. Which of them its
-    /// producers have left behind is not recorded, so all count as old.
+    /// A previous coordinator served these ids over connections that may still be open. The log
+    /// does not record which of them producers have abandoned, so all are treated as stale.
     pub is_reload: bool,
-    /// When the broker started, or this coordinator came back from a refused batch. A change of leader does not
-    /// move it, or each would extend the open transactions.
+    /// When the broker started, or this coordinator recovered from a failed append. Leader changes
+    /// do not advance it, or each would extend the open transactions.
     pub available_since: Instant,
 }
 
 impl<R> Coordinator<R> {
-    /// Transactions that it finds decided come out as endings again.
+    /// Builds the coordinator. Transactions loaded in Prepare have their markers sent again.
     pub(crate) fn new(load: Load, moment: Moment<'_>) -> Self {
         let respite_ends = load.is_reload.then(|| moment.now + RESPITE);
         let mut coordinator = Self {
@@ -103,13 +104,13 @@ impl<R> Coordinator<R> {
             }
             coordinator.endings.extend(ending(&id, &entry, load.epoch));
             coordinator.insert(&id, entry);
-            // All its topics may be gone.
+            // All of the transaction's topics may have been deleted.
             coordinator.complete_if_marked(&id, moment);
         }
         coordinator
     }
 
-    /// Decides about a command. Its answer comes out of this turn, or of one within half a second.
+    /// Handles a command. The response comes with this batch, or a later one within `MAX_DELAY`.
     pub(crate) fn handle(
         &mut self,
         id: TransactionalId,
@@ -126,7 +127,8 @@ impl<R> Coordinator<R> {
         self.decide(waiter, None, moment);
     }
 
-    /// The marker of an [`Ending`] is durable in this partition, or the partition is gone.
+    /// Reports that a transaction's marker is durable in `partition`, or that the partition was
+    /// deleted.
     pub(crate) fn marked(
         &mut self,
         id: &TransactionalId,
@@ -139,10 +141,10 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Does what is due, as far as the turn has room.
+    /// Expires delayed commands, transactions and idle ids, until the batch is full.
     pub(crate) fn tick(&mut self, moment: Moment<'_>) {
         while let Some((waiter, wait)) = self.waiting.take_due(moment.now) {
-            // An id that never came to be leaves nothing behind.
+            // Keep no state for an id that was never created.
             if !self.entries.contains_key(&waiter.id) && !self.waiting.has_some_of(&waiter.id) {
                 self.starved.remove(&waiter.id);
             }
@@ -165,7 +167,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// When there is something to do that nobody asks for.
+    /// When `tick` or `take_records` next has work to do.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let excess = self.next_in_excess().map(|_| self.excess_due);
         let deadlines = [
@@ -182,7 +184,7 @@ impl<R> Coordinator<R> {
         !self.starved.is_empty()
     }
 
-    /// Gives the machine a producer id that nobody has had. If nobody wants it any more, it is kept at hand.
+    /// Provides an unused producer id. It is kept as a spare if it is no longer needed.
     pub(crate) fn supply(&mut self, producer_id: ProducerId, moment: Moment<'_>) {
         self.spare_id = Some(producer_id);
         while self.spare_id.is_some()
@@ -193,12 +195,12 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// True when the turn is to tell the machine no more.
+    /// Whether the caller must take the records before it feeds in more events.
     pub(crate) fn is_full(&self) -> bool {
         self.unrecorded.is_full()
     }
 
-    /// The records of a turn that ends at that time.
+    /// Takes the records of the batch that ends at `now`.
     pub(crate) fn take_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
         let ids = self.unrecorded.take(now).into_iter();
         let records = ids.map(|id| TransactionRecord {
@@ -208,7 +210,7 @@ impl<R> Coordinator<R> {
         records.collect()
     }
 
-    /// The records of the last turn: also those that would wait for the next.
+    /// Takes the records of the final batch, including lingering Complete records.
     pub(crate) fn take_last_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
         self.take_records(now + Duration::MAX)
     }
@@ -227,13 +229,13 @@ impl<R> Coordinator<R> {
         std::mem::take(&mut self.tally)
     }
 
-    /// Everybody who has no answer yet.
+    /// Returns the reply handles of all commands whose response has not been taken.
     pub(crate) fn into_replies(self) -> impl Iterator<Item = R> {
         let answered = self.answers.into_iter().map(|(reply, _)| reply);
         answered.chain(self.waiting.into_replies())
     }
 
-    /// In the order of the ids.
+    /// Describes the ids in `scope`, sorted by id.
     pub(crate) fn list(&self, scope: Scope) -> Vec<Description> {
         let entries = self.entries.iter().filter(|(_, entry)| match scope {
             Scope::All => true,
@@ -246,12 +248,12 @@ impl<R> Coordinator<R> {
         self.entries.len()
     }
 
-    /// Transactions that are not decided.
+    /// The number of Ongoing transactions.
     pub(crate) fn open_transactions(&self) -> usize {
         self.schedule.ongoing
     }
 
-    /// Since when the oldest of the decided transactions lacks a marker.
+    /// When the oldest transaction in Prepare entered that state.
     pub(crate) fn ending_since(&self) -> Option<Instant> {
         self.schedule.ending_since()
     }
@@ -275,7 +277,7 @@ impl<R> Coordinator<R> {
         self.answers.push((waiter.reply, result));
     }
 
-    /// Decides about a command for an id that is not known.
+    /// Handles a command for an unknown id.
     fn admit(
         &mut self,
         id: &TransactionalId,
@@ -308,7 +310,7 @@ impl<R> Coordinator<R> {
         Ok(answer)
     }
 
-    /// The ids that have to go for a new one; `None` if too few are idle. What a load found beyond the limits is
+    /// The ids to evict so that `id` fits; `None` if too few are idle. Any excess from loading is
     /// left to [`Self::tick`], so that one command writes only a few tombstones.
     fn evictions_for(&self, id: &TransactionalId) -> Option<Vec<TransactionalId>> {
         let least = usize::from(self.entries.len() >= self.config.ids_max);
@@ -353,7 +355,7 @@ impl<R> Coordinator<R> {
         self.entries.insert(id.clone(), Box::new(entry));
     }
 
-    /// Its tombstone is among the records of this turn.
+    /// Removes an id and adds its tombstone to the current batch.
     fn forget(&mut self, id: &TransactionalId) {
         if let Some(entry) = self.entries.remove(id) {
             self.memory_bytes -= memory_of(id);
@@ -362,14 +364,15 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Lets `decide` change the entry of an id, if there is one, and sees to all that follows from a change.
+    /// Runs `decide` on the id's entry, if any. If the entry changed, reschedules it and queues its
+    /// record and markers.
     fn change<T>(
         &mut self,
         id: &TransactionalId,
         moment: Moment<'_>,
         decide: impl FnOnce(&mut Entry, &mut Step<'_>) -> T,
     ) -> Option<T> {
-        // The schedule shares the name of the entry, and keeps no request's copy of it.
+        // Use the map's own key, so that the schedule does not retain the request's allocation.
         let id = &self.entries.get_key_value(id)?.0.clone();
         let entry: &mut Entry = self.entries.get_mut(id)?.as_mut();
         let (phase, due, was_ending) = (entry.phase, entry.due, entry.is_ending());
@@ -426,7 +429,7 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Decides anew about the commands that wait at an id.
+    /// Retries the delayed commands of an id.
     fn resume(&mut self, id: &TransactionalId, moment: Moment<'_>) {
         let is_ending = self.entries.get(id).is_some_and(|entry| entry.is_ending());
         for (waiter, wait) in self.waiting.take_of(id) {
@@ -440,7 +443,7 @@ impl<R> Coordinator<R> {
 
 /// The memory of an id, without the partitions of its transaction.
 pub(super) fn memory_of(id: &TransactionalId) -> usize {
-    /// Its places in two trees whose nodes are half full, the name's reference counts, and the allocator's rounding.
+    /// Slots in two half-full B-trees, the name's reference counts, and allocator rounding.
     const OVERHEAD_BYTES: usize = 168;
     size_of::<Entry>() + OVERHEAD_BYTES + id.as_str().len()
 }

@@ -1,4 +1,4 @@
-//! One transactional id, and its ways from phase to phase. Who may go which way is for `rules` to say.
+//! The state of one transactional id and its transitions. `rules` decides which are allowed.
 
 use std::time::Duration;
 
@@ -11,26 +11,27 @@ use crate::metadata::MetadataImage;
 use crate::partition::{Identity, Protocol};
 use crate::runtime::Instant;
 
-/// The last epoch that a producer is given. The one behind it belongs to its last marker.
+/// The highest epoch given to a producer. `i16::MAX` is reserved for its last marker.
 pub(super) const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Who has the id, or will have it once the markers are written.
+    /// The producer that owns the id, or will once the markers are written.
     pub current: Identity,
-    /// Who `current` was before, if that is the same producer: it may not have heard of the change.
+    /// The same producer's previous id and epoch, in case it missed the bump. `None` after a
+    /// takeover.
     pub last: Option<Identity>,
     pub timeout_ms: i32,
     pub phase: Phase,
-    /// Of an open transaction; from Prepare on, the second if its end raised the epoch.
+    /// The protocol of the open transaction. From Prepare on, V2 if ending it bumped the epoch.
     pub protocol: Protocol,
-    /// Those that are enlisted; in Prepare, those that lack their marker.
+    /// The transaction's partitions; in Prepare, those still waiting for a marker.
     pub partitions: Partitions,
     pub started_ms: Option<i64>,
     pub updated_ms: i64,
-    /// When an open transaction times out, or an idle id expires; in Prepare, when that began.
+    /// When the open transaction times out or the idle id expires; in Prepare, when Prepare began.
     pub due: Instant,
-    /// When the newest connection was accepted that `current` has used for the first protocol.
+    /// The accept time of the newest connection on which `current` has sent a V1 request.
     pub newest_connection: Option<Instant>,
 }
 
@@ -40,13 +41,13 @@ pub(super) enum Phase {
     Ongoing,
     Prepare {
         outcome: TransactionOutcome,
-        /// Whose transaction it is.
+        /// The producer id and epoch that ran the transaction.
         ended: Identity,
     },
     Complete(TransactionOutcome),
 }
 
-/// The world around a decision.
+/// The time and metadata against which an event is handled.
 #[derive(Clone, Copy)]
 pub(crate) struct Moment<'a> {
     pub now: Instant,
@@ -54,22 +55,22 @@ pub(crate) struct Moment<'a> {
     pub image: &'a MetadataImage,
 }
 
-/// What has happened, for metrics.
+/// Counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub commits: u64,
-    /// For whatever reason: the next two are among them.
+    /// All aborts, including `timeouts` and `fenced`.
     pub aborts: u64,
     pub timeouts: u64,
     /// Transactions that were open when another producer took their id over.
     pub fenced: u64,
-    /// Idle ids that were forgotten before they expired.
+    /// Idle ids evicted before they expired.
     pub evicted_ids: u64,
-    /// New ids for which no room could be made.
+    /// New ids rejected because too few ids could be evicted.
     pub refused_ids: u64,
 }
 
-/// What one decision works with.
+/// The inputs and side effects of one state transition.
 pub(super) struct Step<'a> {
     pub moment: Moment<'a>,
     pub config: &'a TransactionConfig,
@@ -79,7 +80,7 @@ pub(super) struct Step<'a> {
     pub is_changed: bool,
 }
 
-/// A producer id is needed, and none is at hand. Nothing was changed.
+/// A new producer id is needed and none is available. No state has changed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NoSpareId;
 
@@ -151,7 +152,7 @@ impl Entry {
         }
     }
 
-    /// The producer that records and descriptions name: in Prepare, that of the markers.
+    /// The producer id and epoch for records and descriptions; in Prepare, those of the markers.
     pub(super) fn named(&self) -> Identity {
         match self.phase {
             Phase::Prepare { ended, .. } if ended != self.current => raised(ended),
@@ -159,16 +160,17 @@ impl Entry {
         }
     }
 
-    /// Passes the id on to the next epoch, or to a new producer id. Whoever had it remains `last`.
+    /// Bumps the epoch, or switches to a new producer id if epochs are exhausted. The old pair
+    /// becomes `last`.
     pub(super) fn raise(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
         let successor = step.successor_of(self.current)?;
         self.last = Some(std::mem::replace(&mut self.current, successor));
-        // No request of the new epoch can be late yet.
+        // No request with the new epoch can be stale yet.
         self.newest_connection = None;
         Ok(())
     }
 
-    /// The id is as a producer that has written nothing finds it.
+    /// Resets the id to Empty.
     pub(super) fn clear(&mut self, step: &mut Step<'_>) {
         self.started_ms = None;
         self.protocol = Protocol::V1;
@@ -181,7 +183,7 @@ impl Entry {
         self.enter(Phase::Ongoing, step);
     }
 
-    /// Decides the transaction. By the second protocol that raises the epoch.
+    /// Commits or aborts the transaction. V2 also bumps the epoch.
     pub(super) fn end(
         &mut self,
         outcome: TransactionOutcome,
@@ -207,7 +209,8 @@ impl Entry {
         Ok(())
     }
 
-    /// Aborts the transaction without its producer, whose further batches and requests then do not count.
+    /// Aborts the transaction and bumps the epoch, which fences the producer's later batches and
+    /// requests.
     pub(super) fn fence(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
         self.end(TransactionOutcome::Abort, Protocol::V2, step)
     }

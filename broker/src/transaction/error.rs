@@ -3,7 +3,7 @@ use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome, TransactionSta
 use crate::log::TopicPartition;
 use crate::partition::{Identity, Refusal};
 
-/// Why a command about a transactional id was not carried out.
+/// Why the transaction coordinator rejected a command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TransactionError {
     #[error("no producer has used the transactional id, or it has expired")]

@@ -1,31 +1,34 @@
-//! The coordinator of transactions: a pure, synchronous state machine.
+//! The transaction coordinator: a pure, synchronous state machine.
 //!
-//! A transactional id belongs to one partition of `__transaction_state`, and a [`Coordinator`] holds the ids
-//! of one such partition. It is given commands, the time and producer ids; it gives out records, answers and
-//! markers. A decision is in effect at once, so there are no states for changes that wait for the disk: the
-//! shell (`shard/transactions`) lets no answer and no marker leave before the records are durable, and throws
-//! the machine away if they never are.
+//! A transactional id maps to one partition of `__transaction_state`, and a [`Coordinator`] holds
+//! the ids of one such partition. Its inputs are commands, the time and producer ids; its outputs
+//! are records, responses and markers. Transitions take effect in memory at once, so there are no
+//! pending states. Instead the caller (`shard/transactions`) holds back responses and markers until
+//! the records are durable, and discards the state machine if the append fails.
 //!
 //! ```text
-//!         Enlist            End, Init, time-out            markers written
-//! Empty ─────────► Ongoing ─────────────────────► Prepare ─────────────────► Complete
-//!   ▲                 ▲                   Enlist                               │ │
-//!   │                 └────────────────────────────────────────────────────────┘ │
-//!   └────────────────────────────────────── Init ────────────────────────────────┘
+//!       AddPartitions          End, Init, timeout           markers written
+//! Empty ─────────────► Ongoing ──────────────────► Prepare ─────────────────► Complete
+//!   ▲                     ▲             AddPartitions                           │ │
+//!   │                     └─────────────────────────────────────────────────────┘ │
+//!   └─────────────────────────────────────── Init ────────────────────────────────┘
 //! ```
 //!
-//! Prepare is the decision, and nothing takes it back. No two producers are given the same identity.
+//! V1 is the original transaction protocol (KIP-98). V2 (KIP-890) bumps the producer epoch at the
+//! end of every transaction.
+//!
+//! Invariants: the outcome in Prepare is final, and no two producers get the same id and epoch.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `coordinator` | all ids, what is due, and what is to be recorded, answered and marked |
-//! | `rules` | what each command does in each phase |
-//! | `entry` | one id, and its ways from phase to phase |
+//! | `coordinator` | all ids, and the records, responses and markers to emit |
+//! | `rules` | what each command does in each state |
+//! | `entry` | the state of one id and its transitions |
 //! | `partitions` | the partitions of one transaction |
-//! | `record` | an id as a record of Kafka's, and back |
-//! | `schedule` | the ids in the order in which they time out, expire or are evicted |
-//! | `unrecorded` | changes that the log does not have yet |
-//! | `waiting` | commands that wait for markers, or for a producer id |
+//! | `record` | conversion to and from Kafka's transaction log records |
+//! | `schedule` | ids ordered by timeout, expiration and eviction |
+//! | `pending_records` | changes not yet written to the log |
+//! | `purgatory` | commands that wait for markers or for a producer id |
 
 pub(crate) mod canary;
 mod command;

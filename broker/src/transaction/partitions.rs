@@ -1,4 +1,4 @@
-//! The partitions of one transaction. Topics are held by their ids, and recorded by their names.
+//! The partitions of one transaction. Topics are keyed by id in memory and by name in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use super::TransactionError;
 use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, TopicImage};
 
-/// What the partitions of one transaction may take of its record.
+/// The maximum encoded size of one transaction's partitions.
 pub(super) const BYTES_MAX: usize = 1 << 20;
-/// Of a topic in a record, beside its name and partitions: two lengths and the count of its tags.
+/// Per-topic overhead in a record: two lengths and the tagged field count.
 const TOPIC_BYTES: usize = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Partitions {
     topics: BTreeMap<TopicId, OfTopic>,
-    /// What they take of a record, at most.
+    /// An upper bound on the encoded size.
     bytes: usize,
 }
 
@@ -29,8 +29,8 @@ struct OfTopic {
 }
 
 impl Partitions {
-    /// Those of a record that are still there. A topic that was made again under its name is taken for the
-    /// old one, which does no harm: a marker ends nothing where nothing is open.
+    /// Loads the partitions that still exist. A recreated topic is mistaken for the old one, which
+    /// is harmless: a marker has no effect where no transaction is open.
     pub(super) fn from_record(topics: &[TransactionTopic], image: &MetadataImage) -> Self {
         let mut found = Self::default();
         for TransactionTopic { name, partitions } in topics {
@@ -77,7 +77,7 @@ impl Partitions {
         })
     }
 
-    /// Adds all of them or none. False if none was new.
+    /// Adds all partitions or none. Returns whether any was new.
     pub(super) fn add(
         &mut self,
         partitions: &[TopicPartition],
@@ -121,7 +121,7 @@ impl Partitions {
         }
     }
 
-    /// False if it was there.
+    /// Returns whether the partition was new.
     fn insert(&mut self, topic: &TopicImage, partition: PartitionIndex) -> bool {
         let of_topic = self.topics.entry(topic.id).or_insert_with(|| {
             self.bytes += TOPIC_BYTES + topic.name.len();

@@ -1,7 +1,7 @@
-//! A transactional id as a record of Kafka's, and back (`protocol/docs/transaction_state.md`).
+//! Conversion to and from Kafka's transaction log records (`protocol/docs/transaction_state.md`).
 //!
-//! The record of Kafka 4.4 has no field for the epoch of `last`, and none for the epoch of the transaction
-//! that is being ended. Both follow from the rest, because an epoch only ever rises by one.
+//! Kafka 4.4's record stores neither the epoch of `last` nor that of the transaction in Prepare.
+//! Both can be derived, because an epoch is only ever bumped by one.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::entry::{Entry, LAST_EPOCH, Moment, Phase};
 use super::partitions::Partitions;
 use crate::partition::{Identity, Protocol};
 
-/// Kafka's `transaction.version` from which on an end raises the epoch.
+/// The first `transaction.version` in which EndTxn bumps the epoch.
 const RAISING_VERSION: i16 = 2;
 
 impl Entry {
@@ -85,7 +85,7 @@ impl Entry {
     }
 
     fn time_left(&self, config: &TransactionConfig, unix_millis: i64) -> Duration {
-        // A clock that was set back makes nothing last longer than it would from now.
+        // If the clock went backwards, cap the remaining time at the full duration.
         let left = |all: Duration, since_ms: i64| {
             let passed = unix_millis.saturating_sub(since_ms).try_into();
             all.saturating_sub(Duration::from_millis(passed.unwrap_or(0)))

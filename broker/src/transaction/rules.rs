@@ -1,19 +1,19 @@
-//! What each command does in each phase of a transactional id.
+//! What each command does in each state of a transactional id.
 //!
 //! | command | Empty, Complete | Ongoing | Prepare |
 //! |---|---|---|---|
-//! | Init, by nobody or `current` | raises the epoch; Empty | fences, and waits | waits |
-//! | Init by `last` | the earlier answer | the earlier answer | waits |
-//! | Enlist | Ongoing | adds | waits |
-//! | Verify | refused | whether it is there | refused |
-//! | End, first protocol | answered if it has that outcome | Prepare | answered if it has that outcome |
-//! | End, second protocol, by `current` | an abort raises the epoch | Prepare; raises the epoch | waits |
-//! | End, second protocol, by `last` | answered if it has that outcome | fenced | answered if it has that outcome |
-//! | Abort | answered if it is aborted | fences, and waits | waits if it is aborted |
+//! | Init by a new producer or `current` | bumps the epoch; Empty | fences, then waits | waits |
+//! | Init by `last` | repeats the response | repeats the response | waits |
+//! | AddPartitions | Ongoing | adds | waits |
+//! | Verify | rejected | ok if added | rejected |
+//! | V1 End | ok if same outcome | Prepare | ok if same outcome |
+//! | V2 End by `current` | an abort bumps the epoch | Prepare; bumps the epoch | waits |
+//! | V2 End by `last` | ok if same outcome | fenced | ok if same outcome |
+//! | Abort | ok if aborted | fences, then waits | waits if aborted |
 //!
-//! Whoever is neither `current` nor `last` is fenced. The answers are those of Kafka 4.4, except that commands
-//! wait (decision 19), that late ones are refused (decision 20), and that a producer of the second protocol is
-//! told that it can go on after a time-out.
+//! A producer that is neither `current` nor `last` is fenced. Responses match Kafka 4.4, except
+//! that commands wait for markers (decision 19), requests on stale connections are rejected
+//! (decision 20), and a V2 producer gets an abortable error after a timeout.
 
 use corelog_protocol::TransactionOutcome;
 
@@ -24,7 +24,7 @@ use crate::log::TopicPartition;
 use crate::partition::{Identity, Protocol, TransactionalId};
 use crate::runtime::Instant;
 
-/// Why a command has no answer, for good or for now.
+/// Why a command did not complete.
 #[derive(Debug)]
 pub(super) enum Halt {
     Refused(TransactionError),
@@ -34,13 +34,13 @@ pub(super) enum Halt {
 /// What a command waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// To be decided when the markers of the transaction before are written.
+    /// The previous transaction's markers; the command is then retried.
     Markers,
-    /// To be decided when there is a producer id.
+    /// A new producer id; the command is then retried.
     ProducerId,
-    /// An Init has fenced a transaction. It gets this identity when the markers are written.
+    /// The markers of the transaction that this Init fenced; it then returns this id and epoch.
     Takeover(Identity),
-    /// An Abort has taken effect, and is answered when the markers are written.
+    /// The markers of the transaction that this Abort ended; it then succeeds.
     Abort,
 }
 
@@ -56,8 +56,8 @@ impl From<NoSpareId> for Halt {
     }
 }
 
-/// Decides about a command for an id that is not known. Only an Init makes it known, whoever its producer
-/// was: that id has expired or was evicted, and all that it wrote is ended.
+/// Handles a command for an unknown id. Only Init creates the id. It accepts any previous producer
+/// id: the transactional id expired or was evicted, so all its transactions are complete.
 pub(super) fn decide_unknown(
     command: &Command,
     room: Result<(), TransactionError>,
@@ -83,7 +83,7 @@ pub(super) fn decide_unknown(
 }
 
 impl Entry {
-    /// Decides about a command; `waited` is what it has waited for, if it has.
+    /// Handles a command. `waited` is set when a delayed command is retried.
     pub(super) fn decide(
         &mut self,
         id: &TransactionalId,
@@ -181,17 +181,17 @@ impl Entry {
         }
         self.last = by;
         self.timeout_ms = timeout_ms;
-        // However old it is: a standby may have connected long ago.
+        // Accept a connection of any age: a standby producer may have connected long ago.
         self.newest_connection = Some(connected);
         self.hand_over(step)
     }
 
-    /// Gives the id to the Init for which the epoch was raised.
+    /// Completes the Init that bumped the epoch.
     fn hand_over(&mut self, step: &mut Step<'_>) -> Result<Answer, Halt> {
         match self.phase {
             Phase::Prepare { .. } => return Err(Halt::Waits(Wait::Takeover(self.current))),
             Phase::Empty | Phase::Complete(_) => self.clear(step),
-            // A repetition of the Init was answered first, and its producer has begun.
+            // A retry of this Init completed first, and the producer has begun a transaction.
             Phase::Ongoing => {}
         }
         Ok(Answer::Producer(self.current))
@@ -225,7 +225,8 @@ impl Entry {
             (Phase::Ongoing, _) => self.end(outcome, protocol, step)?,
             (_, Protocol::V1) if self.outcome() == Some(outcome) => {}
             (Phase::Prepare { .. }, Protocol::V2) => return Err(Halt::Waits(Wait::Markers)),
-            // A batch may be on its way that nobody has enlisted yet. The new epoch keeps it out.
+            // A batch may be in flight to a partition that was not added yet. The epoch bump fences
+            // it.
             (_, Protocol::V2) if outcome == TransactionOutcome::Abort => {
                 self.end(outcome, protocol, step)?;
                 self.started_ms = Some(step.moment.unix_millis);
@@ -235,7 +236,7 @@ impl Entry {
         Ok(Answer::Producer(self.current))
     }
 
-    /// The producer has not heard that its transaction is over.
+    /// Handles an EndTxn from a producer that has not learned that its transaction ended.
     fn end_again(&self, by: Identity, outcome: TransactionOutcome) -> Result<Answer, Halt> {
         match outcome {
             _ if self.outcome() == Some(outcome) => Ok(Answer::Producer(self.current)),
@@ -263,7 +264,7 @@ impl Entry {
         }
     }
 
-    /// Whether the latest transaction was this producer's, and its end gave the producer a new identity.
+    /// Whether `producer` ran the latest transaction, and ending it bumped the epoch.
     fn was_ended_by_raising(&self, producer: Identity) -> bool {
         self.last == Some(producer) && self.outcome().is_some() && self.protocol == Protocol::V2
     }
@@ -272,7 +273,7 @@ impl Entry {
         if producer == self.current {
             return Ok(());
         }
-        // Only the second protocol has an abort that tells a producer its new identity.
+        // Only in V2 can the producer learn its new epoch by aborting.
         let can_go_on = protocol == Protocol::V2
             && self.was_ended_by_raising(producer)
             && self.outcome() == Some(TransactionOutcome::Abort);
@@ -290,8 +291,8 @@ impl Entry {
         }
     }
 
-    /// By the first protocol all transactions of a producer have one epoch. So only its connection tells that
-    /// a request was meant for a transaction that is over.
+    /// Rejects V1 requests on stale connections. In V1 all of a producer's transactions share one
+    /// epoch, so only the connection shows that a request belongs to an earlier transaction.
     fn check_connection(
         &mut self,
         protocol: Protocol,

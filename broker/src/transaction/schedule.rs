@@ -1,4 +1,4 @@
-//! The entries of a coordinator by their `due`.
+//! A coordinator's transactional ids, ordered by deadline.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(super) struct Schedule {
     timeouts: ByDue,
     expiries: ByDue,
     ending: ByDue,
-    /// Also those whose time-out was taken, and waits for a producer id.
+    /// The number of Ongoing transactions, including timed-out ones that wait for a producer id.
     pub(super) ongoing: usize,
 }
 
@@ -28,13 +28,13 @@ impl Schedule {
         self.of(phase).remove(&(due, id.clone()));
     }
 
-    /// The next time-out or expiry.
+    /// The next transaction timeout or id expiration.
     pub(super) fn due(&self) -> Option<Instant> {
         let firsts = [self.timeouts.first(), self.expiries.first()];
         firsts.into_iter().flatten().map(|(due, _)| *due).min()
     }
 
-    /// Time-outs come before expiries: readers wait for them.
+    /// Pops an overdue id. Timeouts come first, because they block read_committed consumers.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<TransactionalId> {
         let mut sets = [&mut self.timeouts, &mut self.expiries].into_iter();
         let set = sets.find(|set| set.first().is_some_and(|(due, _)| *due <= now))?;

@@ -1,8 +1,8 @@
-//! Changes that the log does not have yet.
+//! State changes not yet written to the coordinator's log.
 //!
-//! A record holds all that is known of its id, so one stands for all changes of a turn. Nobody waits for the
-//! record of Complete: without it the markers are only sent once more. It rides with the next batch, and is
-//! never written if the next transaction begins first.
+//! A record holds the full state of its id, so one record covers all changes in a batch. Nothing
+//! waits for a Complete record: if it is lost, the markers are merely sent again. It is piggybacked
+//! on the next batch, and skipped if the next transaction begins first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,22 +10,22 @@ use std::time::Duration;
 use crate::partition::TransactionalId;
 use crate::runtime::Instant;
 
-/// How long the record of Complete waits for a batch.
+/// How long a Complete record waits for another batch to join.
 pub(super) const COMPLETE_LINGERS: Duration = Duration::from_millis(100);
-/// A turn takes no further decision once its records have so many bytes.
+/// The size at which a batch stops accepting events.
 const FULL_BYTES: usize = 512 << 10;
-/// Of a record beside its id and partitions, at most.
+/// An upper bound on a record's size, excluding its id and partitions.
 const RECORD_BYTES: usize = 96;
 
 #[derive(Default)]
 pub(super) struct Unrecorded {
-    /// Ids on whose records answers or markers rest, each with the bytes of its record.
+    /// The record size of each id whose responses or markers wait for the append.
     awaited: BTreeMap<TransactionalId, usize>,
     bytes: usize,
     complete: BTreeSet<TransactionalId>,
     /// When `complete` gets a batch of its own.
     due: Option<Instant>,
-    /// It gets none before then.
+    /// A lower bound on `due`.
     pub(super) linger_until: Option<Instant>,
 }
 
@@ -53,7 +53,7 @@ impl Unrecorded {
         self.due
     }
 
-    /// The ids to be recorded in a batch that leaves at that time.
+    /// Takes the ids to write in a batch appended at `now`.
     pub(super) fn take(&mut self, now: Instant) -> Vec<TransactionalId> {
         if self.awaited.is_empty() && self.due.is_none_or(|due| now < due) {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Commands that wait for markers, or for a producer id (decision 19).
+//! Delayed commands, which wait for markers or for a producer id (decision 19).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,12 +8,11 @@ use super::{Command, TransactionError};
 use crate::partition::TransactionalId;
 use crate::runtime::Instant;
 
-/// How long a command waits before its client is told to try again.
+/// How long a command waits before it fails with a retriable error.
 pub(super) const PATIENCE: Duration = Duration::from_millis(500);
-/// Commands that wait at one coordinator. One more is told to try again at once.
+/// The limit on delayed commands per coordinator. Further ones fail at once with a retriable error.
 pub(super) const WAITERS_MAX: usize = 4096;
 
-/// A command that has no answer yet.
 pub(super) struct Waiter<R> {
     pub id: TransactionalId,
     pub command: Command,
@@ -21,7 +20,7 @@ pub(super) struct Waiter<R> {
     pub turn: Turn,
 }
 
-/// A command's place in the order of arrival, and so the end of its patience.
+/// Orders commands by arrival, and therefore by deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Turn {
     until: Instant,
@@ -43,7 +42,6 @@ impl<R> Waiting<R> {
         }
     }
 
-    /// The turn of a command that arrives now.
     pub(super) fn next_turn(&mut self, now: Instant) -> Turn {
         self.arrivals += 1;
         Turn {
@@ -62,7 +60,7 @@ impl<R> Waiting<R> {
         self.waiters.insert(waiter.turn, (waiter, wait));
     }
 
-    /// All that wait at this id, in the order of their arrival.
+    /// Removes the id's delayed commands, in arrival order.
     pub(super) fn take_of(&mut self, id: &TransactionalId) -> Vec<(Waiter<R>, Wait)> {
         let turns = self.by_id.remove(id).into_iter().flatten();
         let waiters = turns.filter_map(|turn| self.waiters.remove(&turn));
@@ -77,7 +75,7 @@ impl<R> Waiting<R> {
         self.waiters.first_key_value().map(|(turn, _)| turn.until)
     }
 
-    /// One whose patience is over.
+    /// Removes a command whose deadline has passed.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<(Waiter<R>, Wait)> {
         let first = self.waiters.first_entry();
         let (waiter, wait) = first.filter(|first| first.key().until <= now)?.remove();
@@ -96,7 +94,7 @@ impl<R> Waiting<R> {
 }
 
 impl Wait {
-    /// What a command is told that waits no longer.
+    /// The error for a command that cannot wait any longer.
     pub(super) fn in_vain(self) -> TransactionError {
         match self {
             Self::ProducerId => TransactionError::NoProducerId,

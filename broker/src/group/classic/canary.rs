@@ -1,16 +1,16 @@
-//! Bugs that the tests of groups in random rounds must catch.
+//! Planted bugs that the randomized classic group tests must catch.
 
 use crate::canary::canaries;
 
 canaries! {
-    /// Assignments are taken from whoever sends some, of whatever generation.
+    /// Assignments are accepted from any member and generation.
     AnyLeaderAssigns,
-    /// A member goes, and the others are not told to share what it had.
+    /// A session timeout does not trigger a rebalance.
     DepartureUnnoticed,
-    /// A join phase waits for members that will not come.
+    /// The join phase ignores the rebalance timeout.
     JoinDeadlineForgotten,
-    /// A static member is known by its instance id alone.
+    /// A replaced static member is not fenced.
     FenceForgotten,
-    /// A join that was answered still counts as waiting.
+    /// A JoinGroup stays parked after its response.
     AnsweredTwice,
 }

@@ -1,4 +1,4 @@
-//! What the group has to say about offsets: who may commit them, and which expire.
+//! Offset commit validation and offset expiration rules for classic groups.
 
 use std::collections::BTreeSet;
 
@@ -7,38 +7,37 @@ use super::group::{ClassicGroup, Phase};
 use crate::group::MemberId;
 use crate::runtime::Instant;
 
-/// The type of the groups whose subscriptions and assignments are the consumer's.
+/// The protocol type of consumer groups.
 pub(crate) const CONSUMER: &str = "consumer";
 
-/// Who a commit says it comes from.
+/// The member that an offset commit claims to come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommitClaim {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
-    /// `None`: the sender is no member, but an administrator or a consumer with partitions of its
-    /// own choice.
+    /// `None` for an admin client or a consumer with manually assigned partitions.
     pub generation: Option<i32>,
     /// Part of a transaction (TxnOffsetCommit).
     pub is_transactional: bool,
 }
 
-/// Which committed offsets of the group expire, `offsets.retention.minutes` after what.
+/// Which of a group's offsets expire, and when `offsets.retention.minutes` starts to count.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OffsetExpiry {
-    /// None: the members still read, and nobody can say what.
+    /// None expire: the group is active and its subscriptions are unknown.
     Never,
-    /// All, counted from when the last member left (milliseconds since 1970); `None` where the
-    /// record does not say: each from its own commit.
+    /// All expire, counted from when the group became empty (Unix milliseconds). If the record
+    /// lacks that time, each counts from its commit.
     SinceEmpty(Option<i64>),
-    /// Those of other topics, each counted from its own commit.
+    /// Offsets of unsubscribed topics expire, each counted from its commit.
     SinceCommit { subscribed: BTreeSet<String> },
 }
 
 impl ClassicGroup {
-    /// Whether a commit may be written. A member's is a sign of life.
+    /// Validates an offset commit. A member's commit also renews its session.
     ///
-    /// For a group that does not exist: a commit with a generation is refused with
-    /// ILLEGAL_GENERATION, one without makes the offsets of a group that has no record.
+    /// If the group does not exist, a commit with a generation fails with ILLEGAL_GENERATION, and
+    /// one without creates an offsets-only group.
     pub(crate) fn check_commit(
         &mut self,
         now: Instant,
@@ -53,7 +52,7 @@ impl ClassicGroup {
         let instance_id = claim.instance_id.as_deref();
         let names_nobody = claim.member_id.is_none() && instance_id.is_none();
         if claim.generation.is_none() && names_nobody {
-            // Old transactional producers do not say who they are.
+            // Transactional producers older than KIP-447 send no member id.
             return match claim.is_transactional {
                 true => Ok(()),
                 false => Err(ClassicError::UnknownMember(String::new())),
@@ -73,8 +72,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// The topics that the members read, for a consumer group whose subscriptions `parse` can read
-    /// (a `ConsumerProtocolSubscription`; its topics are in every version). `None`: nobody knows.
+    /// The members' subscribed topics. `parse` extracts them from a `ConsumerProtocolSubscription`
+    /// of any version. `None` if the members are not consumers or their subscriptions are unknown.
     pub(crate) fn subscribed_topics(
         &self,
         parse: impl Fn(&[u8]) -> Option<Vec<String>>,

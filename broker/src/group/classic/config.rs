@@ -3,8 +3,7 @@ use std::time::Duration;
 use super::error::ClassicError;
 use crate::config::ByteSize;
 
-/// The bounds that the broker's configuration sets, and one that has no key yet. Where Kafka has the
-/// key, the default is Kafka's.
+/// Classic group limits. Defaults match Kafka's. `max_metadata` is not configurable yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClassicConfig {
     /// `group.min.session.timeout.ms`
@@ -12,15 +11,14 @@ pub(crate) struct ClassicConfig {
     /// `group.max.session.timeout.ms`
     pub max_session_timeout: Duration,
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members after the
-    /// first; each that comes in time extends it, up to the first one's rebalance time-out.
+    /// first joins. Each new member extends the delay, up to the first one's rebalance timeout.
     pub initial_rebalance_delay: Duration,
-    /// `group.max.size`: members of one group, and, counted apart, ids given out that nobody has
-    /// joined with. GROUP_MAX_SIZE_REACHED beyond. By default `max_metadata` is what ends a group's
-    /// growth: no member is free of charge.
+    /// `group.max.size`: limits members and, separately, pending members (GROUP_MAX_SIZE_REACHED).
+    /// By default `max_metadata` is the effective limit, since every member counts against it.
     pub max_members: usize,
-    /// `group.metadata.max.bytes`: what the names and subscriptions of all members of one group may
-    /// take together (GROUP_MAX_SIZE_REACHED beyond), and, counted apart, their assignments
-    /// (UNKNOWN_SERVER_ERROR beyond, as when Kafka's record becomes too large for its topic).
+    /// `group.metadata.max.bytes`: limits the total size of the members' ids and subscriptions
+    /// (GROUP_MAX_SIZE_REACHED) and, separately, of their assignments (UNKNOWN_SERVER_ERROR, as in
+    /// Kafka when the group's record is too large).
     pub max_metadata: ByteSize,
 }
 

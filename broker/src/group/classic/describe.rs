@@ -1,3 +1,5 @@
+//! DescribeGroups for classic groups.
+
 use std::fmt;
 
 use bytes::Bytes;
@@ -5,7 +7,6 @@ use bytes::Bytes;
 use super::group::{ClassicGroup, Phase};
 use crate::group::{GroupId, MemberId};
 
-/// A group as administrators see it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct GroupDescription {
     pub group_id: GroupId,
@@ -32,9 +33,9 @@ pub(crate) struct MemberDescription {
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
-    /// Empty unless the group is stable: only then all members mean the same protocol.
+    /// Empty unless the group is Stable, when all members agree on the protocol.
     pub metadata: Bytes,
-    /// The last one; empty while a generation waits for its own.
+    /// The latest assignment; empty in CompletingRebalance.
     pub assignment: Bytes,
 }
 
@@ -55,7 +56,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What the members said that they are: `consumer`, or `connect`.
+    /// The members' protocol type, such as `consumer` or `connect`.
     pub(crate) fn protocol_type(&self) -> Option<&str> {
         self.protocol_type.as_deref()
     }

@@ -5,7 +5,7 @@ use corelog_protocol::ErrorCode;
 use crate::config::ByteSize;
 use crate::group::{GroupId, MemberId};
 
-/// Why a request to a classic group was refused.
+/// Why a classic group rejected a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ClassicError {
     #[error("group `{0}` was removed; join again")]

@@ -1,3 +1,5 @@
+//! The state of a classic group, and its conversion to and from records.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::RangeInclusive;
@@ -19,22 +21,22 @@ pub(crate) struct ClassicGroup {
     pub(super) id: GroupId,
     pub(super) config: ClassicConfig,
     pub(super) phase: Phase,
-    /// Rises whenever a join phase ends.
+    /// Incremented at the end of each join phase.
     pub(super) generation: i32,
-    /// Until the first round of a group that was one of the consumer protocol: its members' epochs, which count as
-    /// its generation.
+    /// After a downgrade from the consumer protocol, the member epochs that are accepted as
+    /// generations until the first rebalance.
     pub(super) taken_over_at: Option<RangeInclusive<i32>>,
     /// Set by the first member; kept when the last one goes.
     pub(super) protocol_type: Option<String>,
-    /// What the members of this generation chose.
+    /// The protocol selected for this generation.
     pub(super) protocol: Option<String>,
     pub(super) leader: Option<MemberId>,
     pub(super) members: BTreeMap<MemberId, Member>,
-    /// Which member an instance id stands for.
+    /// The member id of each static member, by instance id.
     pub(super) instances: BTreeMap<String, MemberId>,
-    /// Ids given out that nobody has joined with yet, and when they are void.
+    /// Member ids returned with MEMBER_ID_REQUIRED but not used yet, with their expiration times.
     pub(super) unused_ids: BTreeMap<MemberId, Instant>,
-    /// Of the last record.
+    /// The timestamp of the last record.
     pub(super) state_timestamp: Option<i64>,
     /// The log has a record of the group.
     is_recorded: bool,
@@ -43,17 +45,17 @@ pub(crate) struct ClassicGroup {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Phase {
     Empty,
-    /// Joins wait for each other, until the deadline.
+    /// JoinGroup requests are parked until all members have joined or the deadline passes.
     PreparingRebalance {
         deadline: Instant,
-        /// The group was empty before: it waits for members that nobody has heard of yet.
+        /// Set if the group was empty: it waits for further new members.
         initial: Option<InitialDelay>,
     },
-    /// Syncs wait for the leader's.
+    /// SyncGroup requests are parked until the leader's arrives.
     CompletingRebalance {
         sync_deadline: Instant,
     },
-    /// The assignments are known. Members that owe a sync are dropped at the deadline.
+    /// The assignments are known. Members that have not sent SyncGroup by the deadline are removed.
     Stable {
         sync_deadline: Option<Instant>,
     },
@@ -63,14 +65,14 @@ pub(super) enum Phase {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct InitialDelay {
-    /// By how much the deadline may still be put off.
+    /// How much further the deadline may be extended.
     pub(super) remaining: Duration,
-    /// A member came since the deadline was set.
+    /// Whether a member has joined since the deadline was set.
     pub(super) member_joined: bool,
 }
 
 impl ClassicGroup {
-    /// A group that nobody has joined, and that no record tells of.
+    /// Creates an empty group that has no record yet.
     pub(crate) fn new(id: GroupId, config: ClassicConfig) -> Self {
         Self {
             id,
@@ -97,17 +99,17 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// Nothing would be lost with the group: it has no record, no member, and no id was given out
-    /// that somebody may come back with. Strangers' attempts to join end here.
+    /// Whether the group can be dropped: it has no record, members or pending members. This cleans
+    /// up after failed joins.
     pub(crate) fn is_forgettable(&self) -> bool {
         !self.is_recorded && self.members.is_empty() && self.unused_ids.is_empty()
     }
 
-    /// Puts a record into the state: one that a decision just made, or one that is read while the
-    /// group is loaded. After the last one of a load, call [`ClassicGroup::start`].
+    /// Applies a new or replayed record. After replaying the last one, call
+    /// [`ClassicGroup::start`].
     ///
     /// # Panics
-    /// If the record is another group's.
+    /// If the record belongs to another group.
     pub(crate) fn apply(&mut self, record: &GroupRecord) {
         assert_eq!(record.group_id, self.id, "the record of another group");
         match &record.metadata {
@@ -140,7 +142,7 @@ impl ClassicGroup {
             };
             self.members.insert(id, member);
         }
-        // Only a load drops members here, and nobody waits during a load.
+        // Only replay drops members here, and no request is parked during replay.
         assert!(
             live.values().all(|member| !member.waits()),
             "a record left out a member that waits"
@@ -164,14 +166,15 @@ impl ClassicGroup {
         self.settle_sync_deadline();
     }
 
-    /// Begins to serve a group whose records were applied: every member has a session time-out to
-    /// find this coordinator.
+    /// Starts serving a loaded group. Each member gets a full session timeout to find this
+    /// coordinator.
     pub(crate) fn start(&mut self, now: Instant) {
         for member in self.members.values_mut() {
             member.renew_session(now);
         }
         if self.leader.is_none() && !self.members.is_empty() {
-            // What its members have was not assigned by one of them: they join again, from wherever they are.
+            // No leader computed these assignments, so all members must rejoin, from any
+            // generation.
             self.leader = self.members.keys().next().cloned();
             self.taken_over_at = Some(0..=self.generation);
             self.phase = Phase::PreparingRebalance {
@@ -181,7 +184,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes the group: an administrator asks for it, or it is empty and its offsets expired.
+    /// Deletes an empty group, for DeleteGroups or because its offsets expired.
     pub(crate) fn remove(&mut self) -> Result<Outcome, ClassicError> {
         match self.phase {
             Phase::Dead => return Err(ClassicError::Removed(self.id.clone())),
@@ -193,7 +196,7 @@ impl ClassicGroup {
         Ok(outcome)
     }
 
-    /// Records the group as it stands, with the assignments that its members have.
+    /// Emits a record with the group's current members and assignments.
     pub(super) fn record(&mut self, at: Moment, outcome: &mut Outcome) {
         let protocol = self.protocol.as_deref();
         let members = self.members.iter();
@@ -219,7 +222,7 @@ impl ClassicGroup {
         outcome.records.push(record);
     }
 
-    /// The sender is a member, and the process that its instance id stands for.
+    /// Checks that the sender is a member and, if static, has not been fenced.
     pub(super) fn check_member(
         &self,
         member_id: &MemberId,
@@ -263,14 +266,14 @@ impl ClassicGroup {
         self.leader.as_ref() == Some(member_id)
     }
 
-    /// The protocols of `offered` that every member supports. Without members that is each.
+    /// The protocols in `offered` that every member supports; all of them if the group is empty.
     fn shared<'a>(&'a self, offered: &'a [Protocol]) -> BTreeSet<&'a str> {
         let members = self.members.values();
         shared_names(offered, members.map(|member| &*member.protocols))
     }
 
-    /// The members can work with one who offers these. As in Kafka, a member that joins again is
-    /// measured against itself too: it cannot change its only protocol while it is the only member.
+    /// Whether `offered` is compatible with the group. As in Kafka, a rejoining member is also
+    /// compared with its old protocols, so even a sole member cannot replace its only protocol.
     pub(super) fn supports(&self, protocol_type: &str, offered: &[Protocol]) -> bool {
         match self.phase {
             Phase::Empty => !protocol_type.is_empty() && !offered.is_empty(),
@@ -281,8 +284,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The vote for the next generation: of the protocols that all support, each member names the
-    /// one it likes best. Kafka leaves a tie to chance; here the first name wins.
+    /// Selects the next generation's protocol: each member votes for its favourite among those that
+    /// all support. Kafka breaks ties arbitrarily; here the first name in sort order wins.
     pub(super) fn choose_protocol(&self) -> Option<String> {
         let first = self.members.values().next()?;
         let shared = self.shared(&first.protocols).into_iter();
@@ -301,13 +304,13 @@ impl ClassicGroup {
         most.map(|(name, _)| (*name).to_owned())
     }
 
-    /// The longest that a member may take to join again.
+    /// The maximum of the members' rebalance timeouts.
     pub(super) fn rebalance_timeout(&self) -> Duration {
         let timeouts = self.members.values().map(|member| member.rebalance_timeout);
         timeouts.max().unwrap_or_default()
     }
 
-    /// Members that owe nothing any more need no deadline.
+    /// Clears the sync deadline once every member has sent SyncGroup.
     pub(super) fn settle_sync_deadline(&mut self) {
         if let Phase::Stable { sync_deadline } = &mut self.phase
             && !self.members.values().any(|member| member.owes_sync)
@@ -316,7 +319,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes a member out, and answers what it waits for. The caller sees to what follows.
+    /// Removes a member and fails its parked requests. The caller triggers the rebalance.
     pub(super) fn take_out(&mut self, member_id: &MemberId, outcome: &mut Outcome) -> bool {
         let Some(mut member) = self.members.remove(member_id) else {
             return false;

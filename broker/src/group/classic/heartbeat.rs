@@ -4,7 +4,8 @@ use super::reply::{Outcome, Reply};
 use super::request::{HeartbeatRequest, Moment, Token};
 
 impl ClassicGroup {
-    /// Decides about a Heartbeat: it renews the session, and tells the member when to join again.
+    /// Handles Heartbeat: renews the session, and returns REBALANCE_IN_PROGRESS if the member must
+    /// rejoin.
     pub(crate) fn heartbeat(
         &mut self,
         at: Moment,
@@ -32,7 +33,7 @@ impl ClassicGroup {
         }
         match self.phase {
             Phase::PreparingRebalance { .. } => Err(ClassicError::RebalanceInProgress),
-            // While the assignments are on their way a member has nothing better to do than sync.
+            // In CompletingRebalance the member should sync, not rejoin.
             _ => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! JoinGroup: who may join, under which id, and what it sets off.
+//! JoinGroup: admission, member ids and rebalance triggers.
 
 use std::time::Duration;
 
@@ -11,18 +11,16 @@ use super::reply::{Joined, Outcome, Reply};
 use super::request::{JoinRequest, Moment, Token};
 use crate::group::MemberId;
 
-/// How long a member that joins for the first time may wait for its reply. It cannot send
-/// heartbeats yet, so that this is all that ends a client which is gone, and has perhaps come back
-/// as another member. Kafka's constant; it has no key.
+/// How long a new member's JoinGroup may stay parked. It cannot heartbeat yet, so only this timeout
+/// removes a client that died, or retried under another member id. A constant in Kafka too.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// How much of a client's or an instance's name goes into its member's id, in bytes. The name is
-/// there for people; a longer one would make an id that no record can hold.
+/// The longest prefix of a client or instance id used in a member id. It is only for readability,
+/// and must keep the member id within `ID_BYTES_MAX`.
 const ID_NAME_BYTES_MAX: usize = 256;
 
 impl ClassicGroup {
-    /// Decides about a JoinGroup. `new_uuid` draws what makes a member's id its own; it must not
-    /// repeat itself.
+    /// Handles JoinGroup. `new_uuid` generates member id suffixes and must not repeat.
     pub(crate) fn join(
         &mut self,
         at: Moment,
@@ -38,7 +36,7 @@ impl ClassicGroup {
         outcome
     }
 
-    /// `Ok` when the request is parked or answered.
+    /// Returns `Ok` if the request was parked or got its response.
     fn try_join(
         &mut self,
         at: Moment,
@@ -57,7 +55,7 @@ impl ClassicGroup {
             }
             return Err(self.full());
         }
-        // First, because it bounds how much there is to compare.
+        // Check the size first: it bounds the cost of comparing protocols.
         self.check_metadata_bytes(&request)?;
         if !self.supports(&request.protocol_type, &request.protocols) {
             return Err(ClassicError::InconsistentProtocol {
@@ -66,7 +64,7 @@ impl ClassicGroup {
         }
         match request.member_id.clone() {
             None => self.join_without_id(at, token, request, new_uuid, outcome),
-            // Only dynamic members are given an id first.
+            // Only dynamic members can be pending.
             Some(id) if request.instance_id.is_none() && self.unused_ids.contains_key(&id) => {
                 self.unused_ids.remove(&id);
                 self.add_member(at, token, id, request, outcome);
@@ -76,8 +74,8 @@ impl ClassicGroup {
         }
     }
 
-    /// While members join again, those who have come count: so the last ones of a group that is too
-    /// large, because the limit was lowered, are the ones to go.
+    /// Enforces `group.max.size`. During a rebalance only members that have rejoined count, so if
+    /// the limit was lowered, the last to rejoin are evicted.
     fn has_place_for(&self, member_id: Option<&MemberId>) -> bool {
         let known = member_id.and_then(|id| self.members.get(id));
         match self.phase {
@@ -102,7 +100,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Forgets a member that found no place, so that nobody waits for it.
+    /// Removes a member that exceeds the size limit, so that the rebalance does not wait for it.
     fn turn_away(&mut self, at: Moment, member_id: &MemberId, outcome: &mut Outcome) {
         let was_unused = self.unused_ids.remove(member_id).is_some();
         let was_member = self.take_out(member_id, outcome);
@@ -205,9 +203,9 @@ impl ClassicGroup {
         let is_unchanged = member.protocols == request.protocols;
         let asks_to_rebalance = match self.phase {
             Phase::PreparingRebalance { .. } => true,
-            // Its reply may have been lost: it is told again.
+            // The response may have been lost: resend it unless the protocols changed.
             Phase::CompletingRebalance { .. } => !is_unchanged,
-            // The leader has seen something that changes the assignment, such as new partitions.
+            // The leader rejoins when the assignment must change, for example for new partitions.
             Phase::Stable { .. } => leads || !is_unchanged,
             Phase::Empty | Phase::Dead => {
                 return Err(ClassicError::UnknownMember(member_id.to_string()));
@@ -229,8 +227,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// A static member was restarted: it takes its old place under a new id. Where that changes
-    /// nothing for the others they are not bothered.
+    /// Replaces a restarted static member's id. Skips the rebalance if the group is Stable and the
+    /// selected protocol is unchanged.
     fn replace_static(
         &mut self,
         at: Moment,
@@ -273,14 +271,14 @@ impl ClassicGroup {
                     member.answer_join(|| Ok(joined), outcome);
                 }
             }
-            // The leader may have been told of the old id, and would assign to that.
+            // The leader may already have the old member id, and would assign to it.
             _ => self.rebalance(at, "a static member was replaced", outcome),
         }
     }
 
-    /// The reply to a static member that is back in a stable group. A leader must not assign: the
-    /// others do not wait for it. A client that does not know `skip_assignment` is made to believe
-    /// that its old id leads, so that it follows.
+    /// The JoinGroup response for a static member that rejoins a Stable group. A leader must not
+    /// compute assignments, because no member would fetch them. A client without `skip_assignment`
+    /// is told that its old id is the leader, so that it acts as a follower.
     fn rejoined(
         &self,
         old_id: &MemberId,
@@ -300,14 +298,13 @@ impl ClassicGroup {
 }
 
 impl JoinRequest {
-    /// An id for a member that has none.
     pub(in crate::group) fn new_member_id(&self, uuid: Uuid) -> MemberId {
         let name = self.instance_id.as_ref().unwrap_or(&self.client_id);
         MemberId::new(format!("{}-{uuid}", shortened(name)))
     }
 }
 
-/// The beginning of a name that is too long for an id.
+/// Truncates `name` to `ID_NAME_BYTES_MAX`, at a character boundary.
 fn shortened(name: &str) -> &str {
     let mut end = name.len().min(ID_NAME_BYTES_MAX);
     while !name.is_char_boundary(end) {

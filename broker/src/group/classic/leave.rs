@@ -4,8 +4,8 @@ use super::reply::{Left, Outcome, Reply};
 use super::request::{LeaveRequest, Leaving, Moment, Token};
 
 impl ClassicGroup {
-    /// Decides about a LeaveGroup. Each member named has a result of its own, and all departures
-    /// set off one rebalance.
+    /// Handles LeaveGroup. Each member gets its own result, and the request triggers at most one
+    /// rebalance.
     pub(crate) fn leave(&mut self, at: Moment, token: Token, request: LeaveRequest) -> Outcome {
         let mut outcome = Outcome::default();
         if self.phase == Phase::Dead {

@@ -12,10 +12,10 @@ use super::takeover::MovingMember;
 use crate::group::MemberId;
 use crate::runtime::Instant;
 
-/// What a member costs beside its texts and bytes, and a protocol: so that empty ones count too.
+/// Fixed overhead charged per member and per protocol, so that empty ones count too.
 const FIXED_BYTES: usize = 64;
 
-/// A member of the group, and which of its requests wait.
+/// A member of a classic group, with its parked requests.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) instance_id: Option<String>,
@@ -23,15 +23,16 @@ pub(super) struct Member {
     pub(super) client_host: String,
     pub(super) session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
-    /// Those that it likes best first. A member that was loaded has the chosen one only.
+    /// In order of preference. A loaded member has only the selected protocol.
     pub(super) protocols: Vec<Protocol>,
     pub(super) assignment: Bytes,
-    /// It has not been answered since it joined: it cannot send heartbeats, so that its wait to
-    /// join is no sign of life.
+    /// The member awaits its first JoinGroup response. It cannot heartbeat yet, and its parked
+    /// request does not keep it alive.
     pub(super) is_new: bool,
-    /// It was answered its join of this generation and has not sent SyncGroup since.
+    /// The member has joined this generation but not sent SyncGroup yet.
     pub(super) owes_sync: bool,
-    /// When it is taken for dead. `None`: it waits, and the reply will set it.
+    /// When the session expires. `None` while a request is parked; the response restarts the
+    /// session.
     pub(super) session_deadline: Option<Instant>,
     join: Option<Token>,
     sync: Option<Token>,
@@ -55,7 +56,7 @@ impl Member {
         }
     }
 
-    /// A member that another coordinator had. Its session begins when the group is loaded.
+    /// Creates a member from its record. Its session starts once the group is loaded.
     pub(super) fn recorded(metadata: &MemberMetadata, protocol: &str) -> Self {
         Self {
             instance_id: metadata.instance_id.clone(),
@@ -76,7 +77,7 @@ impl Member {
         }
     }
 
-    /// A member that comes from a group of the consumer protocol. Its session begins when the group starts.
+    /// Creates a member of a downgraded consumer group. Its session starts when the group does.
     pub(super) fn moved(member: MovingMember) -> Self {
         Self {
             instance_id: member.instance_id,
@@ -94,8 +95,8 @@ impl Member {
         }
     }
 
-    /// Takes what a record says. A live member already is what its record says, but for the
-    /// assignment, and keeps what no record holds.
+    /// Applies a record to an existing member, keeping the state that records do not hold. For a
+    /// live member only the assignment changes.
     pub(super) fn take_record(&mut self, metadata: &MemberMetadata, protocol: &str) {
         self.assignment = metadata.assignment.clone();
         if self.metadata(Some(protocol)) != metadata.subscription {
@@ -124,14 +125,14 @@ impl Member {
         }
     }
 
-    /// Takes what a member that joins again says of itself.
+    /// Updates the timeouts and protocols of a rejoining member.
     pub(super) fn update(&mut self, request: JoinRequest) {
         self.session_timeout = request.session_timeout;
         self.rebalance_timeout = request.rebalance_timeout;
         self.protocols = copied(request.protocols);
     }
 
-    /// What it said for `protocol`; nothing, if it does not offer it.
+    /// The member's metadata for `protocol`; empty if it does not support it.
     pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let chosen = |known: &&Protocol| Some(known.name.as_str()) == protocol;
         let found = self.protocols.iter().find(chosen);
@@ -150,13 +151,13 @@ impl Member {
         self.join.is_some() || self.sync.is_some()
     }
 
-    /// Begins its session anew: it gave a sign of life, or is told something it has to react to.
+    /// Restarts the session timeout, after a request or a response that the member must act on.
     pub(super) fn renew_session(&mut self, now: Instant) {
         self.session_deadline = Some(now + self.session_timeout);
     }
 
-    /// Parks a join. One that was parked before came from a connection the member has given up;
-    /// it is told to ask again.
+    /// Parks a JoinGroup. An earlier one came from an abandoned connection, and fails with
+    /// REBALANCE_IN_PROGRESS.
     pub(super) fn wait_for_join(&mut self, token: Token, outcome: &mut Outcome) {
         if let Some(superseded) = self.join.replace(token) {
             let error = Err(ClassicError::RebalanceInProgress);
@@ -164,7 +165,7 @@ impl Member {
         }
     }
 
-    /// Parks a sync, as [`Member::wait_for_join`] a join.
+    /// Like [`Member::wait_for_join`], for SyncGroup.
     pub(super) fn wait_for_sync(&mut self, token: Token, outcome: &mut Outcome) {
         self.owes_sync = false;
         if let Some(superseded) = self.sync.replace(token) {
@@ -173,7 +174,7 @@ impl Member {
         }
     }
 
-    /// Answers the join that waits, if one does.
+    /// Completes the parked JoinGroup, if any.
     pub(super) fn answer_join(
         &mut self,
         answer: impl FnOnce() -> Result<Joined, ClassicError>,
@@ -188,7 +189,7 @@ impl Member {
         }
     }
 
-    /// Answers the sync that waits, and says whether one did.
+    /// Completes the parked SyncGroup. Returns whether there was one.
     pub(super) fn answer_sync(
         &mut self,
         answer: impl FnOnce() -> Result<Synced, ClassicError>,
@@ -201,13 +202,12 @@ impl Member {
         true
     }
 
-    /// Refuses whatever waits: the member is no longer what the sender was.
     pub(super) fn refuse_waiting(&mut self, error: &ClassicError, outcome: &mut Outcome) {
         self.answer_join(|| Err(error.clone()), outcome);
         self.answer_sync(|| Err(error.clone()), outcome);
     }
 
-    /// What the member counts against `group.metadata.max.bytes`.
+    /// The size charged against `group.metadata.max.bytes`.
     pub(super) fn metadata_bytes(&self) -> usize {
         let instance_id = self.instance_id.as_deref();
         let texts = [&self.client_id, &self.client_host];
@@ -216,7 +216,7 @@ impl Member {
 }
 
 impl JoinRequest {
-    /// What the member would count, as [`Member::metadata_bytes`] says.
+    /// The [`Member::metadata_bytes`] of the member that this request would create.
     pub(in crate::group) fn metadata_bytes(&self) -> usize {
         let instance_id = self.instance_id.as_deref();
         let texts = [&self.client_id, &self.client_host];
@@ -236,7 +236,7 @@ pub(in crate::group) fn shared_names<'a>(
     })
 }
 
-/// A slice would keep the whole frame it came in for as long as the member stays.
+/// Copies the metadata: a slice would pin the whole request frame for the member's lifetime.
 pub(in crate::group) fn copied(mut protocols: Vec<Protocol>) -> Vec<Protocol> {
     for protocol in &mut protocols {
         protocol.metadata = Bytes::copy_from_slice(&protocol.metadata);
@@ -244,7 +244,7 @@ pub(in crate::group) fn copied(mut protocols: Vec<Protocol>) -> Vec<Protocol> {
     protocols
 }
 
-/// What a member counts that says this of itself.
+/// The size charged against `group.metadata.max.bytes` for a member with these fields.
 pub(in crate::group) fn metadata_bytes(
     instance_id: Option<&str>,
     texts: [&String; 2],

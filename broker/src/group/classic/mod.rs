@@ -1,29 +1,28 @@
-//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup, as Kafka 4's
-//! coordinator does them. The leader among the members computes the assignment; the coordinator
-//! carries it.
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup, as in Kafka 4. The
+//! group leader computes the assignment and the coordinator distributes it.
 //!
-//! [`ClassicGroup`] is one group on the core that owns its partition of `__consumer_offsets`. It
-//! does no I/O and reads no clock. A request becomes an [`Outcome`]: records for the log, and
-//! replies, which leave once those records are durable. A request that waits for others is parked
-//! under its [`Token`] and is answered by the outcome of a later call, exactly once.
+//! A [`ClassicGroup`] lives on the shard that owns its partition of `__consumer_offsets`. It does
+//! no I/O and reads no clock. Each request yields an [`Outcome`]: records to append, and responses
+//! to send once they are durable. A request that waits for other members is parked under its
+//! [`Token`], and a later call completes it exactly once.
 //!
-//! A round, as the members see it:
+//! A rebalance:
 //!
-//! 1. *PreparingRebalance*: every member sends JoinGroup, and waits. When the last one has, or the
-//!    rebalance time-out is over, the generation rises, and all are answered at once.
-//! 2. *CompletingRebalance*: the leader was sent everyone's subscriptions; all send SyncGroup, and
-//!    wait for the leader's, which brings the assignments.
-//! 3. The assignments are recorded, all are answered, and the group is *Stable* until a member
-//!    comes, goes, changes its subscription or falls silent.
+//! 1. *PreparingRebalance*: every member sends JoinGroup and waits. When all have joined or the
+//!    rebalance timeout expires, the generation is incremented and all get their responses.
+//! 2. *CompletingRebalance*: the leader has all subscriptions. Every member sends SyncGroup and
+//!    waits for the leader's, which carries the assignments.
+//! 3. The assignments are recorded and returned. The group is *Stable* until a member joins,
+//!    leaves, changes its subscription or times out.
 //!
 //! Invariants:
-//! * What was decided is what the log says: a record enters the state through
-//!   [`ClassicGroup::apply`], now or when another coordinator loads it. Everything else (who waits,
-//!   deadlines, a generation whose assignments have not come) may be lost: its members join again.
-//! * Assignments of a generation come from one SyncGroup, the one of that generation's leader.
-//! * A member without a session deadline waits for a reply that will give it one.
+//! * The durable state matches the log: new and replayed records both go through
+//!   [`ClassicGroup::apply`]. Everything else (parked requests, deadlines, a generation without
+//!   assignments) may be lost, in which case the members rejoin.
+//! * A generation's assignments come from a single SyncGroup, sent by its leader.
+//! * A member without a session deadline has a parked request, whose response sets one.
 //!
-//! Ignored on purpose: what subscriptions and assignments say, and committed offsets.
+//! Subscriptions and assignments are opaque here, and committed offsets are kept elsewhere.
 
 mod canary;
 mod commits;

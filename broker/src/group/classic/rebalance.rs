@@ -1,4 +1,4 @@
-//! The course of a rebalance, and what time does to it.
+//! Rebalance state transitions and timeouts.
 
 use std::time::Duration;
 
@@ -11,12 +11,13 @@ use super::request::Moment;
 use crate::group::MemberId;
 use crate::runtime::Instant;
 
-/// Between two looks at a round that only static members could join: the time that they ask for may be none.
+/// The minimum extension of a join phase that waits only for static members, whose rebalance
+/// timeout may be zero.
 const LEAST_WAIT: Duration = Duration::from_secs(5);
 
 impl ClassicGroup {
-    /// When [`ClassicGroup::tick`] next has something to do. It walks over the members: ask it when
-    /// a timer fires, or an outcome came, not for every heartbeat.
+    /// When [`ClassicGroup::tick`] next has work. Linear in the number of members: call it after a
+    /// timer or a state change, not for every heartbeat.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let phase = match self.phase {
             Phase::Empty | Phase::Dead => None,
@@ -32,7 +33,7 @@ impl ClassicGroup {
         phase.into_iter().chain(sessions).chain(unused_ids).min()
     }
 
-    /// Does what is due.
+    /// Handles expired sessions and rebalance deadlines.
     pub(crate) fn tick(&mut self, at: Moment) -> Outcome {
         let mut outcome = Outcome::default();
         self.expire_members(at, &mut outcome);
@@ -60,7 +61,7 @@ impl ClassicGroup {
             {
                 continue;
             }
-            // Who waits for a reply cannot send heartbeats; the reply renews the session.
+            // A member with a parked request cannot heartbeat; the response renews its session.
             if member.waits() && !member.is_new {
                 member.session_deadline = None;
             } else {
@@ -77,8 +78,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Shares anew what members had that have gone, or stops waiting for them. With `members` false
-    /// only ids went that nobody had joined with: they had nothing.
+    /// Starts a rebalance after members left, or stops waiting for them. `members` is false if only
+    /// pending members left, which own no partitions.
     pub(super) fn after_departures(
         &mut self,
         at: Moment,
@@ -97,7 +98,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Rebalances from where the group stands, or goes on with the rebalance that is under way.
+    /// Starts a rebalance, or tries to complete the join phase of the current one.
     pub(super) fn rebalance(&mut self, at: Moment, reason: &str, outcome: &mut Outcome) {
         match self.phase {
             Phase::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
@@ -105,7 +106,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Has all members join again.
+    /// Enters PreparingRebalance.
     pub(super) fn prepare_rebalance(&mut self, at: Moment, reason: &str, outcome: &mut Outcome) {
         let is_completing = matches!(self.phase, Phase::CompletingRebalance { .. });
         for member in self.members.values_mut() {
@@ -140,8 +141,7 @@ impl ClassicGroup {
         self.complete_join_if_all_joined(at, outcome);
     }
 
-    /// Ends the join phase when there is nobody left to wait for. A group that was empty waits on:
-    /// nobody knows who else is about to start.
+    /// Ends the join phase if all members have joined, except during the initial rebalance delay.
     pub(super) fn complete_join_if_all_joined(&mut self, at: Moment, outcome: &mut Outcome) {
         let waits_for_all = matches!(self.phase, Phase::PreparingRebalance { initial: None, .. });
         let all_joined = self.members.values().all(|member| member.waits_for_join());
@@ -173,8 +173,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Begins the next generation with those who joined. Static members may be restarting: they
-    /// stay until their session ends.
+    /// Starts the next generation with the members that joined. Absent static members may be
+    /// restarting, so they stay until their sessions expire.
     fn complete_join(&mut self, at: Moment, outcome: &mut Outcome) {
         let is_late = |member: &Member| !member.waits_for_join() && !member.is_static();
         let late = self.members.iter().filter(|(_, member)| is_late(member));
@@ -184,7 +184,7 @@ impl ClassicGroup {
             self.take_out(id, outcome);
         }
         if !self.elect_leader() && !self.members.is_empty() {
-            // Only static members are left, and none has come: they come, or their sessions end.
+            // Only absent static members remain. Wait until they rejoin or their sessions expire.
             let deadline = at.now + self.rebalance_timeout().max(LEAST_WAIT);
             self.phase = Phase::PreparingRebalance {
                 deadline,
@@ -220,7 +220,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Someone who joined leads, the old leader rather than others. False if nobody joined.
+    /// Elects a leader among the joined members, preferring the current one. Returns false if none
+    /// joined.
     fn elect_leader(&mut self) -> bool {
         let joined = |id: &MemberId| {
             let member = self.members.get(id);
@@ -237,7 +238,7 @@ impl ClassicGroup {
         true
     }
 
-    /// What a member is told of the generation under way. The leader is told of everyone.
+    /// The JoinGroup response for the current generation. Only the leader gets the member list.
     pub(super) fn joined(&self, member_id: &MemberId) -> Joined {
         let protocol = self.protocol.as_deref();
         let leads = self.is_leader(member_id);
@@ -259,7 +260,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The rebalance time-out is over, and some have not sent SyncGroup: they are taken for gone.
+    /// Removes members that did not send SyncGroup within the rebalance timeout.
     fn drop_unsynced(&mut self, at: Moment, outcome: &mut Outcome) {
         let unsynced = self.members.iter().filter(|(_, member)| member.owes_sync);
         let unsynced: Vec<MemberId> = unsynced.map(|(id, _)| id.clone()).collect();

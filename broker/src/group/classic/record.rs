@@ -15,13 +15,13 @@ pub(crate) struct GroupRecord {
 /// Kafka's `GroupMetadataValue`: a group that is stable, or empty.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct GroupMetadata {
-    /// `None`: nobody ever joined; Kafka writes an empty string.
+    /// `None` if no member ever joined; Kafka writes an empty string.
     pub protocol_type: Option<String>,
     pub generation: i32,
     pub protocol: Option<String>,
     pub leader: Option<MemberId>,
-    /// When the group became what the record says, in milliseconds since 1970. `None` in records
-    /// older than Kafka 2.1.
+    /// When the group entered this state, in Unix milliseconds. `None` in records older than Kafka
+    /// 2.1.
     pub state_timestamp: Option<i64>,
     pub members: Vec<MemberMetadata>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct MemberMetadata {
     pub client_host: String,
     pub rebalance_timeout: Duration,
     pub session_timeout: Duration,
-    /// What the member said for the protocol that was chosen; what it said for others is not kept.
+    /// The member's metadata for the selected protocol only.
     pub subscription: Bytes,
     pub assignment: Bytes,
 }

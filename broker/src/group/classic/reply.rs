@@ -5,7 +5,7 @@ use super::record::GroupRecord;
 use super::request::Token;
 use crate::group::MemberId;
 
-/// What follows from one decision.
+/// The records and responses produced by one event.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Outcome {
     /// Already applied to the group that returned them.
@@ -28,7 +28,7 @@ pub(crate) enum Reply {
     Leave(Result<Vec<Left>, ClassicError>),
 }
 
-/// A member is part of a generation.
+/// A successful JoinGroup response.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Joined {
     pub member_id: MemberId,
@@ -38,7 +38,7 @@ pub(crate) struct Joined {
     pub leader: Option<MemberId>,
     /// The leader has nothing to assign: the group keeps the assignments it has.
     pub skip_assignment: bool,
-    /// Everyone, when the reply goes to the leader; else nobody.
+    /// All members for the leader; empty for followers.
     pub members: Vec<JoinedMember>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Joined {
 pub(crate) struct JoinedMember {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
-    /// What the member said for the protocol that was chosen.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Synced {
     pub assignment: Bytes,
 }
 
-/// What became of one member that was to leave.
+/// One member's LeaveGroup result.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Left {
     pub member_id: Option<MemberId>,

@@ -1,4 +1,4 @@
-//! What members ask, as both sides of the coordinator's edge name it: wire sentinels are `Option`s.
+//! Classic protocol requests, with wire sentinels converted to `Option`.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use bytes::Bytes;
 use crate::group::MemberId;
 use crate::runtime::Instant;
 
-/// Names a request until its reply has gone.
+/// Identifies a request until its response is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Token(pub u64);
 
-/// When a request is decided: deadlines are counted on the monotonic clock, records carry the other.
+/// The current time: monotonic for deadlines, wall clock for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub now: Instant,
     pub unix_millis: i64,
 }
 
-/// An assignor that a member can run, and what the member tells it.
+/// An assignor that a member supports, and the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Protocol {
     pub name: String,
@@ -28,24 +28,23 @@ pub(crate) struct Protocol {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JoinRequest {
-    /// `None`: the member has yet to be given one.
+    /// `None` on the first join.
     pub member_id: Option<MemberId>,
     /// `group.instance.id`: a static member (KIP-345).
     pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
     pub session_timeout: Duration,
-    /// How long the member may take to join again. Version 0 does not say; it means the session
-    /// time-out.
+    /// How long the member may take to rejoin. Version 0 uses the session timeout.
     pub rebalance_timeout: Duration,
     pub protocol_type: String,
-    /// Those that the member likes best first.
+    /// In order of preference.
     pub protocols: Vec<Protocol>,
-    /// The client takes its member id before it joins (KIP-394, version 4 and later).
+    /// The client handles MEMBER_ID_REQUIRED (KIP-394, version 4 and later).
     pub takes_member_id_first: bool,
-    /// The client knows that a leader may have nothing to assign (version 9 and later).
+    /// The client handles `skip_assignment` (version 9 and later).
     pub knows_skip_assignment: bool,
-    /// Why it joins, for the log.
+    /// Only logged.
     pub reason: Option<String>,
 }
 
@@ -54,10 +53,10 @@ pub(crate) struct SyncRequest {
     pub member_id: MemberId,
     pub instance_id: Option<String>,
     pub generation: i32,
-    /// Clients before version 5 say neither.
+    /// This and `protocol` are absent before version 5.
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
-    /// Empty, but for the leader.
+    /// Empty unless the sender is the leader.
     pub assignments: Vec<Assignment>,
 }
 
@@ -79,12 +78,11 @@ pub(crate) struct LeaveRequest {
     pub members: Vec<Leaving>,
 }
 
-/// Who leaves. A static member can be named by its instance id alone: an administrator does not
-/// know the other.
+/// A member in LeaveGroup. An admin client may identify a static member by instance id alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leaving {
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
-    /// Why, for the log.
+    /// Only logged.
     pub reason: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! SyncGroup: members wait for the leader's, which brings the assignments.
+//! SyncGroup: followers wait for the leader's request, which carries the assignments.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::request::{Assignment, Moment, SyncRequest, Token};
 use crate::group::MemberId;
 
 impl ClassicGroup {
-    /// Decides about a SyncGroup.
+    /// Handles SyncGroup.
     pub(crate) fn sync(&mut self, at: Moment, token: Token, request: SyncRequest) -> Outcome {
         let mut outcome = Outcome::default();
         if let Err(error) = self.try_sync(at, token, request, &mut outcome) {
@@ -21,7 +21,7 @@ impl ClassicGroup {
         outcome
     }
 
-    /// `Ok` when the request is parked or answered.
+    /// Returns `Ok` if the request was parked or got its response.
     fn try_sync(
         &mut self,
         at: Moment,
@@ -69,7 +69,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// What the client believes the group runs is what the group runs, where it says so.
+    /// Checks the request's protocol type and name, if present, against the group's.
     fn check_protocol(&self, request: &SyncRequest) -> Result<(), ClassicError> {
         let differs = |said: &Option<String>, is: &Option<String>| {
             said.is_some() && is.is_some() && said != is
@@ -84,8 +84,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// The leader's assignments: recorded, and given to all who wait. Who was left out gets nothing;
-    /// who is no member is left out.
+    /// Records the leader's assignments and completes the parked SyncGroup requests. Omitted
+    /// members get an empty assignment; unknown members are ignored.
     fn take_assignments(
         &mut self,
         at: Moment,
@@ -97,7 +97,7 @@ impl ClassicGroup {
             .into_iter()
             .filter(|assignment| self.members.contains_key(&assignment.member_id))
             .map(|assignment| {
-                // A slice would keep the whole frame it came in.
+                // A slice would pin the whole request frame.
                 let bytes = Bytes::copy_from_slice(&assignment.assignment);
                 (assignment.member_id, bytes)
             })

@@ -1,4 +1,4 @@
-//! Members go over from a classic group to one of the consumer protocol, and back (KIP-848).
+//! The classic group's side of online migration to and from the consumer protocol (KIP-848).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::reply::Outcome;
 use super::request::{Moment, Protocol};
 use crate::group::{GroupId, MemberId};
 
-/// A member that a group takes over from one of the other protocol.
+/// A member carried over when its group is upgraded or downgraded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MovingMember {
     pub member_id: MemberId,
@@ -23,16 +23,15 @@ pub(crate) struct MovingMember {
     pub client_host: String,
     pub session_timeout: Duration,
     pub rebalance_timeout: Duration,
-    /// Those that it likes best first.
+    /// In order of preference.
     pub protocols: Vec<Protocol>,
     pub assignment: Bytes,
 }
 
-/// Members for a classic group to take over.
+/// The members of a consumer group that is being downgraded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MovingMembers {
     pub members: Vec<MovingMember>,
-    /// The epochs at which the members are.
     pub told: RangeInclusive<i32>,
 }
 
@@ -42,7 +41,7 @@ impl ClassicGroup {
         if self.protocol_type.as_deref() != Some(CONSUMER) {
             return None;
         }
-        // A new one waits for its first answer, and may not even know its id: it joins again.
+        // Skip new members: they may not know their id yet, and will rejoin.
         let members = self.members.iter().filter(|(_, member)| !member.is_new);
         let members = members.map(|(id, member)| MovingMember {
             member_id: id.clone(),
@@ -57,7 +56,7 @@ impl ClassicGroup {
         Some(members.collect())
     }
 
-    /// Ends the group, whose members another one has taken over. Who waits is to join again.
+    /// Deletes the group after an upgrade. Parked requests fail with REBALANCE_IN_PROGRESS.
     pub(crate) fn hand_over(&mut self) -> Outcome {
         let mut outcome = Outcome::default();
         for member in self.members.values_mut() {
@@ -67,7 +66,7 @@ impl ClassicGroup {
         outcome
     }
 
-    /// A group with members of another one, who are to join again and have a leader assign.
+    /// Creates the classic group for a downgrade, and starts a rebalance.
     pub(crate) fn taken_over(
         id: GroupId,
         config: ClassicConfig,
@@ -87,10 +86,11 @@ impl ClassicGroup {
         }
         group.protocol = group.choose_protocol();
         let mut outcome = Outcome::default();
-        // That it has no leader says, after a restart too, that its members are to join again.
+        // A record without a leader forces a rebalance, even after a restart.
         group.record(at, &mut outcome);
         group.start(at.now);
-        // They may commit before: that they are of an older generation would cost them what they have.
+        // Members may commit before they rejoin. ILLEGAL_GENERATION would make them lose their
+        // partitions.
         group.taken_over_at = Some(moving.told);
         tracing::info!(
             group = %group.id, generation = group.generation,

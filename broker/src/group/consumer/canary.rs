@@ -1,14 +1,14 @@
-//! Bugs that the tests of groups in random runs must catch.
+//! Planted bugs that the randomized consumer group tests must catch.
 
 use crate::canary::canaries;
 
 canaries! {
-    /// A member gets a partition that another one has not given up.
+    /// A member gets a partition that another has not revoked.
     TwoOwners,
-    /// What a fenced member held is not assigned to anybody else.
+    /// A fenced member's partitions are not reassigned.
     LostPartition,
-    /// A member that never gives up its partitions is waited for without end.
+    /// The rebalance timeout is not enforced on revocation.
     StuckRebalance,
-    /// A member with an old epoch is let in.
+    /// A stale member epoch is accepted.
     ForgottenFence,
 }

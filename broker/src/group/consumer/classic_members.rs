@@ -1,8 +1,7 @@
-//! Members of the classic protocol in a consumer group: so a group changes over from one protocol to the
-//! other while it runs, member by member (KIP-848).
+//! Classic protocol members in a consumer group, for online migration (KIP-848).
 //!
-//! To them the coordinator is a leader that they never see. JoinGroup stands for a heartbeat that says
-//! everything, SyncGroup brings what the coordinator has assigned, and Heartbeat tells when to join again.
+//! The coordinator acts as their group leader. JoinGroup is handled as a full heartbeat, SyncGroup
+//! returns the coordinator's assignment, and Heartbeat signals when to rejoin.
 
 use std::time::Duration;
 
@@ -23,11 +22,11 @@ use crate::group::classic::{
 };
 use crate::runtime::Instant;
 
-/// Assignments of all versions are alike, and every client reads the first.
+/// All assignment versions have the same layout, and every client reads version 0.
 const ASSIGNMENT_VERSION: i16 = 0;
 
 impl ConsumerGroup {
-    /// Decides about a JoinGroup. The UUID makes the id of a member that has none its own.
+    /// Handles JoinGroup. `uuid` is the suffix for a new member id.
     pub(crate) fn join(
         &mut self,
         request: JoinRequest,
@@ -92,7 +91,7 @@ impl ConsumerGroup {
         Ok((outcome.records, joined))
     }
 
-    /// Decides about a SyncGroup.
+    /// Handles SyncGroup.
     pub(crate) fn sync(
         &mut self,
         request: &SyncRequest,
@@ -105,7 +104,8 @@ impl ConsumerGroup {
         let protocol = request.protocol.as_deref().or(offered);
         let protocol_type = request.protocol_type.as_deref().unwrap_or(CONSUMER);
         let is_consistent = protocol == offered && protocol_type == CONSUMER;
-        // Who joined before the group changed over may name another assignor, and is sent to join anew.
+        // A member that joined before the upgrade may name another assignor. Check the epoch first,
+        // so that it rejoins.
         check_generation(request.generation, member)?;
         let revokes = member.current.state == MemberState::UnrevokedPartitions;
         if member.current.member_epoch < self.state.epoch && !revokes {
@@ -130,7 +130,8 @@ impl ConsumerGroup {
         Ok(synced)
     }
 
-    /// Decides about a Heartbeat: it renews the session, and says when there is something to join for.
+    /// Handles Heartbeat: renews the session, and returns REBALANCE_IN_PROGRESS if the member must
+    /// rejoin.
     pub(crate) fn classic_heartbeat(
         &mut self,
         request: &HeartbeatRequest,
@@ -152,7 +153,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// True while somebody else has a partition that is to be this member's.
+    /// Whether another member still owns a partition in this member's target.
     fn waits_for_others(&self, member_id: &MemberId, member: &Member) -> bool {
         let mut awaited = member.target.difference(&member.current.assigned);
         awaited.any(|partition| {
@@ -161,7 +162,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// The member has its rebalance time-out to join again, from when it was first told.
+    /// Tells the member to rejoin. Its rebalance timeout runs from the first such response.
     fn send_to_join(&mut self, member_id: &MemberId, now: Instant) -> GroupError {
         if !self.deadlines.awaits_revocation(member_id) {
             self.await_step(member_id, now);
@@ -169,14 +170,14 @@ impl ConsumerGroup {
         GroupError::Classic(ClassicError::RebalanceInProgress)
     }
 
-    /// Gives the member its rebalance time-out for its next JoinGroup or SyncGroup.
+    /// Sets the deadline for the member's next JoinGroup or SyncGroup.
     fn await_step(&mut self, member_id: &MemberId, now: Instant) {
         let member = &self.state.members[member_id];
         let until = now + super::deadlines::millis(member.metadata.rebalance_timeout_ms);
         self.deadlines.expect_revocation(member_id, Some(until));
     }
 
-    /// The sender, which is a member of the classic protocol.
+    /// Looks up the sender, which must be a classic member.
     fn classic_member(
         &self,
         member_id: &MemberId,
@@ -189,7 +190,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// What the classic members count in a classic group, without one of them.
+    /// The metadata size of the classic members other than `without`, as a classic group counts it.
     pub(super) fn classic_bytes(&self, without: Option<&MemberId>) -> usize {
         let members = self.state.members.iter();
         let others = members.filter(|(id, _)| Some(*id) != without);
@@ -202,8 +203,8 @@ impl ConsumerGroup {
         bytes.sum()
     }
 
-    /// All members of the classic protocol share one with the newcomer, so that the group can become a
-    /// classic one again.
+    /// Checks that the joining member shares a protocol with all classic members, so that a
+    /// downgrade stays possible.
     fn check_protocols(&self, request: &JoinRequest) -> Result<(), GroupError> {
         let members = self.state.members.values();
         let classic = members.filter_map(|member| member.metadata.classic.as_ref());
@@ -224,7 +225,7 @@ impl ConsumerGroup {
         let holder = instance_id.and_then(|id| self.state.holder(id));
         let new_id = || request.new_member_id(uuid);
         let admitted = match (&request.member_id, holder) {
-            // It was restarted.
+            // A static member has restarted.
             (None, Some((holder, _))) => {
                 return Ok((Admission::Replaces(holder.clone()), new_id()));
             }
@@ -250,7 +251,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What a member wants, by the first of its protocols that says it.
+/// The subscription in the first protocol whose metadata decodes.
 pub(super) fn subscription(protocols: &[Protocol]) -> Option<ConsumerSubscription> {
     let mut read = protocols
         .iter()
@@ -258,7 +259,7 @@ pub(super) fn subscription(protocols: &[Protocol]) -> Option<ConsumerSubscriptio
     read.find_map(Result::ok)
 }
 
-/// The partitions by the ids of their topics, without those of topics that are no more.
+/// Resolves topic names to ids, dropping partitions that do not exist.
 pub(super) fn partitions(named: &[TopicPartitionNames], topics: &Topics) -> Partitions {
     let partitions = named.iter().flat_map(|named| {
         let topic = topics.get(&named.topic);
@@ -274,7 +275,7 @@ pub(super) fn partitions(named: &[TopicPartitionNames], topics: &Topics) -> Part
     partitions.collect()
 }
 
-/// The reverse.
+/// Resolves topic ids to names, dropping deleted topics.
 pub(super) fn names(partitions: &Partitions, topics: &Topics) -> Vec<TopicPartitionNames> {
     let partitions: Vec<TopicPartition> = partitions.iter().copied().collect();
     let by_topic = partitions.chunk_by(|one, next| one.topic_id == next.topic_id);

@@ -1,12 +1,12 @@
-//! Who may commit and fetch offsets of the group.
+//! OffsetCommit and OffsetFetch validation for consumer groups.
 
 use super::{ConsumerGroup, GroupError};
 use crate::group::MemberId;
 use crate::group::classic::ClassicError;
 
 impl ConsumerGroup {
-    /// Whether offsets may be committed by this member at this epoch. A group without members takes
-    /// the commits of consumers that assign partitions to themselves, which say a negative epoch.
+    /// Validates an offset commit. An empty group accepts a negative epoch, which consumers with
+    /// manually assigned partitions send.
     pub(crate) fn check_commit(&self, member_id: &MemberId, epoch: i32) -> Result<(), GroupError> {
         if epoch < 0 && self.is_empty() {
             return Ok(());
@@ -14,7 +14,7 @@ impl ConsumerGroup {
         self.check_epoch(member_id, epoch)
     }
 
-    /// Whether offsets may be fetched. Those who are nobody's member say neither id nor epoch.
+    /// Validates an offset fetch. Non-members send neither a member id nor an epoch.
     pub(crate) fn check_fetch(
         &self,
         member_id: Option<&MemberId>,

@@ -5,18 +5,17 @@ use super::Assignors;
 /// The settings of consumer groups, under Kafka's keys where Kafka has them.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct ConsumerGroupConfig {
-    /// `group.consumer.session.timeout.ms`: a member that is silent for so long is fenced.
+    /// `group.consumer.session.timeout.ms`
     pub session_timeout: Duration,
-    /// `group.consumer.heartbeat.interval.ms`: what members are told.
+    /// `group.consumer.heartbeat.interval.ms`
     pub heartbeat_interval: Duration,
-    /// `group.consumer.max.size`: members of one group. One more is refused with
-    /// GROUP_MAX_SIZE_REACHED. Kafka has no bound unless told; ours is 1,000.
+    /// `group.consumer.max.size`: further members are rejected with GROUP_MAX_SIZE_REACHED.
     pub max_size: usize,
-    /// `group.consumer.assignors`: what members may ask for, the first of which is used while no
-    /// member does. UNSUPPORTED_ASSIGNOR for any other.
+    /// `group.consumer.assignors`: the first is the default. Requests for an unlisted assignor fail
+    /// with UNSUPPORTED_ASSIGNOR.
     pub assignors: Assignors,
-    /// Bytes of what one member says about itself: names, pattern, ids, client. More is refused
-    /// with INVALID_REQUEST, because its record must fit a batch.
+    /// Limits one member's metadata (topic names, regex, ids, client), because its record must fit
+    /// in a batch. Larger requests fail with INVALID_REQUEST.
     pub member_metadata_bytes_max: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Who must say something, and until when. Soft: a move of the coordinator starts every wait anew.
+//! Session and rebalance timeouts. They are not persisted, and restart on coordinator failover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +16,10 @@ pub(super) struct Deadlines {
 
 #[derive(Debug)]
 struct Deadline {
-    /// The next heartbeat.
+    /// The deadline for the next heartbeat.
     session: Instant,
-    /// The report that all partitions to be revoked are; of a classic member, that it joins or syncs.
+    /// The deadline for acknowledging a revocation or, for a classic member, for JoinGroup or
+    /// SyncGroup.
     revocation: Option<Instant>,
 }
 
@@ -74,8 +75,8 @@ impl ConsumerGroup {
         self.deadlines.next()
     }
 
-    /// Fences the members that were silent for too long or kept what they were to give up. The
-    /// records take effect without anybody waiting for them.
+    /// Fences members whose session or rebalance timeout has expired. No response waits for the
+    /// records.
     pub(crate) fn tick(&mut self, now: Instant) -> Vec<Record> {
         let mut records = Records::new();
         let missed = self.deadlines.missed(now);
@@ -88,7 +89,7 @@ impl ConsumerGroup {
         records
     }
 
-    /// Every record has been read: the members get their whole time again.
+    /// Restarts all members' timeouts once the group is loaded.
     pub(crate) fn loaded(&mut self, now: Instant) {
         let members: Vec<MemberId> = self.state.members.keys().cloned().collect();
         for member_id in members {
@@ -108,7 +109,8 @@ impl ConsumerGroup {
         self.deadlines.expect_heartbeat(member_id, until);
     }
 
-    /// Starts the member's rebalance time-out if it has something to give up, and ends it if not.
+    /// Starts the member's rebalance timeout if it has partitions to revoke, and cancels it
+    /// otherwise.
     pub(super) fn await_revocation(&mut self, member_id: &MemberId, now: Instant) {
         let member = &self.state.members[member_id];
         let revokes = member.current.state == MemberState::UnrevokedPartitions && !member.is_away();
@@ -119,7 +121,6 @@ impl ConsumerGroup {
     }
 }
 
-/// A time-out as a record holds it.
 pub(super) fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::from(millis.max(0).unsigned_abs()))
 }

@@ -1,4 +1,4 @@
-//! Leaving: for good, or for now with a static instance id.
+//! Leaving a consumer group, permanently or, for static members, temporarily.
 
 use super::group::Records;
 use super::state::Member;
@@ -20,8 +20,8 @@ impl ConsumerGroup {
         Ok(self.farewell(heartbeat, LEFT, records))
     }
 
-    /// The member gives everything up, but nobody gets it until its session times out: when it is
-    /// back by then, under whatever member id, it goes on and the others notice nothing.
+    /// Reserves a static member's partitions until its session expires. If it rejoins by then,
+    /// under any member id, it gets them back without a rebalance.
     pub(super) fn leave_for_now(
         &mut self,
         heartbeat: &Heartbeat,
@@ -45,8 +45,8 @@ impl ConsumerGroup {
         Ok(self.farewell(heartbeat, STATIC_MEMBER_AWAY, records))
     }
 
-    /// Removes a member that an administrator names: by its id, or by that of its instance. `None` if there
-    /// is no such member. The next heartbeat tells it.
+    /// Removes a member by member id or instance id, for LeaveGroup. `None` if there is no such
+    /// member. The member finds out on its next heartbeat.
     pub(crate) fn expel(
         &mut self,
         member_id: Option<&MemberId>,

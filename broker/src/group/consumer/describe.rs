@@ -1,4 +1,4 @@
-//! The group as an administrator sees it (Kafka's `ConsumerGroupDescribe`).
+//! ConsumerGroupDescribe.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(crate) struct GroupDescription {
     /// The group epoch that the target was computed for.
     pub target_epoch: i32,
     pub assignor: Assignor,
-    /// In order of their ids.
+    /// Sorted by member id.
     pub members: Vec<MemberDescription>,
 }
 
@@ -28,9 +28,9 @@ pub(crate) struct MemberDescription {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum GroupState {
     Empty,
-    /// The target is older than the group.
+    /// The target assignment is behind the group epoch.
     Assigning,
-    /// Members are on their way to the target.
+    /// Some members have not reached the target assignment.
     Reconciling,
     Stable,
 }

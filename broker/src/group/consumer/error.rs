@@ -4,7 +4,7 @@ use super::{Assignors, STATIC_MEMBER_AWAY};
 use crate::group::classic::ClassicError;
 use crate::group::{GroupId, MemberId};
 
-/// Why a group refused. Every sentence ends with what the member can do.
+/// Why a consumer group rejected a request. Each message ends with the remedy.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum GroupError {
     #[error("{what}: correct the request")]
@@ -65,13 +65,13 @@ pub(crate) enum GroupError {
     NotEmpty { group_id: GroupId, members: usize },
     #[error("the epochs of group {group_id} are used up: stop its members and delete the group")]
     EpochsExhausted { group_id: GroupId },
-    /// To a member of the classic protocol, in its words.
+    /// An error for a classic member.
     #[error(transparent)]
     Classic(#[from] ClassicError),
 }
 
 impl GroupError {
-    /// The code on the wire, in both dialects.
+    /// The error code, in both the Kafka and the native protocol.
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             Self::InvalidRequest { .. } => ErrorCode::InvalidRequest,

@@ -1,4 +1,4 @@
-//! The group: its state, and how a decision becomes records.
+//! The consumer group type, and the state changes shared by its request handlers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use super::{
 use crate::config::{GroupConfig, Settings};
 use crate::group::{GroupId, MemberId};
 
-/// A group of the consumer protocol. See the module's head.
+/// A group of the consumer protocol (KIP-848).
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     pub(super) id: GroupId,
     pub(super) config: Arc<ConsumerGroupConfig>,
     pub(super) state: State,
     pub(super) deadlines: Deadlines,
-    /// The version of the topics that `state` was last compared with; `None` after a move.
+    /// The metadata version that `state` was last checked against; `None` after loading.
     pub(super) compared_with: Option<i64>,
 }
 
-/// The records of one decision, in effect already.
+/// The records produced by one event, already applied.
 pub(super) type Records = Vec<Record>;
 
 impl ConsumerGroup {
@@ -39,7 +39,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Goes by what the group sets itself, and for the rest by the broker's settings.
+    /// Applies the group's config overrides on top of the broker's defaults.
     pub(crate) fn configure(
         &mut self,
         broker: &Arc<ConsumerGroupConfig>,
@@ -82,21 +82,21 @@ impl ConsumerGroup {
         self.state == State::default()
     }
 
-    /// True if a heartbeat of this member may be told something that the last one was not: that it is a
-    /// member no more, that there is a newer target, that somebody has given up what it waits for.
+    /// Whether the member's next heartbeat response may differ from the last: it was removed, the
+    /// target changed, or partitions that it waits for may have been released.
     pub(crate) fn has_news(&self, member_id: &MemberId) -> bool {
         let Some(member) = self.state.members.get(member_id) else {
             return true;
         };
         match member.current.state {
-            // It is its turn.
+            // The coordinator is waiting for this member.
             MemberState::UnrevokedPartitions => false,
             MemberState::UnreleasedPartitions => true,
             MemberState::Stable => member.current.member_epoch != self.state.epoch,
         }
     }
 
-    /// The topics that members read, by name or by a pattern: their offsets are in use.
+    /// The topics subscribed to by name or regex, whose offsets must not expire.
     pub(crate) fn subscribed_topics(&self) -> BTreeSet<String> {
         let members = self.state.members.values();
         members
@@ -114,18 +114,17 @@ impl ConsumerGroup {
         })
     }
 
-    /// Puts a record that was read from the log into effect. When all are read, call
-    /// [`ConsumerGroup::loaded`].
+    /// Replays a record. After the last one, call [`ConsumerGroup::loaded`].
     ///
     /// # Panics
-    /// If the record is another group's.
+    /// If the record belongs to another group.
     pub(crate) fn apply(&mut self, record: &Record) {
         assert_eq!(record.group_id, self.id, "a record goes to its own group");
         self.compared_with = None;
         self.state.apply(&record.change);
     }
 
-    /// The tombstones that end a group without members.
+    /// Deletes an empty group and returns its tombstones.
     pub(crate) fn delete(&mut self) -> Result<Vec<Record>, GroupError> {
         if !self.is_empty() {
             return Err(GroupError::NotEmpty {
@@ -144,7 +143,7 @@ impl ConsumerGroup {
         Ok(records)
     }
 
-    /// Puts a decision into effect, by the same way as it will come back from the log.
+    /// Applies a change through the same code as replay, and adds its record.
     pub(super) fn decide(&mut self, records: &mut Records, change: Change) {
         self.state.apply(&change);
         records.push(Record {
@@ -192,8 +191,8 @@ impl ConsumerGroup {
         self.decide(records, Change::Target(Some(computed)));
     }
 
-    /// The one that most members ask for, the first by name where two are asked for equally often. A
-    /// member that asked before a restart may have asked for one that is not offered any more.
+    /// The assignor that most members request; ties go to the first by name. Votes for an assignor
+    /// that was disabled across a restart are ignored.
     pub(super) fn assignor(&self) -> Assignor {
         let assignors = &self.config.assignors;
         let votes = |assignor: Assignor| {
@@ -211,7 +210,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes the member's records away. The epoch is left to the caller.
+    /// Writes the member's tombstones. The caller bumps the group epoch.
     pub(super) fn remove_member(&mut self, records: &mut Records, member_id: &MemberId) {
         let id = || member_id.clone();
         let tombstones = [
@@ -234,7 +233,7 @@ impl ConsumerGroup {
         self.deadlines.forget(member_id);
     }
 
-    /// Tells the next heartbeat that somebody is missing.
+    /// Bumps the group epoch, so that the next heartbeat computes a new target.
     pub(super) fn members_departed(&mut self, records: &mut Records) {
         self.drop_unused_patterns(records);
         if is_planted(Canary::LostPartition) {

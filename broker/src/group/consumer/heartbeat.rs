@@ -1,4 +1,4 @@
-//! Heartbeats of those who join and of those who go on.
+//! ConsumerGroupHeartbeat for joining and existing members.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +13,19 @@ use super::{
 use crate::group::MemberId;
 use crate::runtime::Instant;
 
-/// No group gets near its last epoch in good faith. The rest is for those who still leave.
+/// Heartbeats fail from this group epoch on, which normal use never reaches. The remaining epochs
+/// let members leave without an overflow.
 const EPOCHS_END: i32 = i32::MAX - 1_000_000;
 
-/// How a heartbeat finds its member.
+/// How a heartbeat's sender relates to the existing members.
 pub(super) enum Admission {
     Known,
     New,
-    /// A static member that left for now is back under another member id.
+    /// A static member rejoins under a new member id, replacing this one.
     Replaces(MemberId),
 }
 
-/// What a decision is made of beside the heartbeat.
+/// The time and metadata against which a heartbeat is handled.
 pub(super) struct Moment<'a> {
     pub(super) now: Instant,
     /// For records.
@@ -33,7 +34,7 @@ pub(super) struct Moment<'a> {
 }
 
 impl ConsumerGroup {
-    /// Decides about one heartbeat. After an error nothing has changed.
+    /// Handles a heartbeat. On error the state is unchanged.
     pub(crate) fn heartbeat(
         &mut self,
         heartbeat: &Heartbeat,
@@ -68,7 +69,8 @@ impl ConsumerGroup {
             && let Some((holder, member)) = self.state.holder(instance_id)
             && *holder != heartbeat.member_id
         {
-            // A classic member does not say that it goes: the one with its instance id is its next self.
+            // A static classic member does not announce that it leaves, so treat this as its
+            // restart.
             if (member.is_away() || member.metadata.classic.is_some()) && !is_known {
                 return Ok(Admission::Replaces(holder.clone()));
             }
@@ -89,7 +91,7 @@ impl ConsumerGroup {
         Ok(Admission::New)
     }
 
-    /// Refuses members that are not there, and static ones that another one has replaced.
+    /// Rejects unknown members and fenced static members.
     pub(super) fn check_known(
         &self,
         member_id: &MemberId,
@@ -120,8 +122,8 @@ impl ConsumerGroup {
     fn check_member(&self, heartbeat: &Heartbeat, received: i32) -> Result<(), GroupError> {
         let member = self.check_known(&heartbeat.member_id, heartbeat.instance_id.as_deref())?;
         let current = &member.current;
-        // The reply that raised the epoch may have been lost; then the member owns nothing that
-        // the coordinator has taken back since.
+        // The response that bumped the epoch may have been lost. Accept the previous epoch if the
+        // member owns only partitions that are still assigned to it.
         let missed_a_reply = received == current.previous_member_epoch
             && heartbeat
                 .owned
@@ -159,7 +161,7 @@ impl ConsumerGroup {
         let before = known.map_or_else(MemberMetadata::default, |m| m.metadata.clone());
         let metadata = heartbeat.update(&before, &self.config)?;
 
-        // Nothing below refuses.
+        // Nothing below can fail.
         let mut records = Records::new();
         if let Admission::Replaces(away) = &admission {
             self.replace(away, id, &mut records);
@@ -184,7 +186,7 @@ impl ConsumerGroup {
         self.await_heartbeat(id, moment.now);
         let is_reassigned = self.reconcile(heartbeat, moment.now, &mut records);
         let current = &self.state.members[id].current;
-        // One that says an older epoch may have missed the reply that held its assignment.
+        // A member with an older epoch may have missed the response with its assignment.
         let is_told_all = heartbeat.epoch != HeartbeatEpoch::At(current.member_epoch)
             || heartbeat.is_full()
             || is_reassigned;
@@ -208,7 +210,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// True if the member wants something else than before.
+    /// Updates the member's metadata. Returns whether its subscription or assignor changed.
     fn update_member(
         &mut self,
         member_id: &MemberId,
@@ -230,7 +232,7 @@ impl ConsumerGroup {
         names_differ || pattern_differs || assignor_differs
     }
 
-    /// The member that came back takes over all that the one that left was and had.
+    /// Transfers a static member's metadata and assignments to its new member id.
     fn replace(&mut self, away: &MemberId, member_id: &MemberId, records: &mut Records) {
         let member = self.state.members[away].clone();
         self.remove_member(records, away);
@@ -259,8 +261,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Resolves every pattern where the topics are new, and the member's own where that is new.
-    /// True if one means other topics than before.
+    /// Resolves all regexes if the metadata changed, otherwise only the member's, if it is new.
+    /// Returns whether any matches a different set of topics.
     fn resolve_patterns(
         &mut self,
         heartbeat: &Heartbeat,
@@ -279,7 +281,7 @@ impl ConsumerGroup {
         };
         let mut is_changed = false;
         for pattern in patterns {
-            // One that another version accepted and this one does not keeps what it meant.
+            // A regex that only another broker version accepts keeps its last resolution.
             let Ok(compiled) = pattern::compile(&pattern) else {
                 continue;
             };
@@ -299,7 +301,8 @@ impl ConsumerGroup {
         is_changed
     }
 
-    /// Takes the member a step further. True if that gave it partitions or took some away.
+    /// Moves the member one step towards its target. Returns whether its assigned partitions
+    /// changed.
     fn reconcile(&mut self, heartbeat: &Heartbeat, now: Instant, records: &mut Records) -> bool {
         let member_id = &heartbeat.member_id;
         let nothing = Partitions::new();

@@ -1,29 +1,28 @@
-//! The consumer group: one heartbeat call, assignments computed by the coordinator (KIP-848).
+//! The consumer group protocol (KIP-848): a single heartbeat API, with server-side assignment.
 //!
-//! Three epochs carry a group from one assignment to the next. The *group epoch* rises when members,
-//! their subscriptions or the subscribed topics change. The *target assignment* is computed for a
-//! group epoch and says where every partition belongs. Each member goes to the target at its own
-//! pace and has a *member epoch*: it first gives up what it must (`UnrevokedPartitions`), then moves
-//! to the target's epoch and gets what others have given up, at once or later
-//! (`UnreleasedPartitions`).
+//! The *group epoch* is bumped when members, subscriptions or subscribed topics change. The *target
+//! assignment* is computed for a group epoch. Each member reconciles independently and has a
+//! *member epoch*: it first revokes partitions (`UnrevokedPartitions`), then moves to the target's
+//! epoch and receives new partitions as their owners release them (`UnreleasedPartitions`).
 //!
-//! **Invariant:** a partition that a member may still read is in that member's assigned or
-//! pending-revocation set, and in nobody else's. It leaves the set only when the member reported
-//! that it does not own it any more, when it left, or when it was fenced.
+//! **Invariant:** a partition that a member may still consume is in that member's assigned or
+//! pending-revocation set, and in no other member's. It is removed only when the member
+//! acknowledges the revocation, leaves or is fenced.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `request` | what a heartbeat says, and the answer |
-//! | `records` | what is written to `__consumer_offsets` |
-//! | `state` | what the records say: the state that survives a move; `apply` |
-//! | `group`, `heartbeat`, `departure`, `deadlines` | decisions |
+//! | `request` | the heartbeat request and response |
+//! | `records` | the records in `__consumer_offsets` |
+//! | `state` | the durable state, and `apply` |
+//! | `group`, `heartbeat`, `departure`, `deadlines` | request and timeout handling |
 //! | `reconcile` | one member's next step towards its target |
-//! | `classic_members` | members of the classic protocol, while a group changes over |
-//! | `takeover` | a group of the classic protocol becomes one, and the reverse |
-//! | `assignor` | target assignments: `uniform` and `range` |
-//! | `topics`, `pattern` | the topics that exist, and those that a pattern means |
+//! | `classic_members` | classic members during a migration |
+//! | `migration` | upgrade from and downgrade to a classic group |
+//! | `assignor` | the `uniform` and `range` assignors |
+//! | `topics`, `pattern` | topic metadata and regex subscriptions |
 //!
-//! On purpose not here: client-side assignors, and racks (recorded and shown, not used).
+//! Client-side assignors are not supported. Racks are recorded and described, but do not affect
+//! assignment.
 
 mod assignor;
 mod canary;

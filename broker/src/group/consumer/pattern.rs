@@ -11,10 +11,10 @@ use super::{GroupError, Topics};
 
 /// The longest pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 8 * 1024;
-/// What a compiled pattern may occupy: `(a{1000}){1000}` is short, too.
+/// Limits the compiled size: a short pattern such as `(a{1000}){1000}` can be huge.
 const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
-/// Compiles a pattern that a stranger sent.
+/// Compiles an untrusted pattern.
 pub(crate) fn compile(pattern: &str) -> Result<Regex, GroupError> {
     let refused = |reason: String| GroupError::InvalidPattern {
         pattern: shortened(pattern),
@@ -32,14 +32,14 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex, GroupError> {
             .build()
             .map_err(|error| refused(error.to_string()))
     };
-    // By itself first: `a)|(b` is not valid, although it becomes so within the parentheses. (A
-    // comment at the end of a verbose pattern hides the parenthesis, and so is refused.)
+    // Compile it unwrapped first: `a)|(b` is invalid, but valid inside parentheses. A trailing
+    // comment in a verbose pattern hides the closing parenthesis, and so is rejected.
     compiled(pattern)?;
     compiled(&format!(r"\A(?:{pattern})\z"))
 }
 
-/// The names of the topics that a pattern means. Internal topics are only those that it speaks of: `.*` would read
-/// the offsets that it makes the group commit.
+/// The topics that match. Internal topics match only if the pattern contains `__`; otherwise `.*`
+/// would consume the group's own offset commits.
 pub(super) fn resolve(pattern: &Regex, topics: &Topics) -> BTreeSet<String> {
     let speaks_of_internal = pattern.as_str().contains("__");
     topics

@@ -1,23 +1,23 @@
-//! One member's next step towards its target.
+//! Reconciles one member's current assignment with its target.
 //!
-//! First it gives up what the target does not give it; then it goes to the target's epoch and gets
-//! what nobody holds; what somebody else still holds it gets in a later step.
+//! The member first revokes partitions outside its target. It then moves to the target's epoch and
+//! receives the unowned partitions. The rest follow as their owners release them.
 
 use super::canary::{Canary, is_planted};
 use super::state::Member;
 use super::{CurrentAssignment, MemberState, Partitions, TopicPartition};
 
-/// What the step depends on beside the member.
+/// The group state that reconciliation depends on.
 pub(super) struct Circumstances<'a, F> {
     pub(super) target_epoch: i32,
-    /// What the member's heartbeat says that it owns, if it says so.
+    /// The owned partitions in the heartbeat, if present.
     pub(super) owned: Option<&'a Partitions>,
     /// True while a member other than this one may read the partition.
     pub(super) held_by_other: F,
 }
 
 impl<F: Fn(TopicPartition) -> bool> Circumstances<'_, F> {
-    /// The member's current assignment after the step; `None` where it has arrived or must wait.
+    /// The member's next assignment; `None` if it has reached its target or must wait.
     pub(super) fn next(&self, member: &Member) -> Option<CurrentAssignment> {
         let current = &member.current;
         match current.state {
@@ -51,7 +51,7 @@ impl<F: Fn(TopicPartition) -> bool> Circumstances<'_, F> {
             member_epoch: self.target_epoch,
             previous_member_epoch: match current.member_epoch {
                 epoch if epoch == self.target_epoch => current.previous_member_epoch,
-                // A static member that comes back says 0.
+                // A rejoining static member sends epoch 0.
                 epoch => epoch.max(0),
             },
             state: match unreleased.is_empty() {
@@ -63,7 +63,7 @@ impl<F: Fn(TopicPartition) -> bool> Circumstances<'_, F> {
         }
     }
 
-    /// True if the member may still own one of these. One that does not say may own all.
+    /// Whether the member may still own any of `partitions`. Assumes so if it reported nothing.
     fn may_own(&self, partitions: &Partitions) -> bool {
         match self.owned {
             Some(owned) => !owned.is_disjoint(partitions),

@@ -49,7 +49,6 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// True if it takes something away.
     pub(crate) const fn is_tombstone(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -71,7 +70,7 @@ pub(crate) struct GroupMetadata {
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct MemberMetadata {
-    /// Names a static member.
+    /// Set for static members.
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
     pub client_id: String,
@@ -80,15 +79,15 @@ pub(crate) struct MemberMetadata {
     pub subscribed_topic_regex: Option<String>,
     pub rebalance_timeout_ms: i32,
     pub server_assignor: Option<String>,
-    /// Of a member of the classic protocol.
+    /// Set for classic members.
     pub classic: Option<ClassicMember>,
 }
 
-/// What a member of the classic protocol says beside the rest.
+/// The additional metadata of a classic member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ClassicMember {
     pub session_timeout_ms: i32,
-    /// Those that it likes best first.
+    /// In order of preference.
     pub protocols: Vec<Protocol>,
 }
 
@@ -98,33 +97,32 @@ pub(crate) struct TargetAssignmentMetadata {
     pub assignment_epoch: i32,
 }
 
-/// How far a member has come on its way to the target.
+/// A member's progress towards its target assignment.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct CurrentAssignment {
-    /// What the member's next heartbeat must say; [`STATIC_MEMBER_AWAY`] while nobody may say
-    /// anything.
+    /// The epoch expected in the next heartbeat; [`STATIC_MEMBER_AWAY`] after a temporary leave.
     pub member_epoch: i32,
-    /// What it may still say when the reply that raised the epoch was lost.
+    /// Also accepted, in case the response that bumped the epoch was lost.
     pub previous_member_epoch: i32,
     pub state: MemberState,
     pub assigned: Partitions,
-    /// What the member was told to give up and has not yet reported as given up.
+    /// Partitions whose revocation the member has not acknowledged yet.
     pub pending_revocation: Partitions,
 }
 
 /// Kafka's `MemberState`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) enum MemberState {
-    /// Holds what its epoch gives it.
+    /// Owns its full assignment for its epoch.
     #[default]
     Stable,
-    /// Must give up partitions before its epoch rises.
+    /// Must revoke partitions before its epoch is bumped.
     UnrevokedPartitions,
-    /// Waits for partitions that others have yet to give up.
+    /// Waits for other members to revoke partitions.
     UnreleasedPartitions,
 }
 
-/// The topics that a pattern meant when it was last resolved.
+/// The topics that a regex matched when it was last resolved.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ResolvedPattern {
     pub topics: BTreeSet<String>,

@@ -1,4 +1,4 @@
-//! The state of a group that its records make, and nothing else.
+//! The durable state of a consumer group, derived only from its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,10 @@ use super::{
 };
 use crate::group::MemberId;
 
-/// What survives a move of the coordinator.
+/// The state that survives coordinator failover.
 ///
-/// A log that is being compacted may show a record next to older ones of other keys, so while it is
-/// read again two members may seem to own a partition. `apply` takes that without complaint: the
-/// last record of every key decides, and those agree.
+/// Replaying a partially compacted log can briefly show two owners for a partition. `apply`
+/// tolerates that, because the last records of all keys are consistent with each other.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub(super) struct State {
     pub(super) epoch: i32,
@@ -23,9 +22,9 @@ pub(super) struct State {
     pub(super) target_epoch: i32,
     pub(super) members: BTreeMap<MemberId, Member>,
     pub(super) patterns: BTreeMap<String, ResolvedPattern>,
-    /// Who may still read each partition; follows from the members.
+    /// Each partition's owner, derived from `members`.
     owners: BTreeMap<TopicPartition, MemberId>,
-    /// The static members; follows from the members.
+    /// Static members by instance id, derived from `members`.
     instances: BTreeMap<String, MemberId>,
 }
 
@@ -113,7 +112,7 @@ impl State {
         }
     }
 
-    /// A record may come before the one that names its member: compaction keeps the last of each.
+    /// Creates the member if needed: after compaction its assignment may precede its metadata.
     fn member_mut(&mut self, member_id: &MemberId) -> &mut Member {
         self.members.entry(member_id.clone()).or_default()
     }
@@ -153,8 +152,8 @@ impl State {
             .collect()
     }
 
-    /// Stands for the names, ids and sizes of all subscribed topics that exist. It is compared over
-    /// restarts and versions, so it is a fixed function (FNV-1a), not the process's hasher.
+    /// Hashes the names, ids and partition counts of the existing subscribed topics. The hash is
+    /// persisted, so it uses FNV-1a, which is stable across restarts and versions.
     pub(super) fn hash_of_subscribed(&self, topics: &Topics) -> i64 {
         let names: BTreeSet<&str> = self
             .members
@@ -184,7 +183,7 @@ impl Member {
 }
 
 impl CurrentAssignment {
-    /// What the member may still read.
+    /// The partitions that the member may still consume.
     pub(super) fn held(&self) -> impl Iterator<Item = TopicPartition> {
         self.assigned
             .iter()

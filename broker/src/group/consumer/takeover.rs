@@ -1,5 +1,5 @@
-//! A group changes over: a classic one becomes one of the consumer protocol when the first such member
-//! joins it, and is a classic one again when the last such member has gone (KIP-848).
+//! Online migration (KIP-848). A classic group is upgraded when the first consumer protocol member
+//! joins, and downgraded when the last one leaves.
 
 use std::sync::Arc;
 
@@ -19,8 +19,9 @@ use crate::group::classic::{ClassicConfig, ClassicGroup, MovingMember, MovingMem
 use crate::runtime::Instant;
 
 impl ConsumerGroup {
-    /// A group with the members of a classic one, who keep what they have, and its records. `None` if they
-    /// are no consumers, or share partitions: then the classic group stays one.
+    /// Upgrades a classic group, keeping its assignments, and returns the records. `None` if the
+    /// members cannot be converted, for example if they are not consumers or their assignments
+    /// overlap.
     pub(crate) fn taken_over(
         classic: &ClassicGroup,
         config: Arc<ConsumerGroupConfig>,
@@ -45,7 +46,7 @@ impl ConsumerGroup {
         }
         for (member, subscription, assigned) in taken {
             let member_id = member.member_id.clone();
-            // Who was told to give something up may not have heard it yet.
+            // The member may not have learned of a revocation yet.
             let owned = partitions(&subscription.owned_partitions, topics);
             let pending_revocation = &owned - &everything;
             let current = CurrentAssignment {
@@ -83,8 +84,8 @@ impl ConsumerGroup {
             group.await_heartbeat(&member_id, now);
             group.await_revocation(&member_id, now);
         }
-        // Its topics are as good as unknown: the first heartbeat finds that they differ, and everything is shared
-        // anew. Nobody has what a classic round was about to share.
+        // The zero hash makes the first heartbeat compute a new target. Partitions that a classic
+        // rebalance was about to assign have no owner until then.
         let taken = GroupMetadata {
             epoch,
             metadata_hash: 0,
@@ -97,8 +98,7 @@ impl ConsumerGroup {
         Some((group, records))
     }
 
-    /// The members of a group that only members of the classic protocol are left of, if a classic group has room
-    /// for them.
+    /// The members for a downgrade, if all are classic and fit within a classic group's limits.
     pub(crate) fn moving_members(
         &self,
         config: &ClassicConfig,
@@ -125,7 +125,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Ends the group, whose members a classic one has taken over.
+    /// Deletes the group after a downgrade.
     pub(crate) fn hand_over(&mut self) -> Vec<Record> {
         let mut records = Records::new();
         let members: Vec<MemberId> = self.state.members.keys().cloned().collect();
@@ -138,8 +138,8 @@ impl ConsumerGroup {
     }
 }
 
-/// What a classic member has, as its leader assigned it. `None` if that cannot be read, or if the leader told the
-/// member more than partitions: Kafka Streams does, and such a member needs its leader.
+/// Decodes a classic member's assignment. `None` if it is malformed or has user data: such members,
+/// as in Kafka Streams, depend on a client-side assignor.
 fn assigned(member: &MovingMember, topics: &Topics) -> Option<Partitions> {
     if member.assignment.is_empty() {
         return Some(Partitions::new());

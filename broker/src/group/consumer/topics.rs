@@ -7,8 +7,7 @@ use crate::config::Settings;
 use crate::group::GroupId;
 use crate::metadata::{MetadataImage, SettingsOwner};
 
-/// The topics that exist, as far as groups care, and what groups set themselves. Never changes; shared by all
-/// groups of a core.
+/// An immutable snapshot of topic metadata and group configs, shared by a shard's groups.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Topics {
     version: i64,
@@ -21,12 +20,12 @@ pub(crate) struct Topics {
 pub(crate) struct Topic {
     pub id: TopicId,
     pub partitions: i32,
-    /// Internal topics are read by those who name them; no pattern means them.
+    /// A regex matches an internal topic only if it contains `__`.
     pub internal: bool,
 }
 
 impl Default for Topics {
-    /// Those of the metadata before its first record.
+    /// The snapshot of an empty metadata log.
     fn default() -> Self {
         Self::new(-1, [])
     }
@@ -55,17 +54,16 @@ impl Topics {
         self.by_name.get(name)
     }
 
-    /// What a group sets itself.
+    /// The group's config overrides.
     pub(crate) fn settings_of(&self, group: &GroupId) -> Option<&Settings> {
         self.group_settings.get(group.as_str())
     }
 
-    /// What the topic is called.
     pub(crate) fn name(&self, id: TopicId) -> Option<&Arc<str>> {
         self.names.get(&id)
     }
 
-    /// True if a topic of `before` is no more, or another one has its name.
+    /// Whether a topic in `before` has been deleted or recreated.
     pub(crate) fn lack_some_of(&self, before: &Self) -> bool {
         let mut before = before.by_name.iter();
         before.any(|(name, topic)| self.get(name).is_none_or(|found| found.id != topic.id))

@@ -1,4 +1,4 @@
-//! The offsets of all groups at once, for who watches them.
+//! The committed offsets of all groups, for metrics.
 
 use corelog_protocol::PartitionIndex;
 
@@ -9,16 +9,16 @@ use crate::group::consumer::Topics;
 /// A group's offsets, by topic and partition.
 type OffsetsOfGroup = (GroupId, Vec<(String, PartitionIndex, i64)>);
 
-/// Where groups go on reading, in the order of their names. A group is there with all its offsets or not at all.
+/// Committed offsets, sorted by group id. A group is included in full or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AllCommitted {
     pub groups: Vec<OffsetsOfGroup>,
-    /// How many offsets the groups have for which there was no room.
+    /// The number of offsets omitted because of the limit.
     pub left_out: usize,
 }
 
 impl Coordinator {
-    /// Those of topics that are there, of the first groups that have at most so many together.
+    /// Collects the offsets of existing topics, group by group, up to `most` offsets in total.
     pub(crate) fn all_committed(&self, topics: &Topics, most: usize) -> AllCommitted {
         let mut all = AllCommitted::default();
         let mut room = most;

@@ -1,4 +1,4 @@
-//! Bugs that the tests of offsets in transactions must catch.
+//! Planted bugs that the transactional offset tests must catch.
 
 use crate::canary::canaries;
 

@@ -1,5 +1,4 @@
-//! Groups that change over from one protocol to the other while they run: members of the classic protocol take part in
-//! a consumer group, which is a classic one again when nobody else is left.
+//! Online migration: routes classic requests to a consumer group, and downgrades the group.
 
 use corelog_protocol::kafka::GroupRecord;
 
@@ -11,7 +10,7 @@ use crate::group::classic::{ClassicError, ClassicGroup, LeaveRequest, Left};
 use crate::group::consumer::{ConsumerGroup, GroupError};
 
 impl Group {
-    /// A group that only members of the classic protocol are left of is a classic one again.
+    /// Downgrades a consumer group that has only classic members left.
     pub(super) fn go_back_to_classic(&mut self, turn: &mut Turn<'_>) {
         let Members::Consumer(group) = &mut self.members else {
             return;
@@ -28,7 +27,7 @@ impl Group {
     }
 }
 
-/// A matter of a member of the classic protocol in a group of the consumer protocol. Nobody waits for others.
+/// Handles a classic protocol request in a consumer group. No request is parked.
 pub(super) fn in_consumer_group(
     group: &mut ConsumerGroup,
     command: Command,
@@ -61,7 +60,7 @@ pub(super) fn in_consumer_group(
     }
 }
 
-/// Removes members whom an administrator names, or who leave by themselves.
+/// Handles LeaveGroup, from an admin client or from the members themselves.
 fn expel(
     group: &mut ConsumerGroup,
     request: LeaveRequest,

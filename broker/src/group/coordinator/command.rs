@@ -1,4 +1,4 @@
-//! What a coordinator can be asked about a group, and its answers. Both dialects translate into this.
+//! The group coordinator's commands and responses, shared by the Kafka and native protocols.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::group::{GroupId, MemberId, classic, consumer};
 use crate::partition::{Identity, Sender};
 use crate::runtime::Instant;
 
-/// What a decision is made of beside the command.
+/// The time and metadata against which a command is handled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment<'a> {
     pub now: Instant,
@@ -22,12 +22,12 @@ pub(crate) struct Moment<'a> {
     pub topics: &'a Topics,
 }
 
-/// Something asked of one group. Topics and partitions named here exist, or did.
+/// A command for one group. The topics and partitions in it exist, or once did.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Command {
-    /// KIP-848's one call.
+    /// ConsumerGroupHeartbeat (KIP-848).
     Heartbeat(Heartbeat),
-    /// A member of the classic protocol joins. The UUID makes the id of one that has none its own.
+    /// JoinGroup. The UUID is the suffix for a new member id.
     Join(classic::JoinRequest, Uuid),
     Sync(classic::SyncRequest),
     ClassicHeartbeat(classic::HeartbeatRequest),
@@ -36,34 +36,34 @@ pub(crate) enum Command {
         by: Claim,
         commits: Vec<Commit>,
     },
-    /// Offsets that count if the producer's transaction is committed (KIP-447). Answered as `CommitOffsets` is.
+    /// TxnOffsetCommit (KIP-447). Has the same response as `CommitOffsets`.
     CommitInTransaction {
         by: Claim,
         commits: Vec<Commit>,
         producer: Identity,
-        /// For the shard, which sees to it that the transaction is open.
+        /// Used by the shard to ensure that the transaction is open.
         sender: Sender,
     },
     FetchOffsets {
         by: Claim,
-        /// Offsets that an open transaction may yet replace are not told.
+        /// Withholds offsets that an open transaction may still replace.
         require_stable: bool,
         /// `None`: every offset of the group.
         topics: Option<Vec<(String, Vec<PartitionIndex>)>>,
     },
-    /// By topic; each is named once.
+    /// OffsetDelete. Each topic appears once.
     DeleteOffsets {
         topics: Vec<(String, Vec<PartitionIndex>)>,
     },
     Describe,
-    /// Deletes a group without members, and its offsets: in several goes, if they are very many.
+    /// Deletes an empty group and its offsets. Must be repeated if the tombstones exceed one batch.
     Delete,
 }
 
-/// Who says that it acts for a group.
+/// The member that an offset request claims to come from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Claim {
-    /// `None`: nobody's member; an administrator, or a consumer with partitions of its own choice.
+    /// `None` for an admin client or a consumer with manually assigned partitions.
     pub member_id: Option<MemberId>,
     pub instance_id: Option<String>,
     /// A member's epoch, or the generation of a classic group.
@@ -79,25 +79,25 @@ impl Claim {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Commit {
     pub topic: String,
-    /// Which topic of that name: a member may still read one that was deleted.
+    /// Detects a commit for a topic that has since been deleted and recreated.
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
-    /// Of the next record to process, or what else the client wants to find there again.
+    /// Normally the next offset to consume. Stored without validation.
     pub offset: i64,
-    /// Of the last record processed.
+    /// The leader epoch of the last consumed record.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Whatever the committer wants to remember.
+    /// Opaque client metadata.
     pub metadata: String,
 }
 
-/// The answer to a [`Command`], of the same name.
+/// The response to a [`Command`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Answer {
     Heartbeat(HeartbeatReply),
-    /// A member waits for the others; its answer comes with a later decision, under this token.
+    /// The request is parked. `take_released` returns its response later, under this token.
     Later(classic::Token),
     Joined(classic::Joined),
-    /// The member is to join again under this id.
+    /// The member must rejoin with this id.
     MemberIdRequired(MemberId),
     Synced(classic::Synced),
     ClassicHeartbeatTaken,
@@ -108,27 +108,26 @@ pub(crate) enum Answer {
     OffsetsDeleted(Vec<Result<(), CoordinatorError>>),
     Described(Description),
     Deleted {
-        /// False if offsets are left: the command is to be given again.
+        /// False if offsets remain and the command must be repeated.
         is_complete: bool,
     },
 }
 
-/// The committed offsets of one topic's partitions; `None` where none was.
+/// One topic's committed offsets; `None` for partitions without a commit.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CommittedTopic {
     pub topic: String,
     pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
-    /// Those of them whose offset is not told, because a stable one was required and a transaction is open:
-    /// UNSTABLE_OFFSET_COMMIT.
+    /// Partitions that get UNSTABLE_OFFSET_COMMIT: `require_stable` is set and a transactional
+    /// commit is pending.
     pub unstable: BTreeSet<PartitionIndex>,
 }
 
-/// A group as administrators see it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Description {
     Consumer(consumer::GroupDescription),
     Classic(classic::GroupDescription),
-    /// Nobody ever joined; there are only offsets.
+    /// The group has offsets but never had members.
     OffsetsOnly,
 }
 
@@ -145,7 +144,7 @@ pub(crate) struct ListedGroup {
     pub group_id: GroupId,
     pub kind: GroupKind,
     pub state: GroupState,
-    /// `consumer` for groups of consumers; empty where nobody ever joined.
+    /// `consumer` for consumers; empty if no member ever joined.
     pub protocol_type: String,
 }
 
@@ -157,7 +156,7 @@ pub(crate) enum GroupState {
 }
 
 impl Command {
-    /// True where the answer may wait for what other members do, or for another coordinator.
+    /// Whether the response may wait for other members or for the transaction coordinator.
     pub(crate) fn waits_for_others(&self) -> bool {
         matches!(
             self,
@@ -165,7 +164,7 @@ impl Command {
         )
     }
 
-    /// The producer to whose transaction it belongs.
+    /// The producer of a transactional commit.
     pub(crate) fn producer(&self) -> Option<Identity> {
         match self {
             Self::CommitInTransaction { producer, .. } => Some(*producer),
@@ -173,12 +172,12 @@ impl Command {
         }
     }
 
-    /// True where other members may hear of it.
+    /// Whether the command may change other members' heartbeat responses.
     pub(crate) fn moves_members(&self) -> bool {
         matches!(self, Self::Heartbeat(_) | Self::Join(..) | Self::Leave(_))
     }
 
-    /// True where the group need not exist.
+    /// Whether the command creates the group if it does not exist.
     pub(super) fn begins_a_group(&self) -> bool {
         match self {
             Self::Heartbeat(heartbeat) => heartbeat.epoch == consumer::HeartbeatEpoch::Join,

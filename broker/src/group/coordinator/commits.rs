@@ -1,4 +1,4 @@
-//! Who may commit a group's offsets, at once or in a transaction, and who may fetch them.
+//! OffsetCommit and TxnOffsetCommit, and validation for OffsetFetch.
 
 use super::CoordinatorError;
 use super::command::{Answer, Claim, Commit};
@@ -8,7 +8,7 @@ use crate::group::consumer::{GroupError, Topics};
 use crate::group::{GroupId, MemberId};
 use crate::runtime::Instant;
 
-/// The epoch of those who are nobody's member.
+/// The epoch that non-members send.
 const NO_EPOCH: i32 = -1;
 
 impl Group {
@@ -31,7 +31,7 @@ impl Group {
         Ok(Answer::OffsetsCommitted)
     }
 
-    /// Makes the records of offsets in a transaction, which the coordinator puts into effect.
+    /// Builds the records of a transactional commit. The caller applies them.
     pub(super) fn commit_in_transaction(
         &mut self,
         by: &Claim,
@@ -39,7 +39,7 @@ impl Group {
         turn: &mut Turn<'_>,
     ) -> Result<Answer, CoordinatorError> {
         let (group_id, moment) = (turn.group_id, turn.moment);
-        // Producers from before KIP-447 do not say for which member they commit.
+        // Producers older than KIP-447 send no member id.
         if !by.is_nobody() {
             self.check_commit(group_id, by, true, moment.now)?;
         }
@@ -107,8 +107,8 @@ impl Group {
     }
 }
 
-/// Refuses offsets of topics that are not there, or not any more: whoever sent them had looked at other
-/// metadata.
+/// Rejects commits for unknown topics: the listener resolved them against a different metadata
+/// image.
 fn check_topics(commits: &[Commit], topics: &Topics) -> Result<(), CoordinatorError> {
     let is_there = |commit: &Commit| {
         let topic = topics.get(&commit.topic);

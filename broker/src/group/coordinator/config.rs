@@ -10,17 +10,17 @@ use crate::group::consumer::ConsumerGroupConfig;
 pub(crate) struct CoordinatorConfig {
     pub consumer: Arc<ConsumerGroupConfig>,
     pub classic: ClassicConfig,
-    /// `offsets.retention.minutes`: how long an offset is kept that nobody reads on from.
+    /// `offsets.retention.minutes`
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval: Duration,
-    /// `group.coordinator.groups.max`: groups of one partition of `__consumer_offsets`. A command that
-    /// would begin one more is refused with POLICY_VIOLATION.
+    /// `group.coordinator.groups.max`, per `__consumer_offsets` partition. Creating more groups
+    /// fails with POLICY_VIOLATION.
     pub groups_max: usize,
-    /// `group.coordinator.pending.offsets.max`: offsets of open transactions in one partition. A commit that
-    /// would bring more is refused with TRANSACTION_ABORTABLE.
+    /// `group.coordinator.pending.offsets.max`: limits pending transactional offsets per partition.
+    /// Further commits fail with TRANSACTION_ABORTABLE.
     pub pending_offsets_max: usize,
-    /// `connections.max.idle.ms`: for so long a request may still come over a connection that was given up.
+    /// `connections.max.idle.ms`: how long an abandoned connection may still deliver a request.
     pub connections_max_idle: Duration,
 }
 

@@ -4,7 +4,7 @@ use crate::group::GroupId;
 use crate::group::classic::ClassicError;
 use crate::group::consumer::GroupError;
 
-/// Why a coordinator refused a command.
+/// Why the group coordinator rejected a command.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub(crate) enum CoordinatorError {
     #[error(transparent)]
@@ -48,7 +48,7 @@ impl CoordinatorError {
             Self::NotFound(_) | Self::IsClassic(_) => ErrorCode::GroupIdNotFound,
             Self::Inhabited(_) => ErrorCode::UnknownMemberId,
             Self::Subscribed { .. } => ErrorCode::GroupSubscribedToTopic,
-            // The next try finds the topic gone, or there.
+            // Retriable: the retry will see consistent metadata.
             Self::TopicChanged { .. } => ErrorCode::CoordinatorLoadInProgress,
             Self::TooManyGroups { .. } => ErrorCode::PolicyViolation,
             Self::TooManyPending { .. } => ErrorCode::TransactionAbortable,

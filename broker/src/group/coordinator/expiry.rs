@@ -1,5 +1,5 @@
-//! Which committed offsets expire: those that nobody reads on from, `offsets.retention.minutes` after
-//! they were committed or after the group lost its last member (KIP-211).
+//! Offset expiration (KIP-211). Offsets of unsubscribed topics expire `offsets.retention.minutes`
+//! after their commit, or after the group became empty.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use crate::group::GroupId;
 use crate::group::classic::{GroupState, OffsetExpiry};
 
 impl Group {
-    /// Drops the offsets that expired, `most` of them, and the group if nothing else is left of it. False if
-    /// there are more.
+    /// Deletes up to `most` expired offsets, then the group if nothing is left. Returns false if
+    /// more may remain.
     pub(super) fn expire(
         &mut self,
         group_id: &GroupId,
@@ -56,7 +56,7 @@ impl Group {
             records,
         );
         if self.offsets.is_empty() && self.has_no_members() {
-            // Nothing refuses it: there are no members.
+            // Cannot fail: the group is empty.
             let _ = self.delete(group_id, records);
         }
         is_complete

@@ -1,4 +1,4 @@
-//! One group: its members' machine, if anybody ever joined, and its offsets.
+//! One group: its offsets, and its classic or consumer membership state machine.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use crate::group::{GroupId, MemberId};
 use crate::metadata::TOPIC_NAME_BYTES_MAX;
 use crate::runtime::Instant;
 
-/// What a decision is made with, and where its outcome goes.
+/// The inputs and output buffers for handling one event in a group.
 pub(super) struct Turn<'a> {
     pub(super) group_id: &'a GroupId,
     pub(super) moment: &'a Moment<'a>,
     pub(super) config: &'a CoordinatorConfig,
-    /// Of the command.
+    /// Identifies the current command.
     pub(super) token: Token,
     pub(super) records: &'a mut Vec<GroupRecord>,
-    /// Those that belong to the command's transaction.
+    /// Records that belong to the command's transaction.
     pub(super) in_transaction: &'a mut Vec<GroupRecord>,
     pub(super) released: &'a mut Vec<Released>,
 }
@@ -37,7 +37,7 @@ impl Turn<'_> {
             .extend(records.iter().map(records::of_consumer));
     }
 
-    /// With answers to earlier commands.
+    /// Collects the outcome's records, and its responses to parked requests.
     pub(super) fn take_classic(&mut self, outcome: classic::Outcome) {
         let records = outcome.records.iter();
         self.records.extend(records.map(records::of_classic));
@@ -51,14 +51,14 @@ impl Turn<'_> {
 pub(super) struct Group {
     pub(super) members: Members,
     pub(super) offsets: Offsets,
-    /// When the coordinator looks at the group, as it stands in its list.
+    /// The group's entry in the coordinator's timers.
     alarm: Option<Instant>,
 }
 
-/// Who speaks for the members.
+/// The group's membership state machine.
 #[derive(Debug)]
 pub(super) enum Members {
-    /// Nobody ever joined.
+    /// An offsets-only group.
     None,
     Consumer(Box<ConsumerGroup>),
     Classic(Box<ClassicGroup>),
@@ -73,7 +73,7 @@ impl Group {
         }
     }
 
-    /// The group with a record of it that was read from the log.
+    /// Replays one of the group's records.
     pub(super) fn load(
         mut self,
         group_id: &GroupId,
@@ -92,7 +92,7 @@ impl Group {
             Loaded::Classic(record) => match (&mut self.members, &record.metadata) {
                 (Members::Classic(_), None) => self.members = Members::None,
                 (Members::Classic(group), Some(_)) => group.apply(&record),
-                // The end of a classic group that has become a consumer group since.
+                // The tombstone of a classic group that has since been upgraded.
                 (Members::None | Members::Consumer(_), None) => {}
                 (Members::None | Members::Consumer(_), Some(_)) => {
                     let mut group = ClassicGroup::new(group_id.clone(), config.classic.clone());
@@ -117,7 +117,7 @@ impl Group {
         self
     }
 
-    /// Every record has been read.
+    /// Starts the members' timeouts once replay is complete.
     pub(super) fn loaded(&mut self, now: Instant) {
         match &mut self.members {
             Members::None => {}
@@ -151,7 +151,8 @@ impl Group {
         self.alarm.take()
     }
 
-    /// When the group is to be looked at, where that is earlier than the alarm set; sets it.
+    /// Moves the timer to the group's next deadline and returns it, unless the timer fires by then
+    /// anyway.
     pub(super) fn next_alarm(&mut self) -> Option<Instant> {
         let next = match &self.members {
             Members::None => None,
@@ -218,7 +219,7 @@ impl Group {
         }
     }
 
-    /// A matter of the classic protocol's members.
+    /// Handles JoinGroup, SyncGroup, Heartbeat or LeaveGroup.
     fn classic(
         &mut self,
         command: Command,
@@ -253,7 +254,7 @@ impl Group {
         answer
     }
 
-    /// The group as one of the classic protocol. It becomes one by the first who joins it so, if nobody is in it.
+    /// Returns the classic group. A first JoinGroup converts a group that has no members.
     fn classic_group(
         &mut self,
         command: &Command,
@@ -279,14 +280,14 @@ impl Group {
         }
     }
 
-    /// The answer about a group that does not exist, to a command that does not begin one.
+    /// Responds to a command for a group that does not exist and that the command does not create.
     pub(super) fn answer_unknown(
         group_id: &GroupId,
         command: Command,
         topics: &Topics,
     ) -> Result<Answer, CoordinatorError> {
         match command {
-            // Whoever looks at what was committed finds nothing.
+            // An OffsetFetch from a non-member returns no offsets, not an error.
             Command::FetchOffsets {
                 by, topics: asked, ..
             } if by.epoch.is_none() => Ok(Answer::Offsets(
@@ -309,7 +310,7 @@ impl Group {
                     },
                 ..
             } => Err(unknown_member(group_id, &member_id)),
-            // Each of those who leave has an answer of its own.
+            // LeaveGroup reports errors per member.
             Command::Leave(request) => Ok(Answer::Left(
                 request.members.into_iter().map(unknown_leaver).collect(),
             )),
@@ -339,7 +340,7 @@ impl Group {
             self.go_back_to_classic(turn);
             return Ok(Answer::Heartbeat(outcome.reply));
         }
-        // The first member makes it a consumer group, unless it is refused.
+        // Convert to a consumer group only if the heartbeat succeeds.
         let config = Arc::clone(&turn.config.consumer);
         let (mut group, taken_over) = match &self.members {
             Members::Classic(_) if heartbeat.epoch != HeartbeatEpoch::Join => {
@@ -380,7 +381,8 @@ impl Group {
         deleted.collect()
     }
 
-    /// A member reads the topic, or may: what classic members of other kinds do, nobody knows.
+    /// Whether a member subscribes to the topic. Assumed true if classic members' subscriptions are
+    /// unknown.
     pub(super) fn reads(&self, topic: &str) -> bool {
         match &self.members {
             Members::None => false,
@@ -425,7 +427,7 @@ impl Group {
         }
     }
 
-    /// Ends a group without members, and deletes its offsets: as many as one batch takes.
+    /// Deletes an empty group, and as many of its offsets as fit in one batch.
     pub(super) fn delete(
         &mut self,
         group_id: &GroupId,
@@ -449,7 +451,7 @@ impl Group {
     }
 }
 
-/// Half of what one batch takes, by Kafka's longest names of topics.
+/// How many offset tombstones fill half a batch, assuming topic names of maximum length.
 pub(super) fn deleted_at_once(group_id: &GroupId) -> usize {
     const BYTES: usize = 8 << 20;
     const BESIDE_THE_NAMES: usize = 64;
@@ -474,7 +476,7 @@ impl From<&Moment<'_>> for classic::Moment {
 
 fn answer_of(reply: Reply) -> Result<Answer, CoordinatorError> {
     Ok(match reply {
-        // A refusal that says how to go on.
+        // This error carries the member id, so it needs a response of its own.
         Reply::Join(Err(ClassicError::MemberIdRequired { member_id })) => {
             Answer::MemberIdRequired(member_id)
         }
@@ -498,7 +500,7 @@ pub(super) fn unknown_leaver(leaving: Leaving) -> Left {
     }
 }
 
-/// The answer to who speaks the classic protocol to a group that has no such members.
+/// The error for a classic request to a group without classic members.
 fn unknown_classic_member(command: &Command) -> CoordinatorError {
     let member_id = match command {
         Command::Join(request, _) => request.member_id.as_ref(),
@@ -510,7 +512,7 @@ fn unknown_classic_member(command: &Command) -> CoordinatorError {
     ClassicError::UnknownMember(name).into()
 }
 
-/// The topics in what a classic consumer says about itself.
+/// Decodes the topics in a classic consumer's subscription.
 pub(super) fn subscription(metadata: &[u8]) -> Option<Vec<String>> {
     let subscription = ConsumerSubscription::decode(metadata).ok()?;
     Some(subscription.topics)

@@ -1,25 +1,25 @@
-//! The groups of one partition of `__consumer_offsets`: their members, their committed offsets.
+//! The group coordinator for one partition of `__consumer_offsets`.
 //!
-//! A [`Coordinator`] takes a command for a group and answers with a [`Decision`]: records for the
-//! partition, and a result that may leave once those records, and all that were decided before them,
-//! are durable. It hands members' matters to the group's own machine, of the consumer or of the classic
-//! protocol, and keeps the offsets itself. Reads wait like writes: what they show may rest on a decision
-//! that is not durable yet.
+//! A [`Coordinator`] turns a command into a [`Decision`]: records to append, and a result to send
+//! once those and all earlier records are durable. Reads wait too, because they may reflect state
+//! that is not durable yet. The coordinator keeps the offsets itself, and delegates membership to
+//! each group's classic or consumer state machine.
 //!
-//! After a failed append the coordinator is thrown away and built again from the partition, by
-//! [`Coordinator::apply`] for each record, [`Coordinator::apply_in_transaction`] and
-//! [`Coordinator::apply_marker`] for what transactions wrote, and [`Coordinator::loaded`] at the end.
+//! After a failed append the coordinator is discarded and rebuilt from its log:
+//! [`Coordinator::apply`] for plain records, [`Coordinator::apply_in_transaction`] and
+//! [`Coordinator::apply_marker`] for transactions, then [`Coordinator::loaded`].
 //!
 //! | file | holds |
 //! |---|---|
-//! | `command` | what can be asked, and the answers |
+//! | `command` | commands and responses |
 //! | `all_committed` | the offsets of all groups, for metrics |
-//! | `group` | one group: who speaks for its members |
-//! | `commits` | who may commit and fetch its offsets |
-//! | `offsets` | the offsets that one group has committed |
-//! | `expiry` | which of them expire |
-//! | `pending` | offsets of transactions that have not ended |
-//! | `records` | between the machines' records and Kafka's |
+//! | `group` | one group, and dispatch by protocol |
+//! | `migration` | classic requests in a consumer group, and downgrade |
+//! | `commits` | offset commit and fetch validation |
+//! | `offsets` | one group's committed offsets |
+//! | `expiry` | offset expiration |
+//! | `pending` | offsets of open transactions |
+//! | `records` | conversion to and from Kafka's records |
 
 mod all_committed;
 pub(crate) mod canary;
@@ -57,52 +57,52 @@ use crate::runtime::Instant;
 use group::{Group, Turn};
 use pending::OpenTransactions;
 
-/// What is to be appended, and the answer once it is durable. The records are in effect already.
+/// The records to append, already applied in memory, and the result to send once they are durable.
 #[derive(Debug)]
 pub(crate) struct Decision {
     pub records: Vec<GroupRecord>,
-    /// Those that are appended behind them, in the transaction of the command's producer.
+    /// Appended after `records`, in the transaction of the command's producer.
     pub in_transaction: Vec<GroupRecord>,
     pub result: Result<Answer, CoordinatorError>,
 }
 
-/// An answer to a command of an earlier decision, which was to come later.
+/// The response to a parked request.
 pub(crate) type Released = (Token, Result<Answer, CoordinatorError>);
 
-/// The groups of one partition of `__consumer_offsets`. See the module's head.
+/// The groups of one partition of `__consumer_offsets`.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     config: CoordinatorConfig,
     next_token: Token,
-    /// Answers that the decisions since [`Coordinator::take_released`] brought, to earlier commands.
+    /// Responses to parked requests, completed since the last [`Coordinator::take_released`].
     released: Vec<Released>,
-    /// In order, so that a seed replays exactly.
+    /// Ordered, so that simulations are deterministic.
     groups: BTreeMap<GroupId, Group>,
     open: OpenTransactions,
-    /// When which group is to be looked at, in order. No later than the group's own deadline.
+    /// When to tick each group; never later than its next deadline.
     alarms: BTreeSet<(Instant, GroupId)>,
-    /// When offsets are next looked through for those that expired.
+    /// When to scan for expired offsets next.
     next_expiry: Option<Instant>,
-    /// Since when there may be offsets of topics that are no more.
+    /// Set when offsets of deleted topics may remain, until a scan starts.
     gone_since: Option<Instant>,
     pass: Option<Pass>,
 }
 
-/// A look through all offsets, group by group.
+/// An incremental scan of all groups' offsets.
 #[derive(Debug)]
 struct Pass {
     begun: Instant,
-    /// The last group that was looked at.
+    /// The last group scanned.
     after: Option<GroupId>,
-    /// Those that expired go too, beside those of topics that are no more.
+    /// Whether to delete expired offsets as well as those of deleted topics.
     expires: bool,
 }
 
-/// Records that a tick makes, about; what is left to do is due at once.
+/// A soft limit. Remaining work is due immediately.
 const RECORDS_OF_A_TICK: usize = 4096;
 
 impl Coordinator {
-    /// A coordinator of no group, or about to be rebuilt by [`Coordinator::apply`].
+    /// Creates an empty coordinator. [`Coordinator::apply`] loads it.
     pub(crate) fn new(config: CoordinatorConfig) -> Self {
         Self {
             config,
@@ -117,7 +117,7 @@ impl Coordinator {
         }
     }
 
-    /// Puts a record that was read from the partition into effect.
+    /// Replays a record from the coordinator's log.
     pub(crate) fn apply(&mut self, record: &GroupRecord) {
         let Some(group_id) = group_of(record) else {
             return;
@@ -130,7 +130,7 @@ impl Coordinator {
         self.groups.insert(group_id, group);
     }
 
-    /// Every record has been read: the groups' waits begin.
+    /// Starts the groups' timers once replay is complete.
     pub(crate) fn loaded(&mut self, now: Instant) {
         self.groups.retain(|_, group| !group.is_gone());
         let mut alarms = Vec::new();
@@ -149,7 +149,7 @@ impl Coordinator {
         self.groups.len()
     }
 
-    /// Decides about one command.
+    /// Handles one command.
     pub(crate) fn handle(
         &mut self,
         group_id: &GroupId,
@@ -213,14 +213,13 @@ impl Coordinator {
         group.handle(command, &mut turn)
     }
 
-    /// Answers to earlier commands that have come since this was asked last. They may leave once the records of the
-    /// decisions that brought them are durable.
+    /// Takes the responses to parked requests. They may be sent once the records produced with them
+    /// are durable.
     pub(crate) fn take_released(&mut self) -> Vec<Released> {
         std::mem::take(&mut self.released)
     }
 
-    /// After a decision: forgets a group of which nothing is left, and minds when the group is next to
-    /// be looked at.
+    /// After an event, drops the group if nothing is left of it, or else updates its timer.
     fn settle(&mut self, group_id: &GroupId) {
         let Some(group) = self.groups.get_mut(group_id) else {
             return;
@@ -242,8 +241,7 @@ impl Coordinator {
         self.alarms.insert((at, group_id.clone()));
     }
 
-    /// True if a heartbeat of this member, of a consumer group, may be told something that the last one
-    /// was not.
+    /// Whether a consumer group member's next heartbeat response may differ from the last.
     pub(crate) fn has_news(&self, group_id: &GroupId, member_id: &MemberId) -> bool {
         let group = self.groups.get(group_id);
         group.is_none_or(|group| group.has_news(member_id))
@@ -257,8 +255,8 @@ impl Coordinator {
         times.into_iter().flatten().min()
     }
 
-    /// Does what time asks for: fences members that fell silent, drops offsets that expired, or whose topic
-    /// is no more. Nobody waits for the records. They are of a bounded number: the rest is due at once.
+    /// Fences timed-out members, and deletes offsets that expired or whose topic was deleted. No
+    /// response waits for the records. Their number is bounded; remaining work is due immediately.
     pub(crate) fn tick(&mut self, moment: &Moment<'_>) -> Vec<GroupRecord> {
         let mut records = Vec::new();
         self.ring_alarms(moment, &mut records);
@@ -333,13 +331,13 @@ impl Coordinator {
         }
     }
 
-    /// Topics were deleted: a topic of the same name is another one. Their offsets count no more, and the
-    /// next ticks drop them.
+    /// Schedules the removal of deleted topics' offsets. They are already hidden, even if the topic
+    /// was recreated.
     pub(crate) fn topics_gone(&mut self, now: Instant) {
         self.gone_since = Some(now);
     }
 
-    /// Every group, in order of its name.
+    /// Lists all groups, sorted by id.
     pub(crate) fn list(&self) -> Vec<ListedGroup> {
         let listed = self.groups.iter().map(|(group_id, group)| {
             let (kind, state) = group.kind_and_state();

@@ -1,4 +1,4 @@
-//! The offsets that one group has committed, and those that wait for the end of a transaction.
+//! One group's committed offsets and pending transactional offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ use super::pending::Pending;
 use crate::group::GroupId;
 use crate::group::consumer::{Topic, Topics};
 
-/// Where a group goes on reading a partition.
+/// A committed offset and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
-    /// As it was committed: a negative one stands for whatever its clients agree on.
+    /// Stored as sent, even if negative.
     pub offset: i64,
     pub leader_epoch: Option<LeaderEpoch>,
     pub metadata: String,
-    /// When it was committed.
     pub committed_at: Timestamp,
-    /// When it expires, whatever the settings say: clients before Kafka 2.1 could ask for that.
+    /// An explicit expiration time, which overrides the retention. Clients before Kafka 2.1 could
+    /// set it.
     pub expires_at: Option<Timestamp>,
 }
 
@@ -43,17 +43,17 @@ pub(super) struct Offsets {
     by_topic: BTreeMap<String, OfTopic>,
 }
 
-/// The offsets of one topic; there is at least one, if only a pending one.
+/// One topic's offsets. Holds at least one, committed or pending.
 #[derive(Debug, Default, PartialEq)]
 struct OfTopic {
-    /// Which topic of the name. `None`: read from the log, which tells names only.
+    /// `None` after replay, because the log stores only topic names.
     topic_id: Option<TopicId>,
     partitions: BTreeMap<PartitionIndex, Committed>,
     pending: Pending,
 }
 
 impl OfTopic {
-    /// True if the topic is there that they were committed for.
+    /// Whether the topic still exists with the id that the offsets were committed for.
     fn is_current(&self, topic: Option<&Topic>) -> bool {
         topic.is_some_and(|topic| self.topic_id.is_none_or(|id| id == topic.id))
     }
@@ -91,12 +91,12 @@ impl OfTopic {
 }
 
 impl Offsets {
-    /// True if none is pending either.
+    /// Whether there are neither committed nor pending offsets.
     pub(super) fn is_empty(&self) -> bool {
         self.by_topic.is_empty()
     }
 
-    /// Puts a record into effect: one that was just decided, or one that is read again.
+    /// Applies a new or replayed record.
     pub(super) fn apply(
         &mut self,
         topic: &str,
@@ -125,7 +125,7 @@ impl Offsets {
         });
     }
 
-    /// The transaction has ended in which the producer committed an offset of this partition.
+    /// Commits or discards the producer's pending offset for this partition.
     pub(super) fn end_pending(
         &mut self,
         topic: &str,
@@ -140,7 +140,7 @@ impl Offsets {
         });
     }
 
-    /// Changes the offsets of a topic, which is known for as long as it has any.
+    /// Modifies a topic's offsets, creating or removing its entry as needed.
     fn change(&mut self, topic: &str, change: impl FnOnce(&mut OfTopic)) {
         let known = match self.by_topic.get_mut(topic) {
             Some(known) => known,
@@ -152,7 +152,7 @@ impl Offsets {
         }
     }
 
-    /// Records an offset, of a topic that is there.
+    /// Commits an offset. The topic must exist.
     pub(super) fn commit(
         &mut self,
         group_id: &GroupId,
@@ -173,8 +173,8 @@ impl Offsets {
         records.push(record);
     }
 
-    /// The record of an offset, which the caller has to put into effect. The offsets of an earlier topic of
-    /// the same name are deleted.
+    /// Builds an offset's record, which the caller must apply. If the topic was recreated, deletes
+    /// its old offsets first.
     pub(super) fn prepare(
         &mut self,
         group_id: &GroupId,
@@ -197,7 +197,7 @@ impl Offsets {
             metadata: commit.metadata,
             commit_timestamp: Timestamp::new(unix_millis),
             expire_timestamp: None,
-            // Named, an older monitor could not read the record.
+            // Older monitoring tools cannot parse a record with a topic id.
             topic_id: TopicId::ZERO,
         };
         GroupRecord::OffsetCommit {
@@ -208,7 +208,7 @@ impl Offsets {
         }
     }
 
-    /// Deletes the offset of one partition, and those that are pending, if there are any.
+    /// Deletes a partition's committed and pending offsets, if any.
     pub(super) fn delete(
         &mut self,
         group_id: &GroupId,
@@ -230,8 +230,8 @@ impl Offsets {
         }
     }
 
-    /// Deletes the offsets of the topics that are over, pending ones too; `most` of them. False if there are
-    /// more.
+    /// Deletes up to `most` committed or pending offsets of the topics that `is_over` selects.
+    /// Returns false if more may remain.
     pub(super) fn delete_topics(
         &mut self,
         group_id: &GroupId,
@@ -248,8 +248,8 @@ impl Offsets {
         self.delete_each(group_id, over, records) < most
     }
 
-    /// Deletes the offsets that have expired, `most` of them. False if there are more. One stays while another
-    /// is pending in its place, which its tombstone would delete too.
+    /// Deletes up to `most` expired offsets. Returns false if more may remain. Skips partitions
+    /// with a pending offset, which the tombstone would delete too.
     pub(super) fn delete_expired(
         &mut self,
         group_id: &GroupId,
@@ -268,7 +268,7 @@ impl Offsets {
         self.delete_each(group_id, over, records) < most
     }
 
-    /// How many they were comes out.
+    /// Deletes `offsets` and returns their number.
     fn delete_each(
         &mut self,
         group_id: &GroupId,
@@ -281,8 +281,8 @@ impl Offsets {
         offsets.len()
     }
 
-    /// Deletes the offsets of topics that are no more, also where another one has the name now; `most` of
-    /// them. False if there are more.
+    /// Deletes up to `most` offsets of deleted or recreated topics. Returns false if more may
+    /// remain.
     pub(super) fn forget_gone(
         &mut self,
         group_id: &GroupId,
@@ -305,8 +305,8 @@ impl Offsets {
         self.delete_topics(group_id, |topic| gone.contains(topic), most, records)
     }
 
-    /// Those asked for, in the order asked for; `None`: all there are. Offsets of topics that are no more are
-    /// none.
+    /// Returns the requested offsets in request order, or all if `asked` is `None`. Offsets of
+    /// deleted topics are hidden.
     pub(super) fn fetch(
         &self,
         asked: Option<Vec<(String, Vec<PartitionIndex>)>>,
@@ -336,7 +336,7 @@ impl Offsets {
         found.collect()
     }
 
-    /// Those that count, of topics that are there.
+    /// The committed offsets of existing topics.
     pub(super) fn current(
         &self,
         topics: &Topics,

@@ -1,8 +1,8 @@
-//! Offsets that were committed in transactions which have not ended (KIP-447).
+//! Pending offsets, committed in transactions that are still open (KIP-447).
 //!
-//! Such an offset counts once a marker says that its transaction was committed, and only if no record behind
-//! it in the log counts by then. So of all records of one key that count, the last in the log wins, whenever
-//! their markers come. That is the record that compaction keeps.
+//! A pending offset takes effect with its commit marker, unless a later record for the same key has
+//! taken effect by then. So the last committed record in log order wins, regardless of marker
+//! order. Compaction keeps that same record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,8 @@ use super::{Coordinator, group_of};
 use crate::group::GroupId;
 use crate::partition::{Identity, Marker};
 
-/// The pending offsets of one topic in one group. Those of a partition are in the order of the log, all behind
-/// the record that counts, and there is at least one.
+/// One group's pending offsets for one topic. Each partition's list is non-empty, in log order, and
+/// newer than the committed offset.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Pending(BTreeMap<PartitionIndex, Vec<(ProducerId, Committed)>>);
 
@@ -39,12 +39,12 @@ impl Pending {
         pending.push((by, offset));
     }
 
-    /// A record that counts stands behind them: they never will.
+    /// Drops the partition's pending offsets, because a later record has taken effect.
     pub(super) fn supersede(&mut self, partition: PartitionIndex) {
         self.0.remove(&partition);
     }
 
-    /// The producer's transaction has ended. Its offset comes out if it counts from now on.
+    /// Ends the producer's transaction. Returns its offset if that now takes effect.
     pub(super) fn end(
         &mut self,
         partition: PartitionIndex,
@@ -65,11 +65,11 @@ impl Pending {
     }
 }
 
-/// Where a marker finds what it ends.
+/// Indexes pending offsets by producer id, for applying markers.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions {
     by_producer: BTreeMap<ProducerId, OpenTransaction>,
-    /// How many offsets they name together, those that were superseded since included.
+    /// The total number of indexed offsets, including superseded ones.
     offsets: usize,
 }
 
@@ -96,8 +96,8 @@ impl OpenTransactions {
 }
 
 impl Coordinator {
-    /// Puts a record of a producer's transaction into effect: one that was just decided, or one that is read
-    /// again. Only offsets wait for the marker; nobody writes anything else in a transaction.
+    /// Applies a new or replayed transactional record. Only offset commits wait for the marker; no
+    /// other record is written transactionally.
     pub(crate) fn apply_in_transaction(&mut self, by: Identity, record: &GroupRecord) {
         let GroupRecord::OffsetCommit {
             topic,
@@ -117,7 +117,7 @@ impl Coordinator {
         self.open.note(by, group_id, topic, *partition);
     }
 
-    /// Puts a marker that is in the partition into effect. The groups that it concerns come out.
+    /// Applies a marker from the log. Returns the affected groups.
     pub(crate) fn apply_marker(
         &mut self,
         producer: ProducerId,
@@ -139,7 +139,8 @@ impl Coordinator {
         ended.offsets.into_keys().collect()
     }
 
-    /// The partition has taken a marker, durably. As there, it ends a transaction of exactly its epoch.
+    /// Applies a marker that has just become durable. As in the partition, it only ends a
+    /// transaction with exactly its epoch.
     pub(crate) fn end_transaction(&mut self, marker: &Marker) {
         if self.has_offsets_of(marker.producer) {
             for group_id in self.apply_marker(marker.producer.id, marker.outcome) {
@@ -148,7 +149,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether the producer's open transaction has brought offsets.
+    /// Whether the producer's open transaction has committed offsets here.
     pub(crate) fn has_offsets_of(&self, producer: Identity) -> bool {
         let open = self.open.by_producer.get(&producer.id);
         open.is_some_and(|open| open.epoch == producer.epoch)

@@ -1,4 +1,4 @@
-//! Between the machines' records and Kafka's, which go to `__consumer_offsets`.
+//! Conversion between the state machines' records and Kafka's `__consumer_offsets` records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use corelog_protocol::{PartitionIndex, Timestamp, TopicId};
 use crate::group::consumer::{self, Change, Partitions, TopicPartition};
 use crate::group::{GroupId, MemberId, classic};
 
-/// A record that was read, for the part of a group that it is about.
+/// A replayed record, by the part of the group that it updates.
 pub(super) enum Loaded<'a> {
     Offset {
         topic: &'a str,
@@ -24,7 +24,7 @@ pub(super) enum Loaded<'a> {
     Consumer(consumer::Record),
 }
 
-/// The group that a record is about; `None` if no group could have its name.
+/// The record's group; `None` if its id is too long.
 pub(crate) fn group_of(record: &GroupRecord) -> Option<GroupId> {
     let (GroupRecord::OffsetCommit { group_id, .. }
     | GroupRecord::GroupMetadata { group_id, .. }
@@ -37,7 +37,7 @@ pub(crate) fn group_of(record: &GroupRecord) -> Option<GroupId> {
     GroupId::try_from(group_id.as_str()).ok()
 }
 
-/// `None` for a record of a member that could not have its name here: Kafka's may be longer.
+/// Converts a replayed record. `None` if its member id is too long: Kafka allows longer ones.
 pub(super) fn loaded<'a>(group_id: &GroupId, record: &'a GroupRecord) -> Option<Loaded<'a>> {
     let change = match record {
         GroupRecord::OffsetCommit {
@@ -140,7 +140,8 @@ fn current_assignment(current: &CurrentMemberAssignment) -> consumer::CurrentAss
         state: match current.state {
             MemberState::Stable => consumer::MemberState::Stable,
             MemberState::UnrevokedPartitions => consumer::MemberState::UnrevokedPartitions,
-            // From a state of a later version the member's next step is worked out anew, as from this.
+            // Treat an unknown state from a newer version the same way: reconciliation recomputes
+            // it.
             MemberState::UnreleasedPartitions | MemberState::Unknown => {
                 consumer::MemberState::UnreleasedPartitions
             }
@@ -192,7 +193,7 @@ fn classic_metadata(group: &GroupMetadata) -> classic::GroupMetadata {
             assignment: recorded.assignment.clone(),
         })
         .collect();
-    // Without a leader the others join again, and share what the missing ones had.
+    // If members were dropped, clear the leader to force a rebalance of their partitions.
     let are_all_here = members.len() == group.members.len();
     let leader = group.leader.as_deref().filter(|_| are_all_here);
     classic::GroupMetadata {
@@ -205,7 +206,6 @@ fn classic_metadata(group: &GroupMetadata) -> classic::GroupMetadata {
     }
 }
 
-/// A time-out as a record holds it.
 fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::from(millis.max(0).unsigned_abs()))
 }

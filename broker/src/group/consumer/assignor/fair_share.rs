@@ -1,25 +1,25 @@
-//! Shares that differ by one at most.
+//! Sticky, balanced distribution of partitions among members.
 
 use std::collections::VecDeque;
 
 use crate::group::consumer::Partitions;
 
-/// In what order free partitions go to those who lack some.
+/// How unassigned partitions go to members that are below their quota.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Deal {
     /// One each in turn, which spreads every topic over the members.
     InTurn,
-    /// All that one lacks before the next gets any, which gives neighbours to one member.
+    /// Fills one member's quota before the next, which keeps adjacent partitions together.
     InRanges,
 }
 
-/// Shares `partitions` among the holders of `held`: nobody gets two more than another, and as many
-/// as possible stay where they are.
+/// Distributes `partitions` among members whose previous assignments are `held`. Sizes differ by at
+/// most one, and as few partitions as possible move.
 pub(super) fn share(partitions: Partitions, held: &[Partitions], deal: Deal) -> Vec<Partitions> {
     let Some(quota) = partitions.len().checked_div(held.len()) else {
         return Vec::new();
     };
-    // So many members get one more than the quota; who has one more already, first.
+    // This many members get one partition above the quota, preferably those that already have it.
     let mut extras = partitions.len() % held.len();
     let mut free = partitions;
     let mut shares: Vec<Partitions> = Vec::with_capacity(held.len());

@@ -1,9 +1,9 @@
-//! Equal numbers of partitions, as far as different subscriptions allow.
+//! The uniform assignor for heterogeneous subscriptions.
 //!
-//! What still fits stays; what is free goes to the subscriber with the fewest; then partitions move
-//! from members to subscribers of the same topic that have at least two less. A move makes the
-//! sum of the squares of the loads smaller, so the moves come to an end, and at the end members with
-//! equal subscriptions differ by one at most.
+//! Valid assignments are kept, and each unassigned partition goes to its least loaded subscriber.
+//! Partitions then move to subscribers that have at least two fewer than the owner. Each move
+//! reduces the sum of squared loads, so this terminates, with members that have equal subscriptions
+//! differing by at most one.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ fn members_of(topic_id: TopicId, subscribers: &[Subscriber]) -> Vec<usize> {
 }
 
 struct Shares {
-    /// Who subscribes to each topic; never nobody.
+    /// The subscribers of each topic; never empty.
     members_of: BTreeMap<TopicId, Vec<usize>>,
     /// By member.
     assigned: Vec<Partitions>,
@@ -79,7 +79,8 @@ impl Shares {
         }
     }
 
-    /// Moves partitions of the topic away while somebody has two less; false if nobody had.
+    /// Moves the topic's partitions to subscribers that have at least two fewer. Returns whether
+    /// any moved.
     fn relieve(&mut self, from: usize, topic_id: TopicId) -> bool {
         let mut moved = false;
         loop {

@@ -1,7 +1,7 @@
-//! Target assignments: which member gets which partition.
+//! Server-side assignors, which compute the target assignment.
 //!
-//! Plain functions of subscriptions and of the last target. The last target and not what members
-//! hold at the moment: a target that is still being approached is kept, not bent.
+//! They are pure functions of the subscriptions and the previous target. Using the previous target
+//! instead of the current assignment keeps it stable while members are still reconciling.
 
 mod fair_share;
 mod mixed;
@@ -20,15 +20,15 @@ use super::{Assignor, Partitions, TopicPartition};
 /// What an assignor knows about a member.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Subscriber {
-    /// Topics that exist; others are left out before.
+    /// The subscribed topics that exist.
     pub topics: BTreeSet<TopicId>,
-    /// Its part of the last target.
+    /// The member's previous target assignment.
     pub target: Partitions,
 }
 
 impl Assignor {
-    /// Gives every partition of every topic that somebody subscribes to to one of its subscribers.
-    /// The answer is in the order of `subscribers`. `partitions` counts those of each topic.
+    /// Assigns every partition of each subscribed topic to one of its subscribers. `partitions`
+    /// holds each topic's partition count. The result is in the order of `subscribers`.
     pub fn assign(
         self,
         subscribers: &[Subscriber],
@@ -41,7 +41,6 @@ impl Assignor {
     }
 }
 
-/// The partitions of a topic of which there are `count`.
 fn partitions_of(topic_id: TopicId, count: i32) -> impl Iterator<Item = TopicPartition> {
     (0..count).map(move |index| TopicPartition {
         topic_id,

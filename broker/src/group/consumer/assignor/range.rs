@@ -1,8 +1,7 @@
-//! Ranges of every topic.
+//! The range assignor.
 //!
-//! Each topic is shared for itself, by the same rule: where the subscribers, the numbers of
-//! partitions and the last targets of two topics are the same, a member gets the same indexes of
-//! both, and can join them.
+//! Each topic is assigned independently by the same rule. Topics with the same subscribers,
+//! partition count and previous target are therefore co-partitioned, which joins rely on.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Equal numbers of partitions.
+//! The uniform assignor: balances the number of partitions per member.
 
 use std::collections::BTreeMap;
 
