@@ -1,4 +1,4 @@
-//! Why a connection ends, what its peer is told, and how it is counted.
+//! Reasons for closing a connection, with their error frames and metric labels.
 
 use std::io;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use corelog_protocol::native::{FrameError, FrameKind};
 use super::wrong_port::KafkaOpening;
 use crate::partition::Refusal;
 
-/// The one reason a connection ends. The first to be found stands.
+/// Why a connection closes. The first reason reported wins.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Close {
     #[error("the peer closed the connection")]
@@ -46,8 +46,8 @@ pub(super) enum Close {
          leaves room for: raise that limit (`ulimit -n`, or LimitNOFILE in the unit) and restart it"
     )]
     NoFileLeft { limit: usize, open_files: u64 },
-    /// A produce with acks=0 has no reply, so the end of the connection is the only way to tell
-    /// its sender that records were lost. Kafka does the same.
+    /// An acks=0 produce has no response, so closing the connection is the only way to report lost
+    /// records. Kafka does the same.
     #[error("a produce with acks=0 failed: {}: {}", .0.code, .0.message)]
     UnansweredFailure(Refusal),
     #[error("the broker is stopping")]
@@ -77,13 +77,14 @@ pub(super) enum Close {
     },
     #[error("a Kafka request {} makes no sense: {what}", .api.name())]
     Senseless { api: KafkaApi, what: String },
-    /// The producer is refused over this connection for good. If it is alive it comes back on a new one.
+    /// The coordinator will always reject the producer on this connection. A live producer
+    /// reconnects.
     #[error(
         "a Kafka request {} came over a connection that is too old for its producer's coordinator",
         .api.name()
     )]
     Late { api: KafkaApi },
-    /// Kafka's clients ask a broker that they are connected to, and would never find the new leaders.
+    /// Kafka clients prefer a connected broker for Metadata, and would never find the new leaders.
     #[error("this broker's metadata is outdated, so the client is to ask another")]
     OutdatedMetadata,
     #[error("the answer to a Kafka request {} cannot be written: {error}", .api.name())]
@@ -94,16 +95,16 @@ pub(super) enum Close {
     },
 }
 
-/// What happens to the replies that are not sent yet.
+/// What happens to in-flight requests and unsent responses when a connection closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// Requests under way are carried out and answered first, within the drain time-out.
+    /// Complete the in-flight requests and respond, within the drain timeout.
     Drain,
     /// As `Drain`, but reads are abandoned: they may be waiting for records for minutes.
     DrainWrites,
-    /// What is ready is sent; the rest is abandoned.
+    /// Send the responses that are ready and drop the rest.
     Flush,
-    /// The peer takes nothing more.
+    /// Drop everything: the peer is not reading.
     Abandon,
 }
 
@@ -140,7 +141,7 @@ impl Close {
         }
     }
 
-    /// The Error frame that precedes the close; `None` where nobody would read it.
+    /// The error frame to send before closing; `None` if the peer would not read it.
     pub(super) fn refusal(&self) -> Option<Refusal> {
         let code = match self {
             Self::PeerClosed
@@ -150,7 +151,7 @@ impl Close {
             | Self::HeldMemory(_)
             | Self::Idle(_)
             | Self::Stopping
-            // Kafka's protocol has no last words.
+            // The Kafka protocol has no connection-level error frame.
             | Self::OtherProtocol(_)
             | Self::NativeClient
             | Self::KafkaClient(_)
@@ -182,8 +183,7 @@ impl Close {
         Some(Refusal::new(code, self.to_string()))
     }
 
-    /// The `reason` under which `corelog_bad_frames_total` counts input that is no frame, or no
-    /// frame that may stand where it stood.
+    /// The `reason` label of `corelog_bad_frames_total`, for malformed or unexpected frames.
     pub(super) fn bad_frame_reason(&self) -> Option<&'static str> {
         Some(match self {
             Self::BadFrame(error) => match error {
@@ -213,8 +213,8 @@ impl Close {
         })
     }
 
-    /// The `reason` under which `corelog_connections_rejected_total` counts connections that
-    /// never came to a request.
+    /// The `reason` label of `corelog_connections_rejected_total`, for connections closed before
+    /// their first request.
     pub(super) fn rejection_reason(&self) -> Option<&'static str> {
         Some(match self {
             Self::TooManyConnections { .. } => "max_connections",
@@ -225,7 +225,6 @@ impl Close {
         })
     }
 
-    /// Whether the peer's silence is the reason.
     pub(super) fn is_silence(&self) -> bool {
         matches!(
             self,

@@ -1,7 +1,7 @@
-//! What bounds one connection, whatever it speaks: requests and bytes in flight, its time-outs, and its end.
+//! Per-connection flow control for both protocols: in-flight limits, timeouts and closing.
 //!
-//! Lives on the core that serves the connection. Its receiver and its sender share it: each parks here, and each is woken
-//! here. A connection ends once, for one [`Close`]; the first that is found stands.
+//! The connection's receiver and sender tasks share this state on one shard, and park on it. A
+//! connection closes once, with the first [`Close`] reported.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{Future, poll_fn};
@@ -24,20 +24,20 @@ pub(super) struct Flow {
     max_bytes: usize,
     requests_in_flight: Cell<usize>,
     bytes_in_flight: Cell<usize>,
-    /// Those of the requests being carried out that only read, and may be waiting for records.
+    /// In-flight read-only requests, which may be long-polling.
     reads_under_way: Cell<usize>,
-    /// Partitions that must take more before another request is read.
+    /// Partitions whose queues must drain before another request is read.
     crowded: RefCell<Vec<Crowded>>,
-    /// Replies and pushes with records, waiting to be sent or for those before them.
+    /// The number of unsent responses and pushes that hold records.
     held: Cell<usize>,
     watch: Watch,
     close: OnceCell<Close>,
-    /// Where the receiver hears of the end, whatever else it waits for.
+    /// Wakes the receiver on close, whatever it is waiting for.
     end: WakeSlot,
-    /// Where the receiver waits for room in flight. Apart from `end`, so that a reply does not
-    /// wake a receiver that waits for the socket.
+    /// Wakes the receiver when in-flight capacity frees up. Separate from `end`, so that a response
+    /// does not wake a receiver that waits for the socket.
     room: WakeSlot,
-    /// Where the sender waits for replies or for the end.
+    /// Wakes the sender for a response or on close.
     pub(super) sender: WakeSlot,
     metrics: Rc<ShardMetrics>,
 }
@@ -66,7 +66,7 @@ impl Flow {
         })
     }
 
-    /// The peer has said who it is: from here on its pauses count one by one.
+    /// Switches from the handshake timeout to the frame and idle timeouts.
     pub(super) fn greeted(&self) {
         self.watch.greeted(self.clock.get());
     }
@@ -81,13 +81,13 @@ impl Flow {
         self.reads_under_way.get()
     }
 
-    /// Has the receiver wait until a partition takes more. This is how back-pressure reaches the
-    /// client.
+    /// Stops reading requests until the partition's queue has capacity. This propagates
+    /// backpressure to the client.
     pub(super) fn hold_back_until(&self, crowded: Crowded) {
         self.crowded.borrow_mut().push(crowded);
     }
 
-    /// Ends the connection for `reason`, which nothing did before.
+    /// Starts closing the connection. Must be called at most once.
     pub(super) fn end(&self, reason: Close) {
         let first = self.close.set(reason).is_ok();
         assert!(first, "a connection ends once");
@@ -99,19 +99,19 @@ impl Flow {
         self.close.get().is_some()
     }
 
-    /// Why the connection ends; `None` while it does not.
+    /// `None` unless the connection is closing.
     pub(super) fn reason(&self) -> Option<&Close> {
         self.close.get()
     }
 
-    /// How the connection ends; `None` while it does not.
+    /// `None` unless the connection is closing.
     pub(super) fn ending(&self) -> Option<Ending> {
         self.close.get().map(Close::ending)
     }
 
-    /// Waits for `future`, or for the end of the connection: then `None`.
+    /// Awaits `future`, or returns `None` if the connection starts closing.
     ///
-    /// For the receiver only, which is the one task that parks in its slot.
+    /// Only the receiver may call this: the slot holds a single waker.
     pub(super) async fn unless_closing<F: Future>(&self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         poll_fn(|context| {
@@ -124,9 +124,9 @@ impl Flow {
         .await
     }
 
-    /// Takes a request of `bytes` in, once the connection is below its limits. It was `received` before.
+    /// Waits until the connection is below its limits, then admits a request of `bytes`.
     ///
-    /// One request may pass the limit of bytes, so that none is too large to be served at all.
+    /// One request may overshoot the byte limit, so that any request can be served.
     pub(super) async fn admit(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
         for crowded in self.crowded.take() {
             self.enter(Phase::HeldBack);
@@ -172,7 +172,7 @@ impl Flow {
         self.watch.enter(phase, self.clock.get());
     }
 
-    /// Notes that the receiver awaits bytes, having `unread` of a frame.
+    /// Notes that the receiver is reading, with `unread` bytes of a frame buffered.
     pub(super) fn note_reading(&self, unread: usize) {
         match unread {
             0 => self.enter(Phase::BetweenFrames),
@@ -180,7 +180,7 @@ impl Flow {
         }
     }
 
-    /// Notes that the sender waits for the peer to take bytes, or that it took some.
+    /// Notes that a socket write starts or has finished.
     pub(super) fn note_sending(&self, sending: bool) {
         self.watch.set_sending(sending.then(|| self.clock.get()));
         self.note_progress();
@@ -199,14 +199,14 @@ impl Flow {
         self.note_progress();
     }
 
-    /// Notes that the peer took something of what it holds, if it holds records.
+    /// Restarts the timeout for holding fetch memory, if the connection holds any.
     pub(super) fn note_progress(&self) {
         let holds = self.held.get() > 0;
         self.watch.set_holding(holds.then(|| self.clock.get()));
     }
 
-    /// The time-out that the peer has let pass, if it has. `is_used`: something beside requests is under way for it;
-    /// `pressed`: other readers wait for memory.
+    /// Returns the expired timeout, if any. `is_used`: the connection has activity other than
+    /// requests. `memory_pressure`: other fetches are waiting for memory.
     pub(super) fn overdue(
         &self,
         is_used: bool,
@@ -233,18 +233,18 @@ impl Drop for ReadUnderWay {
 pub(super) struct InFlight {
     flow: Rc<Flow>,
     bytes: usize,
-    /// Waiting for memory, or for a partition that has much to do, is part of what a request takes.
+    /// Taken before admission, so that request latency includes waits for memory and backpressure.
     received: Instant,
     kind: Option<RequestKind>,
 }
 
 impl InFlight {
-    /// Counts how long the request takes, from when all of it was received until its reply is sent.
+    /// Records the request's latency under `kind`, from fully received until the response is sent.
     pub(super) fn time(&mut self, kind: RequestKind) {
         self.kind = Some(kind);
     }
 
-    /// Adds what the reply may hold.
+    /// Charges the response's maximum size to the connection.
     pub(super) fn add_reply_bytes(&mut self, bytes: usize) {
         self.bytes += bytes;
         let in_flight = &self.flow.bytes_in_flight;

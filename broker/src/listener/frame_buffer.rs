@@ -1,52 +1,52 @@
-//! Bytes of a socket in, whole frames out, in either dialect.
+//! Splits a connection's byte stream into frames, for both protocols.
 //!
-//! One per connection, on the core that serves it. Invariants:
-//! - nothing is set aside for a frame before its length was checked against the limits;
-//! - room grows with bytes received: never more than the greatest of 64 KiB, what has arrived of
-//!   this frame, and the length of the last whole frame of this connection. A header that
-//!   promises 100 MiB costs its sender the sending of them, while a producer of large frames has
-//!   each read straight into its place;
-//! - a frame may be taken [in parts](FrameBuffer::begin_parts) if it is at most twice as long as the last.
+//! Invariants:
+//! - nothing is allocated for a frame until its length has been checked against the limits;
+//! - spare capacity never exceeds the largest of 64 KiB, the bytes received of this frame, and the
+//!   connection's previous frame. A client that claims 100 MiB must send them, while steady large
+//!   frames are read without reallocation;
+//! - a frame may be read [in parts](FrameBuffer::begin_parts) only if it is at most twice as long
+//!   as the previous one.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::close::Close;
 
-/// Room for a read when nothing is known of what comes, and the step of a stranger's frame.
+/// The read size when the frame's length is unknown or not yet trusted.
 pub(super) const READ_STEP: usize = 64 * 1024;
-/// A part of a frame this short is copied to a buffer of its size while the rest is awaited.
+/// A partial frame below this size is moved to an exact-size buffer while the socket is idle.
 const SMALL_REMAINDER: usize = 4 * 1024;
-/// The first read of a frame that may be taken in parts: little, since what it brings of them is copied.
-/// A connection may hold so much of a frame without a charge.
+/// The first read of a frame that may be read in parts; small, because these bytes are copied. A
+/// connection may buffer this much without charging the receive budget.
 pub(super) const HEAD_STEP: usize = 4 * 1024;
-/// The most room made ahead of a header, however long the last frame was.
+/// The most to allocate before a header arrives, however long the previous frame was.
 const MAX_ROOM_AHEAD: usize = 2 * 1024 * 1024;
 
-/// What the frame under way counts for in the shard's memory.
+/// How much of the current frame to charge to the shard's receive budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FrameCharge {
     Whole {
         length: usize,
     },
-    /// What has arrived, and room for the next read.
+    /// The bytes received, plus capacity for the next read.
     Part {
         bytes: usize,
         length: usize,
     },
 }
 
-/// How a dialect tells where a frame ends.
+/// A protocol's frame boundaries.
 pub(super) trait Framing {
     type Frame;
 
-    /// The length of the frame that begins with `bytes`; `None` while they do not tell. Asked again as bytes arrive, until
-    /// the frame is whole.
+    /// The length of the frame that starts with `bytes`; `None` if more bytes are needed. Called
+    /// repeatedly until the frame is complete.
     ///
     /// # Errors
-    /// The bytes are the beginning of no frame. After that the stream is of no more use.
+    /// The bytes do not start a valid frame. The stream is then unusable.
     fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, Close>;
 
-    /// Takes a whole frame apart.
+    /// Splits a complete frame into its parts.
     fn cut(&mut self, frame: Bytes) -> Self::Frame;
 }
 
@@ -54,16 +54,16 @@ pub(super) trait Framing {
 pub(super) struct FrameBuffer<F> {
     buffer: BytesMut,
     framing: F,
-    /// Of the frame under way, once it is known.
+    /// The current frame's length, once known.
     frame_length: Option<usize>,
-    /// Length of the last whole frame: what this connection has shown that it delivers.
+    /// The previous frame's length, which bounds how far a claimed length is trusted.
     last_frame: usize,
     /// The next frame is likely to be taken in parts.
     expects_parts: bool,
 }
 
 impl<F: Framing> FrameBuffer<F> {
-    /// Goes on with bytes that were read before.
+    /// `buffer` holds any bytes already read from the socket.
     pub(super) fn new(buffer: BytesMut, framing: F) -> Self {
         Self {
             buffer,
@@ -95,24 +95,23 @@ impl<F: Framing> FrameBuffer<F> {
         &mut self.framing
     }
 
-    /// Says whether the next frame is likely to be taken in parts.
     pub(super) fn expect_parts(&mut self, expects_parts: bool) {
         self.expects_parts = expects_parts;
     }
 
-    /// What has arrived of the frame under way, if the connection has shown that it delivers such frames.
+    /// The bytes received of the current frame, if it is at most twice as long as the previous one.
     pub(super) fn begun_frame(&self) -> Option<&[u8]> {
         (self.frame_length? <= 2 * self.last_frame).then_some(&self.buffer)
     }
 
-    /// Leaves the [begun frame](Self::begun_frame) to the caller, who takes all of its bytes, from here and then
-    /// from the socket. Returns its length.
+    /// Hands the [current frame](Self::begun_frame) to the caller, which must consume all of it,
+    /// first from this buffer and then from the socket. Returns its length.
     pub(super) fn begin_parts(&mut self) -> usize {
         self.last_frame = self.frame_length.take().expect("a frame is begun");
         self.last_frame
     }
 
-    /// Moves what has arrived to `part`, as far as it has room.
+    /// Moves as many buffered bytes as fit into `part`.
     pub(super) fn move_to(&mut self, part: &mut impl BufMut) -> usize {
         let count = part.remaining_mut().min(self.buffer.len());
         part.put_slice(&self.buffer[..count]);
@@ -120,8 +119,8 @@ impl<F: Framing> FrameBuffer<F> {
         count
     }
 
-    /// Where the next read goes. The frame under way is `charged` with so many bytes. While the shard's budget
-    /// `is_spent`, a read brings little more than that.
+    /// The buffer for the next read. `charged` bytes of the current frame are charged to the
+    /// receive budget. While the budget `is_spent`, the read is limited to about that size.
     pub(super) fn room(&mut self, charged: usize, is_spent: bool) -> impl BufMut {
         let is_limited = match self.frame_length {
             Some(length) => is_spent || (1..length).contains(&charged),
@@ -136,10 +135,11 @@ impl<F: Framing> FrameBuffer<F> {
         self.buffer_with_room().limit(usize::MAX)
     }
 
-    /// `None` between frames, and until [`HEAD_STEP`] bytes of one have arrived.
+    /// `None` between frames, and until [`HEAD_STEP`] bytes of a frame have arrived.
     ///
-    /// A connection that has shown that it delivers such frames is charged for the whole of it. Who only promises is
-    /// charged by what has arrived: otherwise a thousand promises would keep everybody else waiting.
+    /// A frame no longer than the previous one is charged in full. A longer one is charged in
+    /// proportion to the bytes received, so that false length claims cannot starve other
+    /// connections.
     pub(super) fn frame_charge(&self) -> Option<FrameCharge> {
         let (length, arrived) = (self.frame_length?, self.buffer.len());
         let bytes = length.min(2 * arrived);
@@ -149,23 +149,24 @@ impl<F: Framing> FrameBuffer<F> {
         })
     }
 
-    /// The buffer with room for the next read.
+    /// Reserves capacity for the next read and returns the buffer.
     pub(super) fn buffer_with_room(&mut self) -> &mut BytesMut {
         let room = match self.frame_length {
             Some(length) => (length - self.buffer.len()).min(self.step()),
-            // What the last small frame has left will do for the next.
+            // Reuse the capacity left over from the previous small frame.
             None if self.last_frame < SMALL_REMAINDER && self.buffer.capacity() > READ_STEP / 2 => {
                 SMALL_REMAINDER
             }
-            // The beginning of a frame: as much as the last one had, so that a steady producer's
-            // next frame is read into one piece of memory, with one call if it is there.
+            // Size the buffer like the previous frame, so that a steady producer's next frame takes
+            // one allocation and, if it has arrived, one read.
             None => READ_STEP.max(self.last_frame.min(MAX_ROOM_AHEAD)),
         };
         self.buffer.reserve(room);
         &mut self.buffer
     }
 
-    /// Gives memory back while the peer is silent: what is kept is in proportion to what it sent.
+    /// Shrinks the buffer while the socket is idle, so that memory stays proportional to the bytes
+    /// received.
     pub(super) fn release_unused_memory(&mut self) {
         if self.buffer.len() < SMALL_REMAINDER && self.buffer.capacity() > 2 * SMALL_REMAINDER {
             self.buffer = BytesMut::from(&self.buffer[..]);
@@ -177,7 +178,7 @@ impl<F: Framing> FrameBuffer<F> {
         self.buffer.len()
     }
 
-    /// What came behind the last whole frame.
+    /// Returns the bytes after the last complete frame.
     pub(super) fn into_unread(self) -> BytesMut {
         self.buffer
     }

@@ -1,5 +1,4 @@
-//! What requests about groups have in common, in either dialect: the bounds of what they may say, and the way to a group's
-//! coordinator.
+//! Validation and routing of group requests, shared by both protocols.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
@@ -15,13 +14,13 @@ use crate::metadata::{TOPIC_NAME_BYTES_MAX, TopicImage};
 use crate::partition::Refusal;
 use crate::shard::Router;
 
-/// Groups of one request that are asked about at the same time.
+/// How many groups of one request are queried concurrently.
 pub(super) const CONCURRENT_GROUPS: usize = 64;
-/// What one request's offsets may take in the log: they are one batch, and others' decisions go with it.
+/// The maximum size of one commit's records. They go in one batch, shared with other requests.
 const COMMIT_BYTES_MAX: usize = 4 << 20;
-/// Bytes of an offset's record beside its texts, and more.
+/// An upper bound on an offset record's size, excluding its strings.
 const OFFSET_BYTES: usize = 80;
-/// Offsets that one request may delete, for the same reason.
+/// The most offsets per OffsetDelete, whose tombstones must also fit in one batch.
 const DELETED_AT_ONCE_MAX: usize = 4096;
 
 pub(super) fn group_id(group: &str) -> Result<GroupId, Refusal> {
@@ -34,8 +33,8 @@ pub(super) fn group_id(group: &str) -> Result<GroupId, Refusal> {
     }
 }
 
-/// As [`group_id`], where there need not be one: Kafka's consumers that choose their partitions themselves may
-/// commit under no name, and old ones do unless they are told otherwise.
+/// Like [`group_id`], but accepts the empty id. Consumers with manually assigned partitions may
+/// commit under it, and old ones do by default.
 pub(super) fn group_id_or_none(group: &str) -> Result<GroupId, Refusal> {
     GroupId::try_from(group)
         .map_err(|error| Refusal::new(ErrorCode::InvalidGroupId, format!("group id: {error}")))
@@ -46,10 +45,10 @@ pub(super) fn member_id(member: &str) -> Result<MemberId, Refusal> {
         .map_err(|error| Refusal::new(ErrorCode::InvalidRequest, format!("member id: {error}")))
 }
 
-/// The longest text of a record: Kafka's formats count a string in 16 bits.
+/// Kafka's records store string lengths in 16 bits.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Refuses a text that no record of `__consumer_offsets` could hold.
+/// Rejects a string that is too long for a `__consumer_offsets` record.
 pub(super) fn check_text(what: &str, text: &str) -> Result<(), Refusal> {
     if text.len() <= TEXT_BYTES_MAX {
         return Ok(());
@@ -63,8 +62,8 @@ pub(super) fn check_text(what: &str, text: &str) -> Result<(), Refusal> {
     ))
 }
 
-/// Refuses a request that names a partition twice: what it makes the broker remember and answer would have no
-/// bound but the request's own size.
+/// Rejects duplicate topics and partitions. Otherwise only the request's size would bound the
+/// memory used and the response.
 pub(super) fn check_named_once<T, P>(topics: impl Iterator<Item = (T, P)>) -> Result<(), Refusal>
 where
     T: Eq + Hash + Display,
@@ -90,7 +89,7 @@ where
     Ok(())
 }
 
-/// An offset to be committed, unless there is no such partition or the text with it is too long.
+/// Validates one offset: the partition must exist and the metadata must be within its limit.
 pub(super) fn commit_of(
     topic: &TopicImage,
     partition: PartitionIndex,
@@ -125,7 +124,7 @@ pub(super) fn commit_of(
     })
 }
 
-/// Refuses offsets that would not fit a batch.
+/// Rejects a commit that would not fit in a batch.
 pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<(), Refusal> {
     let bytes: usize = commits
         .iter()
@@ -145,7 +144,8 @@ pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<
     ))
 }
 
-/// Refuses a deletion of offsets that would not fit a batch. Of each topic its name, and how many partitions of it.
+/// Rejects an OffsetDelete that would not fit in a batch. `topics` yields names and partition
+/// counts.
 pub(super) fn check_deletion<'a>(
     topics: impl Iterator<Item = (&'a str, usize)>,
 ) -> Result<(), Refusal> {
@@ -174,7 +174,7 @@ pub(super) fn check_deletion<'a>(
     Ok(())
 }
 
-/// Has a command carried out by the coordinator of a group.
+/// Sends a command to the group's coordinator.
 pub(super) async fn ask(router: &Router, group: &str, command: Command) -> Result<Answer, Refusal> {
     let group_id = group_id_or_none(group)?;
     router.group(group_id, command, Duration::ZERO).await.result
@@ -188,7 +188,7 @@ pub(super) async fn delete(router: &Router, group: &str) -> Result<(), Refusal> 
             Ok(Answer::Deleted { is_complete: true }) => return Ok(()),
             Ok(Answer::Deleted { is_complete: false }) => has_begun = true,
             Ok(other) => unreachable!("a group was deleted, and it says {other:?}"),
-            // Somebody else has deleted the rest.
+            // The rest was deleted concurrently.
             Err(refusal) if has_begun && refusal.code == ErrorCode::GroupIdNotFound => {
                 return Ok(());
             }

@@ -1,9 +1,9 @@
-//! Sockets → frames → requests → replies. One folder per dialect, one file per API; what the dialects' connections have in
-//! common stands beside them.
+//! Client connections: framing, flow control and request handlers. Each protocol has a directory
+//! with one file per API; shared code is at the top level.
 //!
-//! Lives on the core that serves the connection. Above it stands only the broker, which starts
-//! and stops it; below it the shard's router, which knows where partitions are. A listener
-//! translates and bounds; it decides nothing about partitions, topics or offsets.
+//! A connection lives on one shard. The broker starts and stops the listeners, and they pass
+//! requests to the shard's router. A listener translates and enforces limits; it makes no decisions
+//! about partitions, topics or offsets.
 
 mod close;
 mod flow;
@@ -31,5 +31,5 @@ pub(crate) use options::ListenerOptions;
 pub(crate) use options::refused_politely;
 pub(crate) use receive_budget::ReceiveBudget;
 
-/// A request that names a longer time-out has this one.
+/// The cap on request timeouts.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);

@@ -1,4 +1,4 @@
-//! The limits of the native listener on one shard. The broker's configuration fills them in.
+//! A shard's listener limits and timeouts, derived from the broker's configuration.
 
 use std::time::Duration;
 
@@ -6,30 +6,29 @@ use corelog_protocol::native::FrameLimits;
 
 use crate::config::{BrokerConfig, ByteSize};
 
-/// The part of a shard's memory that received frames may take: one byte in so many.
+/// The receive budget is `shard.memory.bytes` divided by this.
 const RECEIVE_SHARE: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ListenerOptions {
-    /// The largest native frame accepted. Hello tells clients.
+    /// The largest native frame accepted, advertised in the Hello response.
     pub frame_limits: FrameLimits,
-    /// The largest request accepted in Kafka's dialect, whether it brings records or not.
+    /// The largest Kafka request accepted, for any API.
     pub kafka_request_max_bytes: usize,
-    /// Connections of the whole broker; one more is told so and closed.
+    /// The broker-wide connection limit.
     pub max_connections: usize,
-    /// The process's limit of open files, where that is what allows no more connections.
+    /// The process's open file limit, if it is what caps `max_connections`.
     pub open_files_limit: Option<u64>,
-    /// Requests of one connection carried out at the same time; then its socket is not read
-    /// until one is answered.
+    /// Per connection. At the limit the socket is not read until a response is sent.
     pub max_in_flight_requests: usize,
-    /// Bytes of one connection's requests and of the replies they may have; at or above it the
-    /// socket is not read.
+    /// Per connection: request bytes plus maximum response bytes. At the limit the socket is not
+    /// read.
     pub max_in_flight_bytes: usize,
-    /// Bytes of frames being received or carried out, over all connections of this shard.
+    /// The limit on bytes of frames being received or processed, across the shard's connections.
     pub receive_budget: usize,
-    /// Subscriptions that one connection may have; further ones are refused.
+    /// Per connection.
     pub max_subscriptions: usize,
-    /// The most a fetch may ask for; more is cut to it.
+    /// The cap on a fetch's `max_bytes`.
     pub max_fetch_bytes: usize,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
@@ -37,20 +36,19 @@ pub(crate) struct ListenerOptions {
     pub hello_timeout: Duration,
     /// The longest pause inside a frame.
     pub frame_timeout: Duration,
-    /// The longest a peer may take no bytes while some are ready for it.
+    /// How long a write may stall because the peer is not reading.
     pub send_timeout: Duration,
-    /// A connection that asked for nothing this long, and awaits nothing, is closed.
+    /// A connection with no requests or subscriptions for this long is closed.
     pub idle_timeout: Duration,
     /// How often a silent peer is probed (TCP keepalive).
     pub keepalive: Duration,
-    /// How long a connection that ends may wait for requests under way.
+    /// How long a closing connection waits for in-flight requests.
     pub drain_timeout: Duration,
 }
 
-/// Connections above the limit that are told so at the same time, at most.
 const REFUSED_POLITELY: usize = 64;
 
-/// Connections that are open only to be told that they are too many, where `connections` are allowed.
+/// How many connections above the limit of `connections` may stay open to receive their error.
 pub(crate) fn refused_politely(connections: usize) -> usize {
     (connections / 8).clamp(4, REFUSED_POLITELY)
 }
@@ -79,7 +77,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             offset_metadata_max_bytes: config.offset_metadata_max_bytes as usize,
             hello_timeout: config.connection_hello_timeout,
             frame_timeout: config.connection_stall_timeout,
-            // Who processes what it has takes nothing meanwhile.
+            // Lenient by default: a consumer may not read while it processes records.
             send_timeout: match config.is_chosen("connection.stall.timeout.ms") {
                 true => config.connection_stall_timeout,
                 false => config.connections_max_idle,
@@ -91,7 +89,7 @@ impl From<&BrokerConfig> for ListenerOptions {
     }
 }
 
-/// A size that the configuration keeps far below the limit of the frame's fields.
+/// Config validation keeps these sizes far below `u32::MAX`.
 fn in_u32(size: ByteSize) -> u32 {
     u32::try_from(size.get()).unwrap_or(u32::MAX)
 }

@@ -1,12 +1,12 @@
-//! Reading several partitions at once, for a fetch of either dialect.
+//! Multi-partition reads and long-polling for Fetch, in both protocols.
 //!
-//! A fetch of one partition waits inside the partition. A fetch of several reads what each has,
-//! in the request's order and within its bytes; if that is less than `min_bytes`, it waits until
-//! any of them has more and reads again. It is answered at the deadline at the latest, and at
-//! once when a partition refuses, which is how the client learns of it, or holds more than fits.
+//! A single-partition fetch waits inside the partition. Otherwise partitions are read in request
+//! order, up to `max_bytes`. If that yields less than `min_bytes`, the fetch waits until any
+//! partition grows and reads again. It completes by the deadline, and immediately if a partition
+//! returns an error or has more than fits.
 //!
-//! While it waits it holds no records. When readers hold all the memory they may, a fetch waits in
-//! line for its first partition that has records, and brings of the others what there is room for.
+//! A waiting fetch holds no records. If fetch memory is exhausted, it queues for memory for its
+//! first non-empty partition, and reads the others only as far as memory is free.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ use crate::partition::{self, FetchCommand, FetchOutcome, Fetched};
 use crate::runtime::{self, Instant};
 use crate::shard::{Reader, Router};
 
-/// A longer wait is cut to this.
+/// The cap on `max_wait`.
 const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
 
-/// A reply brings at most this part of what readers may hold, so that a few large fetches leave room
-/// for others; a single larger batch comes alone.
+/// A response may use the shard's fetch memory divided by this, so that a few large fetches cannot
+/// starve the rest. A single larger batch is returned alone.
 const LENDING_SHARE: usize = 4;
 
 pub(super) struct PartitionReads {
@@ -39,14 +39,13 @@ pub(super) struct PartitionReads {
     deadline: Instant,
 }
 
-/// How much a fetch wants, and for how long it waits for it.
+/// A fetch's size limits and maximum wait.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Appetite {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) max_wait: Duration,
-    /// Only the first partition with records may bring a batch that is larger than it should be. Otherwise
-    /// each may.
+    /// Whether only the first non-empty partition may return an oversized batch, or each may.
     pub(super) only_first_exceeds: bool,
 }
 
@@ -75,7 +74,7 @@ impl PartitionReads {
         }
     }
 
-    /// What the answer may hold.
+    /// The response's size limit.
     pub(super) fn max_bytes(&self) -> usize {
         self.max_bytes
     }
@@ -106,13 +105,15 @@ impl PartitionReads {
         self.router.fetch_for(self.reader.as_ref(), command)
     }
 
-    /// Whether waiting cannot improve the answer.
+    /// Whether the outcome must be returned at once: an error, divergence or a preferred read
+    /// replica.
     fn is_final(&self, outcome: &FetchOutcome) -> bool {
         let parts = |fetched: &Fetched| fetched.diverging_epoch.is_some();
         outcome.result.as_ref().map_or(true, parts) || self.router.nearer_replica(outcome).is_some()
     }
 
-    /// Reads what a partition has within `room` and its own limit.
+    /// Builds a read that does not long-poll, limited by the given size and the partition's
+    /// `max_bytes`.
     fn command(&self, partition: &FetchPartition, room: usize) -> FetchCommand {
         FetchCommand {
             topic_partition: topic_partition(partition),
@@ -147,7 +148,7 @@ impl PartitionReads {
         }
     }
 
-    /// What was looked at and not enough is not sent.
+    /// Counts the records of the final read only; reads below `min_bytes` are discarded.
     fn count_sent(&self, outcomes: &[FetchOutcome]) {
         for (partition, outcome) in self.partitions.iter().zip(outcomes) {
             if let Ok(fetched) = &outcome.result {
@@ -158,7 +159,7 @@ impl PartitionReads {
         }
     }
 
-    /// A partition holds records that did not fit: they would be there after any wait.
+    /// Whether a partition has records that did not fit, which makes waiting pointless.
     fn has_more(&self, outcomes: &[FetchOutcome]) -> bool {
         let has_any = outcomes.iter().any(|outcome| data_length(outcome) > 0);
         let mut partitions = self.partitions.iter().zip(outcomes);
@@ -178,7 +179,8 @@ impl PartitionReads {
             })
     }
 
-    /// What every partition has now. Once the bytes are spent, the rest answer with their marks.
+    /// Reads each partition without long-polling. Once `max_bytes` is reached, the rest return only
+    /// their offsets.
     async fn read_present(&self) -> Vec<FetchOutcome> {
         let mut outcomes = Vec::with_capacity(self.partitions.len());
         let mut room = self.max_bytes;
@@ -202,13 +204,13 @@ impl PartitionReads {
         outcomes
     }
 
-    /// Waits until a partition has more than the `lengths` that were there; false if nothing came.
+    /// Waits until a partition has more than its entry in `lengths`. Returns false if none does.
     async fn wait_for_more(&self, lengths: &[usize]) -> bool {
         let mut waits: FuturesUnordered<_> = self
             .partitions
             .iter()
             .zip(lengths.iter().copied())
-            // One that gave all it may has nothing to add.
+            // Skip partitions that are already at their limit.
             .filter(|&(partition, had)| had < self.max_bytes.min(partition.max_bytes as usize))
             .map(|(partition, had)| async move {
                 let command = FetchCommand {

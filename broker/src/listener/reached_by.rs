@@ -1,14 +1,13 @@
-//! The host that clients are told to connect to.
+//! The host to advertise when the broker listens on a wildcard address.
 //!
-//! Where the broker listens on all addresses and nobody set another host, there is no one address to tell.
-//! The one that the client has reached it by is right for that client.
+//! If no advertised host is configured, each client is given the address that it connected to.
 
 use std::cell::OnceCell;
 use std::net::IpAddr;
 
 use crate::runtime::Connection;
 
-/// The address at which a client has reached the broker, once its connection is served.
+/// The local address of a client's connection, set when serving starts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReachedBy(OnceCell<String>);
 
@@ -24,7 +23,7 @@ impl ReachedBy {
         }
     }
 
-    /// `host`, if it is one that can be connected to.
+    /// Returns `host`, or the local address if `host` is a wildcard.
     pub(super) fn host<'a>(&'a self, host: &'a str) -> &'a str {
         match self.0.get() {
             Some(reached) if is_every_address(host) => reached,
@@ -33,7 +32,7 @@ impl ReachedBy {
     }
 }
 
-/// Whether it stands for all addresses of the machine, such as 0.0.0.0.
+/// Whether `host` is 0.0.0.0 or its IPv6 equivalent.
 pub(super) fn is_every_address(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok_and(|it| it.is_unspecified())

@@ -1,13 +1,14 @@
-//! Memory that one shard lends to the frames its connections are receiving.
+//! A shard's memory budget for incoming frames, shared by its connections.
 //!
-//! Lives on one shard and is shared by all its connections. A frame is charged until its request has been carried out.
-//! When the budget is spent, connections stop reading and their peers feel it as back-pressure; nothing is refused.
+//! A frame is charged until its request completes. When the budget is exhausted, connections stop
+//! reading, which applies backpressure; no request is rejected.
 //!
-//! A frame is *reserved* whole, in one step, and then never waits again. A stranger's frame is first charged only in
-//! proportion to what has arrived, from a part of the budget for which nobody waits; when that part is spent, the frame
-//! waits for a reservation. So frames that have arrived in part cannot keep each other from completing.
+//! A frame is *reserved* in full, in one step, and never waits again. A frame whose length is not
+//! yet trusted is first charged in proportion to the bytes received, from a pool that is never
+//! waited on. If that pool runs out, the frame waits for a full reservation. So partial frames
+//! cannot deadlock each other.
 //!
-//! Small frames have parts of their own, so that they do not wait behind large ones.
+//! Small frames have their own pools, so that they do not queue behind large ones.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -21,18 +22,18 @@ const SMALL_FRAME: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(crate) struct ReceiveBudget {
-    /// For frames of one first read, which are whole before they are charged.
+    /// For frames up to `HEAD_STEP`, which are complete before they are charged.
     tiny: Semaphore,
     small: Semaphore,
     longest_small: usize,
     /// For frames of any length.
     main: Semaphore,
-    /// A longer frame takes so much: the limits of a frame stand above those of the budget.
+    /// Longer frames reserve only this much, because the frame size limit may exceed the budget.
     largest_reservation: usize,
-    /// Held by the one frame of more than half of that which is reserved or in line. A second one would keep all behind
-    /// it waiting for as long as the first takes to arrive.
+    /// Allows one frame above half of `largest_reservation` to be reserved or queued. A second
+    /// would block the queue until the first had arrived.
     huge: Semaphore,
-    /// For what has arrived of strangers' frames.
+    /// For the received part of frames whose length is not yet trusted.
     partial: Semaphore,
     in_use: Cell<usize>,
     metrics: Rc<ShardMetrics>,
@@ -54,7 +55,7 @@ impl ReceiveBudget {
         })
     }
 
-    /// A charge of nothing, for a frame that begins.
+    /// An empty charge for a new frame.
     pub(super) fn begin(self: &Rc<Self>) -> ReceiveCharge {
         ReceiveCharge {
             budget: Rc::clone(self),
@@ -64,7 +65,7 @@ impl ReceiveBudget {
         }
     }
 
-    /// Frames wait for memory.
+    /// Whether any frame is waiting for memory.
     pub(super) fn is_spent(&self) -> bool {
         [&self.main, &self.small, &self.tiny, &self.huge]
             .into_iter()
@@ -102,7 +103,7 @@ impl ReceiveCharge {
         self.bytes
     }
 
-    /// Raises the charge for a part of a frame to `bytes`, if that takes no wait.
+    /// Tries to grow a partial frame's charge to `bytes` without waiting.
     pub(super) fn try_grow_to(&mut self, bytes: usize) -> bool {
         if bytes <= self.bytes {
             return true;
@@ -120,7 +121,7 @@ impl ReceiveCharge {
         has_grown
     }
 
-    /// Charges the whole frame, unless it is charged, and waits in line for that.
+    /// Reserves the whole frame if it is not charged yet, waiting in FIFO order.
     pub(super) async fn reserve(&mut self, length: usize) {
         if self.bytes < length {
             if length > self.budget.largest_reservation / 2 && self.huge.is_none() {

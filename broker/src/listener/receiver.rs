@@ -1,4 +1,4 @@
-//! The receiving side of a connection, up to whole frames.
+//! Reads frames from a socket within the receive budget, for both protocols.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -19,7 +19,7 @@ use crate::runtime::{self, ReadHalf};
 const MAX_DISCARDED_BYTES: usize = 1024 * 1024;
 const DISCARD_CHUNK: usize = 16 * 1024;
 
-/// Bytes received without a pause after which other tasks of the core have their turn.
+/// Yield to the shard's other tasks after reading this much without blocking.
 const TURN_BYTES: usize = 1024 * 1024;
 
 pub(super) struct Receiver<F> {
@@ -27,11 +27,11 @@ pub(super) struct Receiver<F> {
     budget: Rc<ReceiveBudget>,
     frames: FrameBuffer<F>,
     socket: ReadHalf,
-    /// Held for the frame under way.
+    /// The current frame's share of the receive budget.
     charge: Option<ReceiveCharge>,
-    /// Received since the last pause.
+    /// Bytes read since the last yield.
     turn: usize,
-    /// What has arrived of a frame that is taken in parts.
+    /// Bytes received of a frame that is read in parts.
     in_parts: usize,
 }
 
@@ -57,15 +57,15 @@ impl<F: Framing> Receiver<F> {
         (self.frames, self.socket)
     }
 
-    /// The next whole frame; `None` once the connection is ending.
+    /// The next complete frame; `None` once the connection is closing.
     ///
     /// # Errors
-    /// Why it must end now.
+    /// The stream ended, failed or is malformed, and the connection must close.
     pub(super) async fn next_frame(&mut self) -> Result<Option<F::Frame>, Close> {
         self.read_until(FrameBuffer::next_frame).await
     }
 
-    /// As [`Receiver::next_frame`], for whatever `find` makes of the bytes that have arrived.
+    /// Like [`Receiver::next_frame`], but reads until `find` returns a value.
     pub(super) async fn read_until<T>(
         &mut self,
         mut find: impl FnMut(&mut FrameBuffer<F>) -> Result<Option<T>, Close>,
@@ -92,18 +92,18 @@ impl<F: Framing> Receiver<F> {
         &mut self.frames
     }
 
-    /// From here on the caller takes the begun frame, all of it, by [`Receiver::fill`]. `None` once the
-    /// connection is ending.
+    /// Hands the current frame to the caller, which must read all of it with [`Receiver::fill`].
+    /// `None` once the connection is closing.
     pub(super) async fn begin_parts(&mut self) -> Option<()> {
         self.in_parts = 0;
         let length = self.frames.begin_parts();
         self.charge_for(FrameCharge::Whole { length }).await
     }
 
-    /// Fills `part` with the frame's next bytes; `None` once the connection is ending.
+    /// Fills `part` with the frame's next bytes; `None` once the connection is closing.
     ///
     /// # Errors
-    /// Why it must end now.
+    /// The stream ended or failed.
     pub(super) async fn fill(&mut self, mut part: impl BufMut) -> Result<Option<()>, Close> {
         self.give_way().await;
         self.in_parts += self.frames.move_to(&mut part);
@@ -121,13 +121,13 @@ impl<F: Framing> Receiver<F> {
         Ok(Some(()))
     }
 
-    /// Gives back what the last frame was charged: it was dealt with at once.
+    /// Releases the charge of a frame that was handled inline.
     pub(super) fn release_charge(&mut self) {
         self.charge = None;
     }
 
-    /// Waits until the last frame, of `bytes`, may be carried out; `None` once the connection is ending. The charge is to
-    /// be dropped when the frame's bytes have been consumed.
+    /// Waits until the last frame, of `bytes`, may be processed; `None` once the connection is
+    /// closing. The caller drops the charge once it has consumed the frame.
     pub(super) async fn admit(&mut self, bytes: usize) -> Option<(ReceiveCharge, InFlight)> {
         let received = runtime::now();
         self.charge_for(FrameCharge::Whole { length: bytes })
@@ -137,7 +137,7 @@ impl<F: Framing> Receiver<F> {
         Some((charge, self.flow.unless_closing(in_flight).await?))
     }
 
-    /// Charges the shard's budget for what the frame under way takes.
+    /// Charges the current frame to the receive budget.
     async fn charge_for(&mut self, wanted: FrameCharge) -> Option<()> {
         let charge = self.charge.get_or_insert_with(|| self.budget.begin());
         let length = match wanted {
@@ -159,7 +159,7 @@ impl<F: Framing> Receiver<F> {
         }
     }
 
-    /// Reads what the socket has. While it has nothing, an idle connection holds no buffer.
+    /// Reads from the socket. An idle connection holds no buffer while it waits.
     async fn read(&mut self) -> Result<Option<usize>, Close> {
         self.give_way().await;
         let charged = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
@@ -173,8 +173,8 @@ impl<F: Framing> Receiver<F> {
         } = self;
         flow.note_reading(frames.unread());
         let read = flow.unless_closing(poll_fn(|context| {
-            // A future of its own for each poll, so that no buffer is held between them. A read
-            // that is dropped loses nothing.
+            // Create a new future for each poll, so that no buffer is held in between. The read is
+            // cancel-safe.
             let poll =
                 pin!(socket.read_buf(&mut frames.room(charged, budget.is_spent()))).poll(context);
             if poll.is_pending() {
@@ -187,7 +187,7 @@ impl<F: Framing> Receiver<F> {
         self.count(read, self.frames.unread())
     }
 
-    /// What a read brought, when `begun` bytes of a frame were there before.
+    /// Accounts for a read's result. `begun` bytes of the frame had arrived before it.
     fn count(
         &mut self,
         read: Option<io::Result<usize>>,

@@ -1,8 +1,8 @@
-//! A listener on one core: its connections and what they share, whatever they speak.
+//! A listener's per-shard state, for both protocols.
 //!
-//! One core of a broker accepts; every core serves what it accepted itself or was handed. The
-//! limit of connections is the broker's and is kept where they are accepted: each holds a permit
-//! for its life, wherever it is served.
+//! One shard accepts connections, and serves them or migrates them to other shards. The broker-wide
+//! connection limit is enforced on accept: each connection holds a permit for its lifetime, on any
+//! shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,26 +32,26 @@ use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Rout
 /// The pause after an accept failed: most likely the process has no file descriptor left, and
 /// the next accept would fail as well.
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long the peer of an ending connection may take for what is ready for it, and then for
-/// closing its side.
+/// How long a closing connection waits for the peer to read the remaining responses, and then again
+/// for it to close.
 pub(super) const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a connection came to this core.
+/// How a connection reached this shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Accepted,
-    /// By another core, which chose this one: it stays.
+    /// Migrated from another shard; it does not migrate again.
     HandedOff,
 }
 
-/// A connection, in one of the dialects.
+/// A Kafka or native connection.
 pub(super) trait Served: Sized + 'static {
-    /// What the dialect's connections share beside what all do.
+    /// Protocol-specific state shared by a shard's connections.
     type Shared;
 
     fn new(server: Rc<Server<Self>>, peer: SocketAddr, accepted: Instant) -> Rc<Self>;
 
-    /// Serves the connection to its end, or hands it to another core. It may be ending already.
+    /// Serves the connection until it closes or migrates. It may already be closing.
     fn run(
         self: Rc<Self>,
         socket: Socket,
@@ -60,23 +60,23 @@ pub(super) trait Served: Sized + 'static {
         origin: Origin,
     ) -> impl Future<Output = ()>;
 
-    /// Ends the connection for `reason`, unless it is ending already.
+    /// Starts closing the connection, unless it already is.
     fn close(&self, reason: Close);
 
-    /// Ends the connection if its peer let a time-out pass. `pressed`: other readers wait for memory.
+    /// Closes the connection if a timeout has expired. `memory_pressure`: other fetches are waiting
+    /// for memory.
     fn sweep(&self, pressed: bool);
 }
 
-/// What the connections of a core share.
+/// State shared by a shard's connections.
 pub(super) struct Server<C: Served> {
     pub(super) router: Router,
     pub(super) options: ListenerOptions,
-    /// For those who ask for the broker's settings.
     pub(super) config: Arc<BrokerConfig>,
     pub(super) timeouts: Timeouts,
     pub(super) receive_budget: Rc<ReceiveBudget>,
     pub(super) shared: C::Shared,
-    /// In the order they came, so that a seed replays exactly.
+    /// In arrival order, so that simulations are deterministic.
     connections: RefCell<BTreeMap<u64, Rc<C>>>,
     next_id: Cell<u64>,
     next_shard: Cell<u16>,
@@ -114,7 +114,7 @@ impl<C: Served> Server<C> {
         }
     }
 
-    /// Accepts connections until [`Server::stop`], and gives each to `welcome`. On one core of the broker.
+    /// Passes new connections to `on_accept` until [`Server::stop`]. Runs on one shard.
     pub(super) async fn accept(&self, listener: Listener, mut welcome: impl FnMut(AcceptedSocket)) {
         loop {
             let stop = pin!(self.stopping.wait());
@@ -134,8 +134,8 @@ impl<C: Served> Server<C> {
         }
     }
 
-    /// Counts an accepted connection. With its permit comes why it is to be told off, if it is one too many; without one it
-    /// is just to be closed.
+    /// Counts a new connection and returns its permit, with an error to send if it exceeds the
+    /// limit. `None` means that it must be dropped at once.
     pub(super) fn admit(
         &self,
         limit: &ConnectionLimit,
@@ -155,7 +155,7 @@ impl<C: Served> Server<C> {
             },
             None => Close::TooManyConnections { limit: limit_of },
         };
-        // Further ones are just closed.
+        // Too many connections are already being rejected.
         if above > refused_politely(limit_of) {
             let reason = refusal.rejection_reason().unwrap_or_default();
             metrics.connections_rejected.increment(reason);
@@ -164,7 +164,7 @@ impl<C: Served> Server<C> {
         Some((permit, Some(refusal)))
     }
 
-    /// Tells every connection, lets it finish what is under way, and returns when all are closed.
+    /// Drains all connections and waits until they are closed.
     pub(super) async fn stop(&self) {
         self.stopping.trigger();
         let connections: Vec<_> = self.connections.borrow().values().cloned().collect();
@@ -180,15 +180,14 @@ impl<C: Served> Server<C> {
         self.stopping.triggered()
     }
 
-    /// The bounds of a new connection.
     pub(super) fn new_flow(&self) -> Rc<Flow> {
         let metrics = Rc::clone(self.router.metrics());
         Flow::new(Rc::clone(&self.tick), &self.options, metrics)
     }
 
-    /// The core that should serve a connection accepted here. One that wants no particular core
-    /// gets the next in turn; so does one that wants a core this broker does not have (any more):
-    /// its requests are forwarded, and Metadata tells it better.
+    /// Selects the shard for a new connection: the requested one if it exists, else round-robin. A
+    /// client that requested a missing shard has its requests forwarded until it refreshes its
+    /// metadata.
     pub(super) fn place(&self, wanted: Option<ShardId>) -> ShardId {
         let shards = self.router.shards();
         match wanted {
@@ -249,7 +248,7 @@ impl<C: Served> Server<C> {
         }
     }
 
-    /// Counts the end of a connection and logs it, as far as it is the peer's fault.
+    /// Counts and logs a close. Bad frames and rejections are logged as warnings.
     pub(super) fn note_close(&self, peer: SocketAddr, close: &Close) {
         let metrics = self.router.metrics();
         if let Some(reason) = close.bad_frame_reason() {
@@ -276,7 +275,7 @@ impl<C: Served> Server<C> {
         }
     }
 
-    /// Counts the answer to a request, or to a partition of one, if it is an error.
+    /// Counts a request or partition error in the metrics.
     pub(super) fn note_error(&self, code: ErrorCode) {
         if code != ErrorCode::None {
             self.router.metrics().request_errors.increment(code.name());
@@ -290,7 +289,7 @@ impl<C: Served> Server<C> {
     }
 }
 
-/// A connection's entry in its server's books.
+/// Deregisters a connection on drop.
 struct Registered<C: Served> {
     server: Rc<Server<C>>,
     id: u64,
@@ -309,7 +308,7 @@ impl<C: Served> Drop for Registered<C> {
     }
 }
 
-/// Looks after time-outs while there is a connection; an unused listener costs no wake-up.
+/// Checks timeouts periodically. A listener without connections causes no wake-ups.
 pub(super) async fn sweep<C: Served>(server: Rc<Server<C>>) {
     loop {
         server.occupied.wait().await;
@@ -323,7 +322,7 @@ pub(super) async fn sweep<C: Served>(server: Rc<Server<C>>) {
     }
 }
 
-/// Takes up what other cores hand over of one dialect's connections.
+/// Serves one protocol's connections that migrate here from other shards.
 pub(super) async fn adopt<C: Served>(server: Rc<Server<C>>, listening: Listening) {
     loop {
         let HandedOff {

@@ -1,4 +1,4 @@
-//! What requests about topics have in common, in either dialect: the way to the controller.
+//! Topic requests to the controller, shared by both protocols.
 
 use corelog_protocol::ErrorCode;
 
@@ -7,10 +7,10 @@ use crate::metadata::is_internal;
 use crate::partition::Refusal;
 use crate::shard::Router;
 
-/// Creates topics for a client. One result per topic, in order.
+/// Creates topics for a client. Returns one result per topic, in order.
 ///
 /// # Errors
-/// The command as a whole was not carried out.
+/// The whole command failed.
 pub(super) async fn create(
     router: &Router,
     topics: Vec<NewTopic>,
@@ -42,7 +42,8 @@ fn is_the_clusters_own(name: &str) -> TopicError {
     TopicError::named(name, ErrorCode::InvalidTopicException, message)
 }
 
-/// Why a command to the controller has no outcome of its own.
+/// Converts a controller failure to an API error. The caller has already matched the expected
+/// outcome.
 pub(super) fn wrong_outcome(outcome: Result<Outcome, ControllerError>) -> Refusal {
     match outcome {
         Err(error) => Refusal::new(error.code(), error.to_string()),

@@ -1,5 +1,4 @@
-//! What requests about transactions have in common, in either dialect: the way to a transactional id's coordinator, and
-//! what its answers mean.
+//! Validation and routing of transaction requests, shared by both protocols.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -13,23 +12,24 @@ use crate::runtime;
 use crate::shard::Router;
 use crate::transaction::{Answer, Command, Description};
 
-/// Transactional ids that one request is told of in detail.
+/// The most ids per DescribeTransactions request.
 pub(super) const DESCRIBED_MAX: usize = 2000;
-/// Transactional ids of one request that are asked about at the same time.
+/// How many ids of one request are queried concurrently.
 pub(super) const CONCURRENT_IDS: usize = 64;
 
-/// Which transactional ids are listed. What is empty or absent lets all of them pass.
+/// The ListTransactions filters. An empty or absent filter matches everything.
 pub(super) struct Filter<'a> {
-    /// By their names.
+    /// State names.
     pub(super) states: HashSet<&'a str>,
     pub(super) producers: HashSet<i64>,
-    /// Since the latest transaction began. As in Kafka, an id that never began one is older than any.
+    /// The minimum age of the latest transaction. As in Kafka, an id that never began one always
+    /// matches.
     pub(super) older_than_ms: Option<u64>,
     /// A regular expression for the whole id.
     pub(super) pattern: Option<&'a str>,
 }
 
-/// Refuses batches of a transaction that nobody waits for: its commit could not know what is missing.
+/// Rejects acks=0 in a transaction: the producer could commit without noticing lost batches.
 pub(super) fn check_acks(acks: Acks) -> Result<(), Refusal> {
     match acks {
         Acks::None => Err(Refusal::new(
@@ -40,7 +40,7 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), Refusal> {
     }
 }
 
-/// Has a command carried out by the coordinator of a transactional id.
+/// Sends a command to the transactional id's coordinator.
 pub(super) async fn ask(router: &Router, id: &str, command: Command) -> Result<Answer, Refusal> {
     let id = TransactionalId::try_from(id)?;
     router.transaction(id, command).await.result
@@ -79,13 +79,13 @@ pub(super) async fn list(
     router.list_transactions(passes).await
 }
 
-/// Whether the id has a transaction that holds readers back: one that is not decided, or whose markers are not written.
+/// Whether the id's transaction may still block read_committed consumers.
 pub(super) fn is_open(description: &Description) -> bool {
     use TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
     matches!(description.state, Ongoing | PrepareCommit | PrepareAbort)
 }
 
-/// Who the producer is after it took its id over, or ended a transaction.
+/// The producer id and epoch in the response to an Init or End.
 pub(super) fn producer_of(answer: Answer) -> Identity {
     match answer {
         Answer::Producer(producer) => producer,

@@ -1,20 +1,20 @@
-//! Sending slices in calls of a bounded size.
+//! Vectored socket writes of bounded size.
 
 use std::io::{self, IoSlice};
 
 use super::flow::Flow;
 use crate::runtime::WriteHalf;
 
-/// What goes out in one call at most, unless a single slice is longer. The peer must take as much within the send
-/// time-out.
+/// The most bytes per write, unless a single slice is longer. The peer must read this much within
+/// the send timeout.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 /// Linux takes at most this many slices in one call: `UIO_MAXIOV`, readv(2).
 pub(super) const MAX_SLICES: usize = 1024;
 
-/// Sends the slices in order, in calls of which each must get through within the send time-out.
+/// Writes the slices in order. The send timeout restarts for each batch.
 ///
 /// # Errors
-/// What the socket says.
+/// The socket write failed.
 pub(super) async fn send_slices(
     flow: &Flow,
     socket: &mut WriteHalf,

@@ -1,4 +1,4 @@
-//! One parked task of this core and the way to wake it.
+//! A single-waker slot for tasks on one shard.
 
 use std::cell::Cell;
 use std::task::{Context, Waker};

@@ -1,7 +1,7 @@
-//! What a connection is waiting for, and since when.
+//! Connection timeouts.
 //!
-//! Time is counted in sweeps of the server, which look at every connection of the core: a
-//! request costs no clock reading and no timer.
+//! Time is counted in sweeps, which periodically check all of a shard's connections, so timeouts
+//! cost a request no clock read and no timer.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use super::close::Close;
 use super::options::ListenerOptions;
 
-/// As much of a frame must arrive within the frame time-out, or its end.
+/// This many bytes, or the rest of the frame, must arrive within each frame timeout.
 const PROGRESS_BYTES: usize = 64 * 1024;
 
-/// How long a peer may hold records and take nothing of them while other readers wait for memory.
+/// How long a peer may pin fetch memory without reading while other fetches wait for it.
 const HELD_UNDER_PRESSURE: Duration = Duration::from_secs(1);
 
 /// What the connection's receiver is doing.
@@ -22,7 +22,7 @@ pub(super) enum Phase {
     BetweenFrames,
     /// Part of a frame has arrived and the rest is awaited.
     MidFrame,
-    /// The broker itself holds the connection back: in-flight limits or memory.
+    /// The broker has stopped reading, because of in-flight limits or memory.
     HeldBack,
 }
 
@@ -33,10 +33,10 @@ pub(super) type Tick = u64;
 pub(super) struct Watch {
     phase: Cell<Phase>,
     since: Cell<Tick>,
-    /// Of the frame under way: how often [`PROGRESS_BYTES`] had arrived at `since`.
+    /// The current frame's received bytes at `since`, in units of [`PROGRESS_BYTES`].
     steps: Cell<usize>,
     sending_since: Cell<Option<Tick>>,
-    /// Records wait for the peer, and none of them got on since.
+    /// The last send progress, while responses with records are queued.
     holding_since: Cell<Option<Tick>>,
 }
 
@@ -57,8 +57,7 @@ impl Watch {
         self.since.set(now);
     }
 
-    /// The receiver enters `phase`. Until the Hello is accepted its one time-out goes on, whatever
-    /// the peer sends meanwhile.
+    /// Enters `phase`. Ignored during the handshake, whose timeout never restarts.
     pub(super) fn enter(&self, phase: Phase, now: Tick) {
         if self.phase.get() != Phase::AwaitingHello {
             self.phase.set(phase);
@@ -66,8 +65,8 @@ impl Watch {
         }
     }
 
-    /// The receiver awaits the rest of a frame of which it has `received` bytes. A byte now and
-    /// then is no progress: the time-out starts again with every [`PROGRESS_BYTES`].
+    /// Notes that `received` bytes of a frame have arrived. The timeout restarts only every
+    /// [`PROGRESS_BYTES`], so trickling bytes does not extend it.
     pub(super) fn enter_frame(&self, received: usize, now: Tick) {
         let steps = received / PROGRESS_BYTES;
         if self.phase.get() != Phase::MidFrame || self.steps.replace(steps) != steps {
@@ -76,7 +75,7 @@ impl Watch {
         }
     }
 
-    /// Something was done for the peer: from now on it is idle, if it asks for nothing.
+    /// Restarts the idle timeout when a request completes.
     pub(super) fn served(&self, now: Tick) {
         if self.phase.get() == Phase::BetweenFrames {
             self.since.set(now);
@@ -88,13 +87,13 @@ impl Watch {
         self.sending_since.set(since);
     }
 
-    /// Records begin to wait for the peer, or some of them got on (`Some`), or none wait.
+    /// `Some` when records are first queued or sending progresses; `None` when none are queued.
     pub(super) fn set_holding(&self, since: Option<Tick>) {
         self.holding_since.set(since);
     }
 
-    /// The time-out that has passed, if one has. `is_used`: something is under way for the peer.
-    /// `pressed`: other readers wait for memory.
+    /// Returns the expired timeout, if any. `is_used`: requests or subscriptions are active.
+    /// `memory_pressure`: other fetches are waiting for memory.
     pub(super) fn overdue(
         &self,
         now: Tick,
@@ -107,7 +106,7 @@ impl Watch {
         {
             return Some(Close::SendTimedOut(limits.send.duration));
         }
-        // A request that waits behind a send may have been lent memory as well.
+        // A request queued behind a stalled send may hold fetch memory too.
         let since = self.holding_since.get().or(self.sending_since.get());
         if pressed
             && let Some(since) = since
@@ -131,7 +130,7 @@ impl Watch {
     }
 }
 
-/// A time-out in sweeps.
+/// A timeout in sweeps.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeout {
     duration: Duration,
@@ -153,7 +152,7 @@ impl Timeout {
     }
 }
 
-/// The time-outs of every connection, and how often to look.
+/// The connection timeouts and the sweep interval.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeouts {
     pub(super) interval: Duration,
@@ -165,7 +164,7 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    /// A time-out is noticed at most a quarter of the shortest one, or a second, too late.
+    /// Sweeps every quarter of the shortest timeout, and at least once a second.
     pub(super) fn new(options: &ListenerOptions) -> Self {
         let interval = [
             options.hello_timeout,

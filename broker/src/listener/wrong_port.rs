@@ -1,5 +1,5 @@
-//! Clients that took the port of one dialect for that of the other: each is told in its own words, as far as there are any,
-//! and the log names the port that it meant.
+//! Detects Kafka clients on the native port and vice versa. The client gets an error in its own
+//! protocol where possible, and the log names the right port.
 
 use bytes::Bytes;
 use corelog_protocol::kafka::messages::ApiVersionsResponse;
@@ -12,13 +12,13 @@ use super::reached_by::is_every_address;
 use crate::config::{BrokerConfig, ListenAddress};
 use crate::metadata::MetadataImage;
 
-/// Whether a connection begins with a native frame, which has its magic number behind its length. Kafka's requests have the
-/// number of an API there, and none that high.
+/// Whether the stream starts with a native frame. Its magic number follows the length, where a
+/// Kafka request has its API key, and no key is that high.
 pub(super) fn is_native(bytes: &[u8]) -> bool {
     bytes.get(4..6) == Some(&FRAME_MAGIC.to_le_bytes()[..])
 }
 
-/// The beginning of a request of Kafka's protocol.
+/// The first fields of a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KafkaOpening {
     api: KafkaApi,
@@ -30,13 +30,13 @@ impl KafkaOpening {
     /// Length, API, version and correlation id.
     const BYTES: usize = 12;
 
-    /// What `bytes` begin with, if it is such a request.
+    /// Parses the prefix, if `bytes` look like a Kafka request.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let (head, _) = bytes.split_first_chunk::<{ Self::BYTES }>()?;
         let [l0, l1, l2, l3, a0, a1, v0, v1, c0, c1, c2, c3] = *head;
         let length = i32::from_be_bytes([l0, l1, l2, l3]);
         let version = i16::from_be_bytes([v0, v1]);
-        // Longer ones are no way to begin.
+        // A client's first request is never large.
         if !(10..1 << 20).contains(&length) || !(0..32).contains(&version) {
             return None;
         }
@@ -47,7 +47,7 @@ impl KafkaOpening {
         })
     }
 
-    /// The answer that Kafka's clients can show to somebody; only the first question of most has room for one.
+    /// A LISTENER_NOT_FOUND response, if the request is ApiVersions, which most clients send first.
     pub(super) fn refusal(self) -> Option<Bytes> {
         if self.api != KafkaApi::ApiVersions {
             return None;
@@ -65,7 +65,7 @@ impl KafkaOpening {
     }
 }
 
-/// Where a client should have connected that is turned away for the port it took.
+/// Says where the client should have connected, if `close` is due to a wrong port.
 pub(super) fn right_port(
     close: &Close,
     config: &BrokerConfig,
@@ -97,7 +97,7 @@ pub(super) fn right_port(
     }
 }
 
-/// An address to connect to. A broker that listens on every address of its machine does not know by which it is reached.
+/// Formats an address; only the port if `host` is a wildcard.
 fn place(host: &str, port: u16) -> String {
     match is_every_address(host) {
         true => format!("port {port}"),

@@ -26,7 +26,7 @@ pub(super) fn answer(call: &Call) -> Result<Answer, Close> {
     };
     let image = call.server().router.image();
     if call.version >= FIRST_WITH_FEATURES {
-        // Clients of the first version with features take no 0 there.
+        // Version 3 clients reject a feature whose minimum version is 0.
         let is_told =
             |it: &&Feature| call.version > FIRST_WITH_FEATURES || *it.versions.start() > 0;
         let features = features::of(&image);
@@ -36,7 +36,7 @@ pub(super) fn answer(call: &Call) -> Result<Answer, Close> {
         response.finalized_features_epoch = image.offset;
     }
     if !KafkaApi::ApiVersions.versions().contains(&call.version) {
-        // KIP-511: in the version that every client can read, so that it can ask again.
+        // KIP-511: respond in version 0, which every client can parse, so that it can retry.
         response.error_code = call.code(ErrorCode::UnsupportedVersion);
         return Ok(call.reply_in(0, &response, Vec::new()));
     }
@@ -58,7 +58,7 @@ fn refused(call: &Call, error: ErrorCode) -> ApiVersionsResponse<'static> {
     }
 }
 
-/// KIP-1242: the client knew another broker under this address, or a broker of another cluster.
+/// Whether the client expects a different broker or cluster at this address (KIP-1242).
 fn is_meant_for_another(call: &Call, request: &ApiVersionsRequest<'_>) -> bool {
     let server = call.server();
     let image = server.router.image();

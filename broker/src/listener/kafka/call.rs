@@ -1,4 +1,4 @@
-//! One request of a connection, from its bytes to its answer.
+//! Decoding of one Kafka request and encoding of its response.
 
 use std::rc::Rc;
 
@@ -17,45 +17,46 @@ use crate::listener::receive_budget::ReceiveCharge;
 use crate::metadata::MetadataImage;
 use crate::partition::FetchedData;
 
-/// A thousand members that wait for their group may hold so much each.
+/// A parked JoinGroup or SyncGroup may hold this much outside the receive budget. Sized for a
+/// thousand waiting members.
 const UNCOUNTED_COPY: usize = 64 << 10;
 
-/// What a handler gets.
+/// A request and its connection, as passed to a handler.
 pub(super) struct Call {
     pub(super) connection: Rc<Connection>,
     pub(super) api: KafkaApi,
     pub(super) version: i16,
-    /// What the client calls itself; empty if it does not.
+    /// Empty if the client sent none.
     pub(super) client_id: String,
     correlation_id: i32,
-    /// What stands behind the header.
     pub(super) body: Bytes,
-    /// Given back with the body.
+    /// The body's share of the receive budget.
     charge: Option<ReceiveCharge>,
 }
 
-/// How a request ends.
+/// The result of handling a request.
 pub(super) enum Answer {
     Reply(Reply),
     /// The request has no reply: a produce with acks=0.
     Nothing,
     Close(Close),
-    /// A reply behind which the connection ends.
+    /// Send the response, then close the connection.
     Last(Reply, Box<Close>),
 }
 
 /// A response, ready to be sent.
 pub(super) struct Reply {
-    /// The response's pieces, between which stand the records.
+    /// The encoded response, split where `records` are spliced in.
     pub(super) pieces: Vec<Bytes>,
     pub(super) records: Vec<FetchedData>,
 }
 
 impl Call {
-    /// Reads a request's header.
+    /// Decodes the request header.
     ///
     /// # Errors
-    /// Nobody can answer it. Kafka closes the connection then, and so does this.
+    /// The header is malformed, or the API or version is unsupported. As in Kafka, the connection
+    /// is then closed.
     pub(super) fn new(connection: &Rc<Connection>, request: Bytes) -> Result<Self, Close> {
         let (header, body) = RequestHeader::decode(&request).map_err(Close::BadRequestHeader)?;
         let Some(api) = KafkaApi::from_key(header.api_key) else {
@@ -65,7 +66,8 @@ impl Call {
             });
         };
         let is_spoken = api.versions().contains(&header.api_version);
-        // Whoever asks for the versions cannot know those of the question: it gets an answer that it can read.
+        // A client cannot know the supported ApiVersions versions in advance, so it always gets a
+        // response.
         if !is_spoken && api != KafkaApi::ApiVersions {
             return Err(Close::ApiVersion {
                 api,
@@ -87,13 +89,13 @@ impl Call {
         self.charge = Some(charge);
     }
 
-    /// Gives back the request's bytes, for handlers that wait long and have taken from them what they need.
+    /// Frees the body. For handlers that wait for a long time after decoding it.
     pub(super) fn release_body(&mut self) {
         self.body = Bytes::new();
         self.charge = None;
     }
 
-    /// As [`Call::release_body`], where somebody holds a copy of it: a large one is still counted.
+    /// Like [`Call::release_body`], for handlers that keep a copy. A large body stays charged.
     pub(super) fn release_copied_body(&mut self) {
         let is_small = self.body.len() <= UNCOUNTED_COPY;
         self.body = Bytes::new();
@@ -106,21 +108,21 @@ impl Call {
         &self.connection.server
     }
 
-    /// The brokers of an image, as this client is told of them.
+    /// Maps the image's brokers to the nodes advertised to this client.
     pub(super) fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
         let own = &self.server().shared.nodes;
         own.among(image, &self.connection.reached_by)
     }
 
-    /// Held by what may wait for long and changes nothing: a broker that stops does not wait for it.
+    /// Marks the request as a long wait that shutdown may abandon.
     pub(super) fn read_under_way(&self) -> ReadUnderWay {
         self.connection.flow.read_under_way()
     }
 
-    /// Reads the request.
+    /// Decodes the request body.
     ///
     /// # Errors
-    /// It is damaged.
+    /// The body is malformed.
     pub(super) fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, Close> {
         M::decode(&self.body, self.version).map_err(|error| Close::BadRequest {
             api: self.api,
@@ -129,12 +131,12 @@ impl Call {
         })
     }
 
-    /// Makes the answer.
+    /// Encodes the response.
     pub(super) fn reply<'a>(&self, response: &impl KafkaMessage<'a>) -> Answer {
         self.reply_with(response, Vec::new())
     }
 
-    /// Makes an answer that holds records, in the order in which the response says that there are some.
+    /// Encodes a response with `records`, given in the order of their placeholders.
     pub(super) fn reply_with<'a>(
         &self,
         response: &impl KafkaMessage<'a>,
@@ -164,7 +166,7 @@ impl Call {
         }
     }
 
-    /// Counts an error of an answer, and makes a number of it.
+    /// Counts the error in the metrics and returns its wire code.
     pub(super) fn code(&self, error: ErrorCode) -> i16 {
         self.server().note_error(error);
         error.code()

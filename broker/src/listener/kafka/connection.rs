@@ -1,10 +1,10 @@
-//! One client's connection, on the core that serves it.
+//! One Kafka client connection.
 //!
-//! Kafka's brokers carry out one request of a connection at a time and answer in their order; clients rely on both. So does
-//! this one, but for produces that follow one another: they are put in their partitions' lines at once, so that one
-//! commit carries many, and still answered in order.
+//! As in Kafka, requests run one at a time and responses keep their order; clients rely on both.
+//! The exception is consecutive produces, which are queued on their partitions at once so that they
+//! share a group commit. Their responses still keep the order.
 //!
-//! Whatever is wrong with a request beyond what its response can say ends the connection, without a word, as in Kafka.
+//! As in Kafka, an error that the response cannot express closes the connection.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<Flow>,
     pub(super) peer: SocketAddr,
-    /// By whichever core accepted it, not by the one that it was handed to.
+    /// The original accept time, preserved across connection migration.
     pub(super) accepted: Instant,
     pub(super) reached_by: ReachedBy,
     pub(super) sessions: RefCell<FetchSessions>,
@@ -44,7 +44,7 @@ impl Served for Connection {
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
         let flow = server.new_flow();
-        // Nobody says hello here.
+        // The Kafka protocol has no handshake.
         flow.greeted();
         Rc::new(Self {
             server,
@@ -121,11 +121,11 @@ impl Connection {
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, LAST_WORDS_TIMEOUT).await;
         }
-        // Each holds the connection: it would never be freed.
+        // Break the reference cycle: each request holds the connection.
         requests.abandon();
     }
 
-    /// The next request, once it may be carried out; `None` once the connection is ending.
+    /// Waits until the next request may run; `None` once the connection is closing.
     async fn next_call(
         self: &Rc<Self>,
         receiver: &mut Receiver<KafkaFraming>,

@@ -1,8 +1,8 @@
-//! What `timeout_ms` of Produce and DeleteRecords bounds.
+//! Deadlines from the `timeout_ms` of Produce and DeleteRecords.
 //!
-//! In Kafka it counts the wait for other replicas and nothing else. So what a leader does alone has the usual time, however
-//! little was asked for: a slow flush that is answered with a time-out is written all the same, and a producer that is not
-//! idempotent would write its records twice.
+//! In Kafka the timeout covers only replication. So work that involves only the leader gets at
+//! least the default timeout. Otherwise a slow fsync would time out although the records are
+//! written, and a non-idempotent producer would duplicate them.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use crate::listener::LONGEST_TIMEOUT;
 use crate::metadata::PartitionImage;
 use crate::runtime::Instant;
 
-/// What clients have by default.
+/// The clients' default request timeout.
 const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// A deadline bounds the leader's own append too, which a time-out of a few milliseconds would refuse again and again.
+/// The deadline also covers the leader's append, which would keep failing with a timeout of a few
+/// milliseconds.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// When the partitions of one request are answered with REQUEST_TIMED_OUT.
+/// When a request's partitions fail with REQUEST_TIMED_OUT.
 #[derive(Clone, Copy)]
 pub(super) struct Deadlines {
     leader_only: Instant,
@@ -23,7 +24,7 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    /// A time-out that is not positive counts as the usual one.
+    /// A timeout of zero or less means the default.
     pub(super) fn new(now: Instant, timeout_ms: i32) -> Self {
         let asked = u64::try_from(timeout_ms).ok().filter(|&ms| ms > 0);
         let asked = asked.map_or(USUAL_TIMEOUT, Duration::from_millis);
@@ -33,12 +34,12 @@ impl Deadlines {
         }
     }
 
-    /// For an answer that waits for no follower.
+    /// The deadline for a response that does not wait for followers.
     pub(super) fn for_leader(self) -> Instant {
         self.leader_only
     }
 
-    /// For an answer that waits for all in-sync replicas of the partition.
+    /// The deadline for a response that waits for the ISR.
     pub(super) fn for_in_sync_replicas(self, partition: Option<&PartitionImage>) -> Instant {
         match partition.is_some_and(|it| it.in_sync_replicas.len() > 1) {
             true => self.with_followers,

@@ -1,5 +1,5 @@
-//! Features of the cluster as a whole (KIP-584). Tools read from them which Kafka they talk to, and take a broker
-//! without any for a very old one. Only `corelog.version`, the cluster's feature level, can be raised.
+//! Cluster features (KIP-584). Tools infer the Kafka version from them, and treat a broker without
+//! features as very old. Only `corelog.version`, the cluster's feature level, can be upgraded.
 
 use std::ops::RangeInclusive;
 
@@ -24,7 +24,7 @@ pub(super) struct Feature {
     in_force: i16,
 }
 
-/// Ours, and Kafka's as its 4.4 has them.
+/// Corelog's feature level, and the features of Kafka 4.4.
 pub(super) fn of(image: &MetadataImage) -> [Feature; 5] {
     let feature = |name, versions, in_force| Feature {
         name,
@@ -42,7 +42,7 @@ pub(super) fn of(image: &MetadataImage) -> [Feature; 5] {
         ),
         feature("group.version", 0..=1, 1),
         feature("metadata.version", 7..=33, 33),
-        // Without it no producer speaks the protocol of KIP-890.
+        // Producers use the KIP-890 protocol only if this is advertised.
         feature("transaction.version", 0..=2, 2),
     ]
 }
@@ -56,7 +56,7 @@ impl Feature {
         }
     }
 
-    /// Version 0 is told by silence.
+    /// A feature at level 0 is omitted.
     pub(super) fn finalized(&self) -> Option<FinalizedFeatureKey<'static>> {
         (self.in_force > 0).then_some(FinalizedFeatureKey {
             name: self.name,
@@ -107,7 +107,7 @@ async fn carry_out(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Resu
     }
 }
 
-/// The feature level that an update asks for, if it asks for more than is in force.
+/// Validates an update. Returns the requested feature level if it is an upgrade.
 fn raised_level(features: &[Feature], update: &FeatureUpdate<'_>) -> Result<Option<u16>, String> {
     let (name, version) = (update.feature, update.max_version_level);
     let Some(Feature { in_force, .. }) = features.iter().find(|feature| feature.name == name)

@@ -1,7 +1,7 @@
-//! Fetch: record batches of many partitions, in sessions.
+//! Fetch.
 //!
-//! How partitions are read and waited for is [`partition_reads`](crate::listener::partition_reads)'s; what a session is,
-//! [`fetch_session`](super::fetch_session)'s.
+//! Reading and long-polling are in [`partition_reads`](crate::listener::partition_reads), sessions
+//! in [`fetch_session`](super::fetch_session).
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub(super) async fn answer(mut call: Call, in_flight: &mut InFlight) -> Result<A
         .map(|it| wanted(&image, it))
         .collect();
     if wanted.iter().any(Result::is_err) {
-        // Waiting cannot improve the answer.
+        // Report partition errors immediately.
         appetite.max_wait = Duration::ZERO;
     }
     let reads = PartitionReads::new(
@@ -111,17 +111,17 @@ fn appetite(request: &FetchRequest<'_>) -> Appetite {
     let at_least_0 = |number: i32| usize::try_from(number).unwrap_or(0);
     Appetite {
         min_bytes: at_least_0(request.min_bytes),
-        // A limit of 0 still brings the first batch.
+        // A limit of 0 still returns the first batch.
         max_bytes: at_least_0(request.max_bytes).max(1),
         max_wait: Duration::from_millis(at_least_0(request.max_wait_ms) as u64),
         only_first_exceeds: true,
     }
 }
 
-/// What is to be read for a partition.
+/// Resolves a requested partition against the metadata.
 ///
 /// # Errors
-/// Why nothing can be.
+/// The topic is unknown, or the partition or offset is negative.
 fn wanted(image: &MetadataImage, asked: &Asked) -> Result<FetchPartition, ErrorCode> {
     let from = &asked.from;
     let topic = match &*asked.topic {
@@ -144,7 +144,7 @@ fn wanted(image: &MetadataImage, asked: &Asked) -> Result<FetchPartition, ErrorC
     })
 }
 
-/// The node in the reader's rack to which the leader sends it (KIP-392).
+/// The preferred read replica in the consumer's rack (KIP-392).
 fn nearer_node(
     call: &Call,
     image: &MetadataImage,
@@ -158,7 +158,7 @@ fn nearer_node(
     )
 }
 
-/// One partition's part of the answer, and its records.
+/// Builds one partition's response, and returns it with the records.
 fn partition_data(
     call: &Call,
     partition: i32,
@@ -199,7 +199,8 @@ fn partition_data(
             producer_id: it.producer_id.get(),
             first_offset: it.first_offset.get(),
         }));
-        // Kafka sends them in the order of their markers. kafkajs takes them for sorted, and else shows aborted records.
+        // Kafka sends these in marker order, but kafkajs exposes aborted records unless they are
+        // sorted by first offset.
         aborted.sort_unstable_by_key(|it| it.first_offset);
     }
     if !fetched.data.is_empty() {
@@ -209,7 +210,7 @@ fn partition_data(
 }
 
 fn told(data: &PartitionData<'_>) -> Option<Told> {
-    // What went wrong is told again.
+    // Errors are not cached, so they are repeated in incremental responses.
     (data.error_code == ErrorCode::None.code()).then_some(Told {
         high_watermark: data.high_watermark,
         last_stable_offset: data.last_stable_offset,

@@ -1,8 +1,8 @@
-//! Fetch sessions (KIP-227): a client names all partitions once, then only what changed about them, and is told only of
-//! partitions that have something new.
+//! Incremental fetch sessions (KIP-227).
 //!
-//! A session belongs to its connection and ends with it; each connection has one at most. A client whose session is gone
-//! is told so and begins another. So a session needs no bound beside that of its partitions, and no eviction.
+//! Each connection has at most one session, which ends with it. A client whose session is gone gets
+//! FETCH_SESSION_ID_NOT_FOUND and starts a new one. So there is no session cache or eviction, only
+//! a limit on partitions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use corelog_protocol::kafka::messages::FetchRequest;
 use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 use corelog_protocol::{ErrorCode, TopicId};
 
-/// A larger session is not kept: the client names its partitions each time.
+/// Larger fetches get no session.
 const PARTITIONS_MAX: usize = 64 * 1024;
 
-/// The epochs of requests that are no step of a session: one that begins it, one that ends it or never had one.
+/// The epochs of full fetches: 0 creates a session, -1 closes it or uses none.
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
@@ -25,21 +25,19 @@ pub(super) struct FetchSessions(Option<Session>);
 #[derive(Debug)]
 struct Session {
     id: i32,
-    /// Of the request that comes next.
     next_epoch: i32,
     names_topics_by_id: bool,
-    /// Those that brought records last stand at the end, so that all have their turn.
+    /// Partitions that returned records move to the end, for fairness.
     partitions: Vec<Asked>,
 }
 
-/// A partition that a fetch is about.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Asked {
     /// Empty where the topic is named by its id.
     pub(super) topic: Arc<str>,
     pub(super) topic_id: TopicId,
     pub(super) from: FetchPartition,
-    /// The marks that the client was told last.
+    /// The offsets in the last response.
     pub(super) told: Option<Told>,
 }
 
@@ -50,12 +48,12 @@ pub(super) struct Told {
     pub(super) log_start_offset: i64,
 }
 
-/// What a request comes to.
+/// A request, resolved against its session.
 #[derive(Debug)]
 pub(super) struct Fetch {
-    /// 0: there is none.
+    /// 0 if there is no session.
     pub(super) session_id: i32,
-    /// Only what is new is told.
+    /// Whether unchanged partitions are omitted from the response.
     pub(super) is_incremental: bool,
     pub(super) partitions: Vec<Asked>,
 }
@@ -69,10 +67,11 @@ impl Asked {
 }
 
 impl FetchSessions {
-    /// Understands a request. `new_id` draws the id of a session.
+    /// Resolves a request, creating, updating or closing the session. `new_id` allocates a session
+    /// id.
     ///
     /// # Errors
-    /// Why the session that it is about cannot go on. The client begins another.
+    /// A session error, after which the client sends a full fetch.
     pub(super) fn begin(
         &mut self,
         request: &FetchRequest<'_>,
@@ -132,8 +131,8 @@ impl FetchSessions {
         })
     }
 
-    /// Notes what the client was told of each of the [`Fetch`]'s partitions; `true`: with records. A fetch without a session
-    /// leaves the one that there may be as it is.
+    /// Caches the offsets sent for each of the [`Fetch`]'s partitions; the flag says whether it
+    /// returned records. A sessionless fetch leaves the session unchanged.
     pub(super) fn told(
         &mut self,
         fetch: &Fetch,
@@ -171,7 +170,7 @@ impl Session {
         }
     }
 
-    /// Adds partitions, or changes where they are read from.
+    /// Adds partitions, or updates their fetch positions.
     fn take(&mut self, asked: impl Iterator<Item = Asked>) {
         let mut asked: HashMap<Key, Asked> = asked.map(|it| (it.key(), it)).collect();
         if asked.is_empty() {

@@ -1,4 +1,4 @@
-//! Kafka's frames: a length, then so many bytes.
+//! Kafka's length-prefixed framing.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::listener::frame_buffer::Framing;
 use crate::listener::wrong_port::is_native;
 
 const LENGTH_BYTES: usize = 4;
-/// The least that a request's header takes: API, version, correlation id, and a null client id.
+/// The smallest request header: API key, version, correlation id and a null client id.
 const LEAST_REQUEST_BYTES: usize = 10;
 
 #[derive(Debug)]
@@ -51,7 +51,8 @@ impl Framing for KafkaFraming {
     }
 }
 
-/// What else people send to a plain port by mistake. Read as a length, each is beyond any limit.
+/// Detects TLS and HTTP sent to this port by mistake. Read as a length, each prefix exceeds the
+/// limit.
 fn other_protocol(head: &[u8; LENGTH_BYTES]) -> Option<&'static str> {
     match head {
         // A handshake record of TLS 1.0 to 1.3: RFC 8446, section 5.1.
@@ -96,7 +97,7 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         }
-        // Frames of 120 and of 256 bytes: only the first length is none for Kafka.
+        // Native frames of 120 and 256 bytes. The second prefix is also a valid Kafka length.
         for native in [[120, 0, 0, 0, 0x6e, 0xc0], [0, 1, 0, 0, 0x6e, 0xc0]] {
             assert!(matches!(length(&native), Err(Close::NativeClient)));
         }

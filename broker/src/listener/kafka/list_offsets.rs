@@ -1,4 +1,4 @@
-//! ListOffsets: earliest, latest, or by timestamp, also the largest.
+//! ListOffsets: earliest, latest, by timestamp, or at the maximum timestamp.
 
 use corelog_protocol::OffsetQuery;
 use corelog_protocol::kafka::messages::list_offsets::{
@@ -15,26 +15,27 @@ use crate::metadata::TopicImage;
 use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion, Refusal};
 use crate::runtime::{Instant, now};
 
-/// Partitions of one request that are asked at the same time. A search by timestamp may read from the disk.
+/// How many partitions of one request are queried concurrently. A timestamp lookup may read from
+/// disk.
 const CONCURRENT_PARTITIONS: usize = 32;
 
-/// Timestamps that stand for something else: `ListOffsetsRequest` of Kafka.
+/// Sentinel timestamps, from Kafka's `ListOffsetsRequest`.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const LARGEST_TIMESTAMP: i64 = -3;
-/// Of what is not in tiered storage; here that is everything.
+/// The same as `EARLIEST`, since there is no tiered storage.
 const EARLIEST_LOCAL: i64 = -4;
-/// Of what is in tiered storage, and of what is on its way there.
+/// Tiered storage queries, which return no offset.
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// The versions from which on there are those (KIP-734, KIP-405, KIP-1005, KIP-1023).
+/// The first versions with each sentinel (KIP-734, KIP-405, KIP-1005, KIP-1023).
 const FIRST_WITH_LARGEST_TIMESTAMP: i16 = 7;
 const FIRST_WITH_EARLIEST_LOCAL: i16 = 8;
 const FIRST_WITH_LATEST_TIERED: i16 = 9;
 const FIRST_WITH_PENDING_UPLOAD: i16 = 11;
 
-/// Earlier ones do not know that error, and take it for final (KIP-207).
+/// Older clients do not know OFFSET_NOT_AVAILABLE and treat it as fatal (KIP-207).
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
 pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
@@ -58,10 +59,10 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     }))
 }
 
-/// The isolation level of a number.
+/// Parses an isolation level.
 ///
 /// # Errors
-/// There is no such level; there is no place in the responses to say so.
+/// The level is unknown. Responses cannot express that, so the connection is closed.
 pub(super) fn isolation_level(call: &Call, level: i8) -> Result<IsolationLevel, Close> {
     let known = u8::try_from(level).ok().and_then(IsolationLevel::from_id);
     known.ok_or_else(|| Close::Senseless {
@@ -107,7 +108,7 @@ fn nothing(asked: &ListOffsetsPartition, error_code: i16) -> ListOffsetsPartitio
     }
 }
 
-/// The question for the partition; none if nothing can be there.
+/// Builds the partition's command; `None` for tiered storage queries.
 fn command(
     version: i16,
     topic: Option<&TopicImage>,

@@ -1,5 +1,5 @@
-//! Metadata: brokers, topics and leaders, as this core's image has them. A topic that is not there is created, if the client
-//! and the broker allow it.
+//! Metadata, served from this shard's image. Missing topics are auto-created if both the client and
+//! the broker allow it.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -35,7 +35,8 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     }
     if let Some(asked) = &asked {
         refuse_if_behind(call, asked, &mut refused).await;
-        // librdkafka asks once when its leader's connection closes, and then not for up to a second.
+        // Wait for a failover in progress: librdkafka refreshes once when the leader's connection
+        // closes, then not again for up to a second.
         let leads = |image: &MetadataImage, broker| {
             let topics = asked.iter().filter_map(|asked| find(image, asked));
             let mut partitions = topics.flat_map(|topic| topic.partitions.iter());
@@ -64,7 +65,8 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
             })
             .collect(),
     };
-    // librdkafka forgets a partition's new leader if the same answer takes the old one off this list.
+    // librdkafka forgets a partition's new leader if the same response drops the old one from the
+    // broker list.
     let stays_listed = |node| {
         let is_its = |broker| nodes.broker(node) == Some(broker);
         asked.as_ref().is_some_and(|it| !it.is_empty()) && server.router.has_just_lost(is_its)
@@ -100,14 +102,14 @@ pub(super) async fn answer(call: &Call) -> Result<Answer, Close> {
     })
 }
 
-/// A topic asked for twice is answered once.
+/// Removes duplicate topics.
 fn each_once(mut topics: Vec<MetadataRequestTopic<'_>>) -> Vec<MetadataRequestTopic<'_>> {
     let mut seen = HashSet::new();
     topics.retain(|topic| seen.insert((topic.topic_id, topic.name)));
     topics
 }
 
-/// Creates the topics that are named and not there. Returns why it could not.
+/// Auto-creates missing topics. Returns the errors by name.
 async fn create_missing(
     call: &Call,
     asked: &[MetadataRequestTopic<'_>],
@@ -135,13 +137,13 @@ async fn create_missing(
             .into_iter()
             .zip(results)
             .filter_map(|(name, result)| Some((name, result.err()?.code)))
-            // Somebody else was faster.
+            // The topic was created concurrently.
             .filter(|(_, code)| *code != ErrorCode::TopicAlreadyExists)
             .collect(),
         Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
         Err(error) => {
             let code = match error {
-                // What producers and consumers take for a topic that is on its way, and ask again.
+                // Clients take this to mean that the topic is being created, and retry.
                 ControllerError::NoController | ControllerError::Unanswered => {
                     ErrorCode::LeaderNotAvailable
                 }
@@ -152,7 +154,8 @@ async fn create_missing(
     }
 }
 
-/// A broker that is behind with the metadata cannot tell that a topic does not exist, and has the client ask again.
+/// A broker with stale metadata cannot know that a topic does not exist, so it returns the
+/// retriable LEADER_NOT_AVAILABLE.
 async fn refuse_if_behind(
     call: &Call,
     asked: &[MetadataRequestTopic<'_>],
@@ -172,7 +175,7 @@ async fn refuse_if_behind(
     }
 }
 
-/// The topic that is asked for: by its id, if it is named by one.
+/// Looks up a topic by id if given, else by name.
 fn find<'a>(image: &'a MetadataImage, asked: &MetadataRequestTopic<'_>) -> Option<&'a TopicImage> {
     let topic = match asked.topic_id {
         TopicId::ZERO => image.topic(asked.name?),
@@ -186,7 +189,7 @@ fn missing<'a>(
     asked: &MetadataRequestTopic<'a>,
     refused: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'a> {
-    /// From this version on a topic that is not known by its id has no name; before, the name could not be null.
+    /// The first version with a nullable topic name, used for unknown topic ids.
     const FIRST_WITHOUT_NAME: i16 = 12;
     let (code, name) = match asked.topic_id {
         TopicId::ZERO => {

@@ -1,11 +1,12 @@
-//! Kafka's own protocol, for the clients and tools that people have.
+//! The Kafka protocol listener.
 //!
-//! `server` has the connections of a core, `connection` one of them. `call` is a request on its way from bytes to an answer,
-//! `request` sends it to its API's file. `nodes` says what the brokers are called here. As in the
-//! native dialect, a connection decides nothing about partitions or groups: it asks the router and translates the answers.
+//! `server` holds a shard's connections and `connection` serves one. `call` decodes a request and
+//! encodes its response, `request` dispatches to the API handlers, and `nodes` maps brokers and
+//! shards to Kafka node ids. Handlers only translate to and from the router; they make no decisions
+//! about partitions or groups.
 //!
-//! Formats: `protocol/src/kafka/messages`. The source for behaviour is Kafka's protocol guide and the KIPs named where
-//! they matter.
+//! Messages are declared in `protocol/src/kafka/messages`. Behaviour follows Kafka's protocol guide
+//! and the KIPs cited.
 
 mod admin;
 mod api_versions;

@@ -1,4 +1,4 @@
-//! KIP-951: who produces or fetches at the wrong broker is told the right one, and need not ask for metadata.
+//! Leader hints in Produce and Fetch responses (KIP-951), which save the client a metadata refresh.
 
 use corelog_protocol::kafka::messages::{FetchResponse, ProduceResponse, fetch, produce};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
@@ -7,11 +7,11 @@ use super::call::Call;
 use super::nodes::Node;
 use crate::metadata::MetadataImage;
 
-/// The first versions whose answers have a place for addresses.
+/// The first versions with `node_endpoints`.
 const FIRST_PRODUCE: i16 = 10;
 const FIRST_FETCH: i16 = 16;
 
-/// The client does not know the leader, or not its epoch.
+/// Whether the error means that the client's leader or leader epoch is stale.
 fn is_behind(error: i16) -> bool {
     error == ErrorCode::NotLeaderOrFollower.code() || error == ErrorCode::FencedLeaderEpoch.code()
 }
@@ -83,11 +83,11 @@ pub(super) fn in_fetch<'a>(
     response
 }
 
-/// The leaders that one answer names.
+/// Collects the leaders hinted at in one response.
 struct Leaders<'a> {
     call: &'a Call,
     image: &'a MetadataImage,
-    /// Each once.
+    /// Without duplicates.
     named: Vec<Node<'a>>,
 }
 
@@ -100,7 +100,7 @@ impl<'a> Leaders<'a> {
         }
     }
 
-    /// The node and the epoch to name beside this error, if they help.
+    /// The leader's node id and epoch, if they help the client recover from `error`.
     fn of(&mut self, topic: TopicId, partition: i32, error: i16) -> Option<(i32, i32)> {
         if !is_behind(error) || self.image.brokers.len() == 1 {
             return None;
@@ -108,7 +108,8 @@ impl<'a> Leaders<'a> {
         let index = PartitionIndex::from_sentinel(partition)?;
         let partition = self.image.topic_by_id(topic)?.partition(index)?;
         let leader = partition.leader?;
-        // This broker is about to lead it. Sent here again, a client would come without a pause.
+        // This broker is about to become leader. A hint would make the client retry without
+        // backoff.
         let is_here = leader == self.call.server().router.broker_id();
         if is_here && error == ErrorCode::NotLeaderOrFollower.code() {
             return None;

@@ -1,9 +1,9 @@
-//! The brokers as Kafka's clients see them.
+//! Maps brokers and shards to the nodes that Kafka clients see.
 //!
-//! They know brokers, not cores. With `kafka.shard.listeners`, each core (or group of cores) of a broker is shown as a node
-//! of its own, with a port of its own: a client that sends each request to the node that leads its partition then sends it
-//! to the core that owns it. How a broker is shown stands in its registration, so brokers may differ in that. Nothing
-//! outside of this dialect knows such nodes.
+//! Kafka clients know nothing of shards. With `kafka.shard.listeners`, each shard or group of
+//! shards is advertised as a separate node with its own port, so a request for a partition's leader
+//! arrives at the owning shard. The layout is part of each broker's registration and may differ
+//! between brokers. These nodes exist only in the Kafka protocol.
 
 use std::net::IpAddr;
 
@@ -13,14 +13,14 @@ use crate::config::{BrokerConfig, THROTTLED_REPLICAS};
 use crate::listener::reached_by::{ReachedBy, is_every_address};
 use crate::metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
 
-/// How this broker's cores are shown.
+/// This broker's node layout.
 #[derive(Clone, Debug)]
 pub(crate) struct Nodes {
     broker: BrokerId,
     ports: Option<KafkaPorts>,
 }
 
-/// The nodes of all brokers, as one image has them and one client is told.
+/// All brokers' nodes in one metadata image, as advertised to one client.
 #[derive(Clone, Copy)]
 pub(super) struct NodeMap<'a> {
     own: &'a Nodes,
@@ -28,7 +28,7 @@ pub(super) struct NodeMap<'a> {
     reached_by: &'a ReachedBy,
 }
 
-/// A broker, as Metadata names it.
+/// A broker entry in a Metadata response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Node<'a> {
     pub(super) id: i32,
@@ -40,7 +40,7 @@ pub(super) struct Node<'a> {
 
 /// The nodes of one partition.
 pub(super) struct PartitionNodes {
-    /// `None`: it has none that Kafka's clients can reach.
+    /// `None` if there is no leader that Kafka clients can reach.
     pub(super) leader: Option<i32>,
     pub(super) replicas: Vec<i32>,
     pub(super) in_sync: Vec<i32>,
@@ -48,7 +48,7 @@ pub(super) struct PartitionNodes {
 }
 
 impl Nodes {
-    /// `listening`: the port of each node, as [`Nodes::count`] says how many there are.
+    /// `listening` holds a port for each of the [`Nodes::count`] nodes.
     pub(crate) fn new(config: &BrokerConfig, listening: &[u16]) -> Self {
         Self {
             broker: config.broker_id,
@@ -56,7 +56,7 @@ impl Nodes {
         }
     }
 
-    /// How many nodes a broker with so many shards is shown as.
+    /// The number of nodes advertised for a broker with `shards` shards.
     pub(crate) fn count(config: &BrokerConfig, shards: u16) -> u16 {
         match config.kafka_shard_listeners {
             true => shards.min(config.kafka_shard_nodes_max),
@@ -64,12 +64,12 @@ impl Nodes {
         }
     }
 
-    /// The node behind which a shard of this broker is.
+    /// The node id of a local shard.
     pub(super) fn of(&self, shard: ShardId) -> i32 {
         node_id(self.broker, self.ports.as_ref(), shard)
     }
 
-    /// The shards behind a node, by its number on this broker.
+    /// The shards of the local node with index `node`.
     pub(super) fn shards_of(&self, node: usize, shards: u16) -> impl Iterator<Item = ShardId> {
         let nodes = self.ports.as_ref().map_or(1, |it| it.ports.len());
         (0..shards).skip(node).step_by(nodes).map(ShardId::new)
@@ -89,18 +89,18 @@ impl Nodes {
 }
 
 impl<'a> NodeMap<'a> {
-    /// Of all registered brokers that speak Kafka's protocol, in the order of the brokers' ids.
+    /// The nodes of all registered brokers with a Kafka listener, by broker id.
     pub(super) fn all(self) -> impl Iterator<Item = Node<'a>> {
         let brokers = self.image.brokers.keys();
         brokers.flat_map(move |broker| self.of_broker(*broker))
     }
 
-    /// Those that clients are to use.
+    /// The nodes of unfenced brokers.
     pub(super) fn live(self) -> impl Iterator<Item = Node<'a>> {
         self.all().filter(|node| !node.is_fenced)
     }
 
-    /// None if the broker is not registered, or does not speak Kafka's protocol.
+    /// Empty if the broker is unregistered or has no Kafka listener.
     pub(super) fn of_broker(self, broker: BrokerId) -> impl Iterator<Item = Node<'a>> {
         let nodes = self.ports(broker).map_or(0, |it| it.ports.len());
         let shards = (0..=u16::MAX).take(nodes).map(ShardId::new);
@@ -118,7 +118,7 @@ impl<'a> NodeMap<'a> {
         node.filter(|node| !node.is_fenced)
     }
 
-    /// The id of the node of a broker that has a partition: the one with the core that owns it there.
+    /// The id of the node whose shard owns the partition on `broker`.
     pub(super) fn of_replica(
         self,
         topic: TopicId,
@@ -144,12 +144,12 @@ impl<'a> NodeMap<'a> {
             .collect()
     }
 
-    /// The value of a topic's setting as it is kept: a list of replicas names brokers there, not nodes.
+    /// Converts a topic config for storage: node ids in replica lists become broker ids.
     pub(super) fn kept_value(self, setting: &str, value: &str) -> String {
         renumbered(setting, value, |_, node| Some(self.member(node)?.get()))
     }
 
-    /// The way back from [`kept_value`](Self::kept_value).
+    /// The inverse of `stored_value`.
     pub(super) fn shown_value(self, topic: TopicId, setting: &str, value: &str) -> String {
         renumbered(setting, value, |partition, broker| {
             Some(self.of_replica(topic, partition, BrokerId::from_sentinel(broker)?))
@@ -174,7 +174,8 @@ impl<'a> NodeMap<'a> {
         }
     }
 
-    /// The id that stands for a member of the cluster as a whole: that of its first node, or its own if it has none.
+    /// The id that represents a whole broker: its first node's, or the broker id if it has no
+    /// nodes.
     pub(super) fn id_of(self, broker: BrokerId) -> i32 {
         node_id(broker, self.ports(broker), ShardId::new(0))
     }
@@ -191,13 +192,13 @@ impl<'a> NodeMap<'a> {
             })
     }
 
-    /// Whom an operator means by this number: the broker of such a node, or else the member with that id.
+    /// Resolves an id from an operator: as a node id if possible, else as a broker id.
     pub(super) fn member(self, id: i32) -> Option<BrokerId> {
         self.broker(id).or(BrokerId::from_sentinel(id))
     }
 
-    /// Where clients are to send what concerns the cluster as a whole; -1 if there is nobody. Every broker takes
-    /// that to the real controller, and this one is known to run.
+    /// The controller id to advertise; -1 if no node is live. Any broker forwards admin requests to
+    /// the real controller, so prefer this one, which is known to be up.
     pub(super) fn controller(self) -> i32 {
         let own = self.of_broker(self.own.broker).find(|it| !it.is_fenced);
         own.or_else(|| self.live().next()).map_or(-1, |it| it.id)
@@ -227,8 +228,8 @@ impl<'a> NodeMap<'a> {
         })
     }
 
-    /// A broker that listens on all its addresses and advertises none is where the client reached this one only if
-    /// both run on one machine. Else it is where its other clients find it, or other brokers.
+    /// The host to advertise. A wildcard is replaced by the address that the client connected to if
+    /// the broker is on this machine, else by its native or inter-broker host.
     fn host(self, broker: &'a BrokerRegistration, told: &'a str) -> &'a str {
         if !is_every_address(told) || broker.id == self.own.broker || is_loopback(&broker.peer_host)
         {
@@ -259,7 +260,8 @@ fn node_id(broker: BrokerId, kafka: Option<&KafkaPorts>, shard: ShardId) -> i32 
     id.unwrap_or(broker.get())
 }
 
-/// Gives the replicas of a list such as `0:1,1:2` other numbers. What cannot be read is left for the controller to refuse.
+/// Maps the ids in a throttled replica list such as `0:1,1:2`. Malformed entries are left for the
+/// controller to reject.
 fn renumbered(
     setting: &str,
     value: &str,

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch (KIP-320): where an epoch's records end, by which a consumer sees that its log and the leader's part.
+//! OffsetForLeaderEpoch (KIP-320): an epoch's end offset, which consumers use to detect truncation.
 
 use corelog_protocol::kafka::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
@@ -55,7 +55,7 @@ async fn end_of_epoch(
     let partition = PartitionIndex::try_from(asked.partition)
         .map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
     let Some(epoch) = LeaderEpoch::from_sentinel(asked.leader_epoch) else {
-        // No epoch ends nowhere.
+        // An undefined epoch has an undefined end offset.
         return Ok(EpochEndOffset::default());
     };
     let command = ListOffsetsCommand {

@@ -1,5 +1,5 @@
-//! What a client may do, as bits by the numbers of `org.apache.kafka.common.acl.AclOperation`. Without an authorizer that is
-//! all there is to do, and it is only said to those who ask.
+//! Authorized operations, as a bit set of `org.apache.kafka.common.acl.AclOperation`. There is no
+//! authorizer, so all operations are allowed.
 
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
@@ -12,7 +12,7 @@ const DESCRIBE_CONFIGS: i32 = 1 << 10;
 const ALTER_CONFIGS: i32 = 1 << 11;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
-/// Nobody asked.
+/// The client did not request authorized operations.
 const UNSAID: i32 = i32::MIN;
 
 pub(super) fn of_topic(is_asked: bool) -> i32 {

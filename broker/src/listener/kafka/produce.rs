@@ -1,7 +1,7 @@
-//! Produce: record batches to their partitions' lines.
+//! Produce: queues record batches on their partitions.
 //!
-//! Only the request's framing is looked at here. A partition checks its batches, and one partition's refusal is not
-//! another's.
+//! Only the request's framing is parsed here. Each partition validates its own batches, and fails
+//! independently.
 
 use bytes::Bytes;
 use corelog_protocol::kafka::messages::produce::{
@@ -24,26 +24,26 @@ use crate::partition::{ProduceCommand, ProduceOutcome, Refusal, Sender};
 use crate::runtime;
 use crate::shard::PendingProduce;
 
-/// Where a partition's batches are.
+/// One partition's part of a produce.
 enum Share {
     InLine(PendingProduce),
     Refused(Refusal),
 }
 
-/// A topic of the request, by whichever of the two the version has.
+/// A topic in the request, identified by name or id depending on the version.
 struct Topic {
     name: String,
     id: TopicId,
     partitions: Vec<(i32, Share)>,
 }
 
-/// Puts every partition's batches in line. Call order is offset order.
+/// Queues each partition's batches. Offsets are assigned in call order.
 pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Answer> {
     let (acks, topics) = match put_in_line(&call) {
         Ok(in_line) => in_line,
         Err(close) => return std::future::ready(Answer::Close(close)).boxed_local(),
     };
-    // Each partition holds on to its own share.
+    // Each partition keeps its own slice of the body.
     call.body = Bytes::new();
     match acks {
         Acks::None => watch_unanswered(call, topics).boxed_local(),
@@ -57,7 +57,7 @@ fn put_in_line(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
     let line = Line {
         call,
         image: &call.server().router.image(),
-        // A response is sent to whoever did not clearly renounce it.
+        // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
         deadlines: Deadlines::new(runtime::now(), request.timeout_ms),
         sender: sender(call, &request, acks),
@@ -66,10 +66,10 @@ fn put_in_line(call: &Call) -> Result<(Acks, Vec<Topic>), Close> {
     Ok((line.acks, topics.collect()))
 }
 
-/// Whose transaction the batches are a part of, if they are of one.
+/// The transactional sender, if the produce has one.
 ///
 /// # Errors
-/// What is wrong with the request as a whole.
+/// `acks` or the transactional id is invalid, which fails every partition.
 fn sender(
     call: &Call,
     request: &ProduceRequest<'_>,
@@ -88,7 +88,7 @@ fn sender(
     transactions::sender(call, id).map(Some)
 }
 
-/// What the shares of a request have in common.
+/// State shared by all partitions of a request.
 struct Line<'a> {
     call: &'a Call,
     image: &'a MetadataImage,
@@ -139,7 +139,7 @@ impl Line<'_> {
             .map_err(|error| Refusal::new(ErrorCode::UnknownTopicOrPartition, error.to_string()))?;
         let records = partition.records.unwrap_or_default();
         let router = &self.call.server().router;
-        // In a transaction, acks=1 is answered like acks=all.
+        // In a transaction, acks=1 is treated as acks=all.
         let deadline = match self.acks == Acks::All || sender.is_some() {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
             false => self.deadlines.for_leader(),
@@ -234,7 +234,7 @@ fn partition_response<'a>(
     response
 }
 
-/// Waits for a produce that has no reply. Only the end of the connection can say that it failed.
+/// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
 async fn watch_unanswered(call: Call, topics: Vec<Topic>) -> Answer {
     let mut answer = Answer::Nothing;
     for (_, share) in topics.into_iter().flat_map(|topic| topic.partitions) {

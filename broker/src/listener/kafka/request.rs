@@ -1,4 +1,4 @@
-//! Where each API is taken up.
+//! Dispatches Kafka requests to their handlers.
 
 use corelog_protocol::kafka::KafkaApi;
 use futures_util::FutureExt;
@@ -13,7 +13,7 @@ use super::{
 use crate::listener::close::Close;
 use crate::listener::flow::InFlight;
 
-/// Starts what a request asks for. A produce has its places in its partitions' lines when this returns.
+/// Starts a request. A produce is queued on its partitions before this returns.
 pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'static, Finished> {
     if call.api == KafkaApi::Produce {
         let answer = produce::start(call);

@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate: refused, as no mechanism is configured. Kafka answers so on a listener without SASL.
+//! SaslHandshake and SaslAuthenticate. Both fail with ILLEGAL_SASL_STATE, as on a Kafka listener
+//! without SASL.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{

@@ -1,4 +1,4 @@
-//! Requests under way → replies in order → socket.
+//! The sender task: polls in-flight requests and writes their responses in request order.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -21,14 +21,14 @@ use crate::listener::vectored::{BATCH_BYTES, send_slices};
 use crate::partition::FetchedData;
 use crate::runtime::WriteHalf;
 
-/// A request that has been carried out.
+/// A completed request.
 pub(super) struct Finished {
     pub(super) answer: Answer,
-    /// Given back once the reply is sent.
+    /// Released once the response is sent.
     pub(super) in_flight: InFlight,
 }
 
-/// The requests of one connection that are being carried out, in their order.
+/// A connection's in-flight requests, in arrival order.
 #[derive(Default)]
 pub(super) struct Requests {
     under_way: RefCell<FuturesOrdered<LocalBoxFuture<'static, Finished>>>,
@@ -36,18 +36,18 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// The sender must be woken to poll it.
+    /// Adds a request. The caller must wake the sender to poll it.
     pub(super) fn add(&self, api: KafkaApi, request: LocalBoxFuture<'static, Finished>) {
         self.others_than_produces.set(api != KafkaApi::Produce);
         self.under_way.borrow_mut().push_back(request);
     }
 
-    /// True if all that is under way are produces. What else there is is there alone.
+    /// Whether only produces are in flight. Any other request runs alone.
     pub(super) fn are_all_produces(&self) -> bool {
         self.len() == 0 || !self.others_than_produces.get()
     }
 
-    /// Drops what is under way.
+    /// Drops all in-flight requests.
     pub(super) fn abandon(&self) {
         let under_way = self.under_way.take();
         drop(under_way);
@@ -57,13 +57,14 @@ impl Requests {
         self.under_way.borrow().len()
     }
 
-    /// The next in order, once it is finished. A request being polled must not touch the queue it is in.
+    /// Polls for the oldest request's result. The queue is borrowed, so requests must not access
+    /// it.
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<Finished>> {
         Pin::new(&mut *self.under_way.borrow_mut()).poll_next(context)
     }
 }
 
-/// Sends replies until the connection has ended and what its [`Ending`] grants is sent.
+/// Sends responses until the connection closes and has drained as its [`Ending`] requires.
 pub(super) async fn send_replies(
     connection: Rc<Connection>,
     requests: Rc<Requests>,
@@ -79,7 +80,7 @@ pub(super) async fn send_replies(
         }
     }
     batch.clear(&connection);
-    // An error means that the peer has gone, which is what this tells it.
+    // An error only means that the peer has already disconnected.
     let _ = socket.shutdown_write();
 }
 
@@ -89,17 +90,17 @@ enum Next {
     Finish,
 }
 
-/// Replies that go out together.
+/// Responses sent in one vectored write.
 #[derive(Default)]
 struct Batch {
     replies: Vec<(Reply, InFlight)>,
     bytes: usize,
-    /// A request has ended the connection: those behind it have no answers.
+    /// A request closed the connection, so later ones get no response.
     is_broken: bool,
 }
 
 impl Batch {
-    /// Takes what is finished, and says what to do next.
+    /// Collects finished responses and returns the sender's next step.
     fn poll_fill(
         &mut self,
         connection: &Connection,
@@ -180,7 +181,7 @@ impl Reply {
         self.records.iter().any(|records| !records.is_empty())
     }
 
-    /// The response's bytes in order: a piece, records, a piece.
+    /// The response's encoded pieces, interleaved with its records.
     fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let records = self.records.iter().map(Some).chain(std::iter::repeat(None));
         self.pieces

@@ -1,4 +1,4 @@
-//! The Kafka listener of one core.
+//! One shard's Kafka listener.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::listener::server::{self, Origin, adopt, sweep};
 use crate::runtime::{self, AcceptedSocket, Listener, Task};
 use crate::shard::{ConnectionLimit, ConnectionPermit, HandedOff, Listening, Router};
 
-/// What the Kafka connections of a core share.
+/// State shared by a shard's Kafka connections.
 pub(super) type Server = server::Server<Connection>;
 
 pub(super) struct Shared {
@@ -25,16 +25,16 @@ pub(super) struct Shared {
     pub(super) last_session: Cell<i32>,
 }
 
-/// Kafka's protocol on one core. Cheap to clone.
+/// A handle to one shard's Kafka listener. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct KafkaListener {
     server: Rc<Server>,
-    /// They end with the last clone.
+    /// Cancelled when the last clone is dropped.
     _tasks: Rc<[Task<()>; 2]>,
 }
 
 impl KafkaListener {
-    /// Starts to serve the connections that other cores hand to this one.
+    /// Starts serving connections that migrate here from other shards.
     pub(crate) fn start(
         router: Router,
         options: ListenerOptions,
@@ -57,8 +57,8 @@ impl KafkaListener {
         }
     }
 
-    /// Accepts the connections to a node of this broker until [`KafkaListener::stop`]. On one core of the broker; each
-    /// connection goes to the next in turn of the node's cores. `limit` counts those of all listeners.
+    /// Accepts a node's connections until [`KafkaListener::stop`], and distributes them round-robin
+    /// over the node's shards. Runs on one shard. `limit` is shared by all listeners.
     pub(crate) async fn accept(&self, node: usize, listener: Listener, limit: Rc<ConnectionLimit>) {
         let server = &self.server;
         let shards: Vec<_> = server
@@ -83,7 +83,7 @@ impl KafkaListener {
         server.accept(listener, welcome).await;
     }
 
-    /// Lets every connection finish what is under way, and returns when all are closed.
+    /// Drains all connections and waits until they are closed.
     pub(crate) async fn stop(&self) {
         self.server.stop().await;
     }

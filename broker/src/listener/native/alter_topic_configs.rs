@@ -1,4 +1,5 @@
-//! AlterTopicConfigs: to the controller. The reply comes when every shard goes by the new values.
+//! AlterTopicConfigs, forwarded to the controller. Responds once every shard has applied the
+//! change.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
@@ -11,7 +12,7 @@ use crate::partition::Refusal;
 use crate::shard::Router;
 
 /// # Errors
-/// The command as a whole was not carried out.
+/// The whole command failed.
 pub(super) async fn answer(
     router: Router,
     request: AlterTopicConfigsRequest,

@@ -1,10 +1,10 @@
-//! ApiVersions: what this broker speaks.
+//! ApiVersions.
 
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::{ApiVersion, ApiVersionsResponse};
 
-/// The only version of the messages there is. Tables grow by fields; a new version means that
-/// old fields change their meaning.
+/// The only message version. Tables can gain fields without a new version, which is needed only if
+/// existing fields change their meaning.
 pub(super) const MESSAGE_VERSION: u16 = 1;
 
 /// Name and version of this software.
@@ -15,7 +15,7 @@ pub(super) fn answer() -> ApiVersionsResponse {
         software: SOFTWARE.to_owned(),
         apis: ApiKey::ALL
             .iter()
-            // Goodbye is the broker's own.
+            // Only the broker sends Goodbye.
             .filter(|&&api| api != ApiKey::Goodbye)
             .map(|&api| ApiVersion {
                 api: api.code(),

@@ -1,5 +1,5 @@
-//! What concerns brokers and the quorum. DescribeCluster has the brokers from the image and the quorum from the metadata
-//! thread; the others go to the controller.
+//! Broker and quorum admin APIs. DescribeCluster reads brokers from the image and the quorum from
+//! the metadata thread; the others are forwarded to the controller.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{

@@ -1,13 +1,12 @@
-//! One client's connection, on the core that serves it.
+//! One native client connection.
 //!
-//! Two tasks share it: one receives frames and starts requests ([`super::receiver`]), the other
-//! polls the requests under way and sends their replies ([`super::sender`]). A request is a
-//! future in the sender's set, not a task of its own. What a peer can make the broker hold is
-//! bounded: requests and bytes in flight by the connection's [`Flow`], received bytes by the
-//! shard's receive budget. At a bound the socket is not read.
+//! It has two tasks: [`super::receiver`] reads frames and starts requests, and [`super::sender`]
+//! polls them and writes the responses. A request is a future in the sender's set, not a task. The
+//! connection's [`Flow`] limits requests and bytes in flight, and the shard's receive budget limits
+//! received bytes. At either limit the socket is not read.
 //!
-//! A connection ends once, for one [`Close`]. Whoever finds the reason calls
-//! [`Connection::close`], which stops the receiver and tells the sender what may still be sent.
+//! A connection closes once, with one [`Close`] reason. [`Connection::close`] stops the receiver
+//! and tells the sender what it may still send.
 
 use std::cell::{OnceCell, RefCell};
 use std::net::SocketAddr;
@@ -41,12 +40,12 @@ pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<Flow>,
     peer: SocketAddr,
-    /// By whichever core accepted it, not by the one that it was handed to.
+    /// The original accept time, preserved across connection migration.
     pub(super) accepted: Instant,
     pub(super) reached_by: ReachedBy,
-    /// As Hello said.
+    /// From Hello.
     client_id: OnceCell<String>,
-    /// If the Hello has named a rack.
+    /// Set if Hello named a rack.
     reader: OnceCell<Reader>,
     pub(super) outbox: Outbox,
     pub(super) produce_order: RefCell<ReplyOrder<Outgoing>>,
@@ -73,7 +72,7 @@ impl Served for Connection {
         })
     }
 
-    /// Serves the connection to its end, or hands it to the core that it asks for.
+    /// Serves the connection until it closes, or migrates it to the shard that it requests.
     async fn run(
         self: Rc<Self>,
         socket: Socket,
@@ -109,7 +108,7 @@ impl Served for Connection {
         } else if let Some(Close::KafkaClient(request)) = self.flow.reason()
             && let Some(refusal) = request.refusal()
         {
-            // One that takes nothing has to do without.
+            // Best effort: the client may not be reading.
             let sending = write_half.write_all(&refusal);
             let _ = runtime::timeout(LAST_WORDS_TIMEOUT, sending).await;
         }
@@ -153,7 +152,7 @@ impl Connection {
         }
     }
 
-    /// The socket, for another thread, and all that was read of it.
+    /// Detaches the socket for another thread, and returns it with all bytes read so far.
     fn take_off(
         &self,
         first: Frame,
@@ -183,13 +182,12 @@ impl Connection {
         self.reader.get()
     }
 
-    /// What the client called itself in its Hello.
     pub(super) fn set_client_id(&self, client_id: String) {
-        // A connection is greeted once.
+        // There is only one handshake.
         let _ = self.client_id.set(client_id);
     }
 
-    /// The client, as a member of groups.
+    /// The client id and host, for group membership.
     pub(super) fn group_member(&self) -> groups::Sender {
         groups::Sender {
             client_id: self.client_id.get().cloned().unwrap_or_default(),
@@ -197,8 +195,8 @@ impl Connection {
         }
     }
 
-    /// Receives and answers until the connection ends. It may be ending already: then this sends
-    /// its last words.
+    /// Serves requests until the connection closes. If it is already closing, only sends the final
+    /// frame.
     async fn serve(self: &Rc<Self>, mut receiver: Receiver<NativeFraming>, write_half: WriteHalf) {
         let requests = Rc::new(RequestSet::default());
         let sender = runtime::spawn(send_replies(
@@ -228,8 +226,7 @@ impl Connection {
         }
     }
 
-    /// Drops the replies that will not be sent any more. Each holds its share of this connection,
-    /// and so the connection: it would never be freed.
+    /// Drops unsent responses. Each references the connection's state, which would otherwise leak.
     fn drop_unsent(&self) {
         let unsent = (
             self.outbox.take(),
@@ -239,12 +236,13 @@ impl Connection {
         drop(unsent);
     }
 
-    /// Ends the connection for `reason`, unless it is ending already, naming the frame that gave the reason.
+    /// Starts closing the connection, unless it already is. The error frame refers to the offending
+    /// request.
     pub(super) fn close_at(&self, reason: Close, api: u16, correlation_id: u32) {
         if self.flow.is_closing() {
             return;
         }
-        // Before the last frame is queued: nothing may be pushed behind it.
+        // End subscriptions first: no push may follow the final frame.
         self.subscriptions.end_all();
         let last_words = match &reason {
             Close::Stopping => Some(Reply::Goodbye(GoodbyePush {

@@ -1,4 +1,5 @@
-//! CreatePartitions: to the controller. The reply comes when every shard has opened the partitions.
+//! CreatePartitions, forwarded to the controller. Responds once every shard has opened its
+//! partitions.
 
 use corelog_protocol::native::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
@@ -9,7 +10,7 @@ use crate::partition::Refusal;
 use crate::shard::Router;
 
 /// # Errors
-/// The command as a whole was not carried out.
+/// The whole command failed.
 pub(super) async fn answer(
     router: Router,
     request: CreatePartitionsRequest,

@@ -1,4 +1,4 @@
-//! CreateTopics: to the controller. The reply comes when every shard has opened the partitions.
+//! CreateTopics, forwarded to the controller. Responds once every shard has opened its partitions.
 
 use corelog_protocol::native::messages::{CreateTopicsRequest, CreateTopicsResponse, CreatedTopic};
 use corelog_protocol::{ErrorCode, TopicId};
@@ -10,7 +10,7 @@ use crate::partition::Refusal;
 use crate::shard::Router;
 
 /// # Errors
-/// The command as a whole was not carried out.
+/// The whole command failed.
 pub(super) async fn answer(
     router: Router,
     request: CreateTopicsRequest,

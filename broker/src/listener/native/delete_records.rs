@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the start of logs forward.
+//! DeleteRecords: advances log start offsets.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,8 +14,7 @@ use crate::log::TopicPartition;
 use crate::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
 use crate::runtime;
 
-/// Partitions of one request that are deleted from at the same time. Each waits for a flush of its
-/// shard's journal, so together they wait little longer than one.
+/// Partitions are handled concurrently, so that they share journal fsyncs.
 const CONCURRENT_PARTITIONS: usize = 256;
 
 pub(super) async fn answer(

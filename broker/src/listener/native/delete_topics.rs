@@ -1,4 +1,4 @@
-//! DeleteTopics: to the controller. The reply comes when no shard serves the topic any more.
+//! DeleteTopics, forwarded to the controller. Responds once no shard serves the topic.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
@@ -11,7 +11,7 @@ use crate::partition::Refusal;
 use crate::shard::Router;
 
 /// # Errors
-/// The command as a whole was not carried out.
+/// The whole command failed.
 pub(super) async fn answer(
     router: Router,
     request: DeleteTopicsRequest,

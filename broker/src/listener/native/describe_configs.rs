@@ -1,4 +1,4 @@
-//! DescribeConfigs: a topic's settings from the image, the broker's from what it was started with.
+//! DescribeConfigs for topics and for this broker.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
@@ -12,7 +12,7 @@ use crate::metadata::SettingsOwner;
 use crate::partition::Refusal;
 use crate::shard::Router;
 
-/// How often one answer explains the settings of the broker.
+/// How many times one response includes the documentation of the broker's configs.
 const EXPLAINED_TIMES: usize = 8;
 
 /// # Errors
@@ -37,7 +37,7 @@ pub(super) fn answer(
         .into_iter()
         .map(|resource| describe(router, config, resource))
         .collect();
-    // A request can name this broker again and again. All its explanations each time would not fit a frame.
+    // A request can name this broker repeatedly, and that much documentation would exceed a frame.
     let of_this_broker = resources
         .iter_mut()
         .filter(|it| it.kind == ConfigResourceKind::Broker && !it.configs.is_empty());
@@ -109,7 +109,7 @@ fn settings(
     }
 }
 
-/// Those of the settings that were asked for.
+/// Filters `settings` by the requested keys.
 fn select(
     mut settings: Vec<ConfigDescription>,
     resource: &ConfigResource,
@@ -117,7 +117,7 @@ fn select(
     let Some(keys) = &resource.keys else {
         return Ok(settings);
     };
-    // No more keys than there are settings: looking them up must not keep the core busy.
+    // Bound the number of keys, so that the lookup cannot stall the shard.
     if keys.len() > settings.len() {
         return Err(Refusal::new(
             ErrorCode::InvalidRequest,

@@ -1,4 +1,5 @@
-//! DescribeReplicas: who holds what from the image, how far this broker's replicas reach from its shards.
+//! DescribeReplicas: assignments from the metadata image, and local replicas' offsets from the
+//! shards.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ pub(super) async fn answer(router: Router, request: DescribeReplicasRequest) -> 
     let topics: Vec<Result<&TopicImage, TopicSelector>> = match request.topics {
         None => image.topics().map(|topic| Ok(&**topic)).collect(),
         Some(selectors) => {
-            // A short request that names a large topic over and over must not make a long answer.
+            // Deduplicate, so that repeating a large topic cannot amplify the response.
             let mut named = BTreeSet::new();
             let found = selectors.into_iter().map(|it| find(&image, &it).ok_or(it));
             let found = found.filter(|it| it.as_ref().map_or(true, |it| named.insert(it.id)));
@@ -58,7 +59,7 @@ pub(super) async fn answer(router: Router, request: DescribeReplicasRequest) -> 
     response
 }
 
-/// The partitions that await replicas, or whose replica on this broker is damaged or cannot be opened.
+/// The partitions that await replicas, or whose local replica is corrupt or cannot be opened.
 fn damage_of(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> Vec<PartitionDamage> {
     let partitions = topic.indexed_partitions().map(|(index, partition)| {
         let own = logs.get(&TopicPartition {

@@ -14,7 +14,7 @@ use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::partition::DescribeOutcome;
 use crate::shard::Router;
 
-/// Partitions of a topic that are asked at the same time.
+/// How many of a topic's partitions are queried concurrently.
 const CONCURRENT_PARTITIONS: usize = 64;
 
 pub(super) async fn answer(
@@ -95,7 +95,7 @@ fn describe_partition(
     }
 }
 
-/// Every setting in force for a topic, and where it comes from.
+/// A topic's effective configs and their sources.
 pub(super) fn configs(image: &MetadataImage, topic: &TopicImage) -> Vec<ConfigEntry> {
     image
         .describe_topic(topic)

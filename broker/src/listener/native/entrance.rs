@@ -1,9 +1,12 @@
-//! The native port, which clients and the other nodes share.
+//! The acceptor for the native port, which clients and other brokers share.
 //!
-//! Nodes are let in from the first moment of the accepting thread to its last, whatever the limit of connections: a
-//! broker needs its quorum to start and to stop. Clients are let in between. While the broker serves and has room, a
-//! connection goes straight to the listener, which hands on a node's when it has read the first frame. At other times
-//! the first frame is read here. While the start waits for other nodes, clients are told for what.
+//! Inter-broker connections are accepted for the thread's whole lifetime, regardless of the
+//! connection limit, because a broker needs the quorum to start and stop. Clients are served only
+//! between startup and shutdown.
+//!
+//! While the broker is serving and below its limit, connections go straight to the listener, which
+//! passes on inter-broker ones after the first frame. Otherwise the first frame is read here. If
+//! startup is blocked on other nodes, clients get an error with the reason.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -21,15 +24,16 @@ use crate::peer::{Door, WaitingRoom};
 use crate::runtime::{self, AcceptedSocket, Event, Listener, Progress, Task};
 use crate::shard::ConnectionLimit;
 
-/// Clients that wait for the end of the start, at most: as many as the kernel would have kept unaccepted.
+/// The most clients that may wait for startup; the same as the kernel's listen backlog.
 const WAITING_FOR_THE_START: usize = 1024;
-/// How long a connection for which there is no room has to show that it is a node's.
+/// How long a connection above the limit has to identify itself as inter-broker.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// How long a client waits for a start that waits for other nodes. Less than the clients' connection setup timeout.
+/// How long a client waits while startup is blocked on other nodes. Less than the clients'
+/// connection setup timeout.
 const START_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Accepts until it is dropped.
+/// Accepts connections until dropped.
 pub(crate) struct Entrance {
     porch: Rc<Porch>,
     _accepting: Task<()>,
@@ -44,14 +48,14 @@ struct Porch {
     serving: Event,
 }
 
-/// Where clients go, and how many there are.
+/// The client listener and its connection count.
 struct Clients {
     server: Rc<Server>,
     limit: Rc<ConnectionLimit>,
 }
 
 impl Entrance {
-    /// Lets nodes through `door` from now on. Clients wait for `NativeListener::admit`.
+    /// Starts accepting inter-broker connections. Clients wait for `NativeListener::admit`.
     pub(crate) fn open(
         listener: Listener,
         door: Door,
@@ -121,7 +125,7 @@ impl Porch {
                 runtime::spawn(place.during(wait)).detach();
             }
         }
-        // Who has lost its place goes before the next one comes.
+        // Let an evicted connection close before accepting the next.
         runtime::yield_now().await;
     }
 
@@ -151,7 +155,8 @@ impl Clients {
         !self.server.is_stopping() && self.limit.open() < self.server.options.max_connections
     }
 
-    /// During a stop it is just closed: new ones could keep the stop from ending.
+    /// Serves a client. During shutdown it is dropped instead, since new connections could delay
+    /// shutdown indefinitely.
     fn serve(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
         let Self { server, limit } = self;
         if !server.is_stopping()
@@ -162,7 +167,8 @@ impl Clients {
     }
 }
 
-/// Answers the request that `bytes` begin with by a retriable error. `None` if the client is gone, or not a native one.
+/// Fails the first request in `bytes` with a retriable error. `None` if the client has disconnected
+/// or is not native.
 async fn refuse(socket: AcceptedSocket, mut bytes: BytesMut, message: String) -> Option<()> {
     let limits = FrameLimits::default();
     let request = FrameHeader::decode(bytes.first_chunk()?, &limits).ok()?;
@@ -174,7 +180,7 @@ async fn refuse(socket: AcceptedSocket, mut bytes: BytesMut, message: String) ->
     let mut socket = socket.into_connection().ok()?;
     let answered = async {
         socket.write_all(&frame).await.ok()?;
-        // A socket that is closed with unread bytes is reset, and the answer may be lost.
+        // Closing a socket with unread bytes resets it, which may discard the response.
         loop {
             bytes.clear();
             if socket.read_buf(&mut bytes).await.ok()? == 0 {

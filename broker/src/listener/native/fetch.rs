@@ -1,4 +1,4 @@
-//! Fetch: record batches by request. See [`partition_reads`](crate::listener::partition_reads).
+//! Fetch. See [`partition_reads`](crate::listener::partition_reads).
 
 use std::future::Future;
 use std::rc::Rc;

@@ -1,7 +1,6 @@
-//! The native dialect's frames.
+//! Native protocol framing, as specified in `protocol/docs/native_wire_format.md`.
 //!
-//! The metadata's CRC is checked when the metadata is there, before the payload is awaited. The frame's bytes are those of
-//! `docs/native_wire_format.md` in the protocol crate.
+//! The metadata's CRC is checked as soon as the metadata arrives, before waiting for the payload.
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
@@ -18,7 +17,7 @@ pub(super) struct Frame {
     /// Covered by the CRC; not yet verified as a table.
     pub(super) metadata: Bytes,
     pub(super) payload: Bytes,
-    /// In place of the payload, of a produce that was taken in parts: the share of each partition.
+    /// Each partition's batches, instead of `payload`, if a produce was read in parts.
     pub(super) shares: Vec<Batches>,
 }
 
@@ -28,7 +27,7 @@ impl Frame {
         FRAME_HEADER_BYTES + self.header.body_length()
     }
 
-    /// The frame's bytes and `behind` them what came after it: for the core that goes on with them.
+    /// Re-serializes the frame followed by `behind`, for connection migration.
     pub(super) fn put_back(&self, behind: &[u8]) -> BytesMut {
         let mut unread = BytesMut::with_capacity(self.size() + behind.len());
         unread.extend_from_slice(&self.header.encode());
@@ -42,7 +41,7 @@ impl Frame {
 #[derive(Debug)]
 pub(super) struct NativeFraming {
     limits: FrameLimits,
-    /// Of the frame under way, once it was checked.
+    /// The current frame's header, once validated.
     header: Option<FrameHeader>,
     metadata_verified: bool,
 }
@@ -56,12 +55,12 @@ impl NativeFraming {
         }
     }
 
-    /// The header of the frame under way, once its metadata is there and has the right CRC.
+    /// The current frame's header, once its metadata has passed the CRC check.
     pub(super) fn verified(&self) -> Option<FrameHeader> {
         self.header.filter(|_| self.metadata_verified)
     }
 
-    /// The next bytes that it is shown begin another frame. Returns the header of this one.
+    /// Resets for the next frame and returns the current one's header.
     pub(super) fn end_frame(&mut self) -> FrameHeader {
         self.metadata_verified = false;
         self.header.take().expect("the frame's length was known")
@@ -132,8 +131,7 @@ mod tests {
         bytes
     }
 
-    /// Feeds a stream as a socket would that has `piece` bytes at a time, and returns the frames
-    /// and the most room that was made beyond the bytes received.
+    /// Feeds `stream` in reads of `piece` bytes. Returns the frames and the peak spare capacity.
     fn receive(stream: &[u8], piece: usize) -> (Vec<Frame>, usize) {
         let mut reader = reader(&[]);
         let mut frames = Vec::new();
@@ -189,7 +187,7 @@ mod tests {
         let stream = frame(1, 8 * 1024 * 1024);
         let (frames, most_room) = receive(&stream, 4096);
         assert_eq!(frames.len(), 1);
-        // Doubling: never more than what has come, apart from the allocator's rounding.
+        // The buffer at most doubles, apart from allocator rounding.
         assert!(most_room <= 2 * stream.len(), "{most_room}");
     }
 

@@ -1,7 +1,7 @@
-//! Hello: who is there, what it speaks, and which core serves it.
+//! The Hello handshake: identifies the client, checks the version and selects a shard.
 //!
-//! The accepting core reads the Hello. If another core is to serve the connection, the socket
-//! goes there with every byte read so far, and that core reads the Hello again and answers it.
+//! The accepting shard reads the Hello. If another shard is to serve the connection, the socket
+//! migrates there with all bytes read so far. That shard parses the Hello again and responds.
 
 use std::rc::Rc;
 
@@ -20,17 +20,17 @@ use crate::listener::close::Close;
 use crate::listener::server::Origin;
 use crate::partition::Refusal;
 
-/// What becomes of a connection after its first frame.
+/// The result of the handshake.
 pub(super) enum Greeting {
-    /// This core serves it; the response is in the outbox.
+    /// This shard serves the connection; the response is queued.
     Here,
     HandOff(ShardId),
 }
 
-/// Judges the first frame.
+/// Handles the first frame.
 ///
 /// # Errors
-/// Why the connection ends.
+/// The frame is not an acceptable Hello, and the connection must close.
 pub(super) fn greet(
     connection: &Rc<Connection>,
     frame: &Frame,
@@ -75,7 +75,7 @@ pub(super) fn greet(
     Ok(Greeting::Here)
 }
 
-/// Refuses a client that speaks other versions or means another broker.
+/// Rejects a client that expects another version, cluster or broker, or wants to authenticate.
 fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, Refusal> {
     if !(hello.min_version..=hello.max_version).contains(&MESSAGE_VERSION) {
         return Err(Refusal::new(

@@ -1,5 +1,5 @@
-//! A large produce is received in parts: each partition's share in a [`Berth`] of its log, where it needs no
-//! further copy. Every other frame, and a produce that cannot be read, is received whole.
+//! Reads a large produce in parts: each partition's batches go straight into its log's [`Berth`],
+//! which avoids a copy. Other frames and malformed produces are read whole.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use corelog_protocol::native::messages::{ProducePartition, ProduceRequest};
@@ -15,7 +15,7 @@ use crate::shard::Router;
 
 enum Arrived {
     Whole(Frame),
-    /// All but the payload, which has these shares.
+    /// The header and metadata have arrived, and announce these partitions.
     Head(Vec<ProducePartition>),
 }
 
@@ -52,7 +52,7 @@ fn is_large_produce(header: FrameHeader) -> bool {
     payload_length(header) >= *Berth::LENGTHS.start() && header.api_key() == Some(ApiKey::Produce)
 }
 
-/// Each share takes a read of its own, so at least half of them must be large.
+/// Each partition costs a separate read, so at least half of them must be large.
 fn shares_worth_berths(
     header: FrameHeader,
     frames: &FrameBuffer<NativeFraming>,

@@ -12,8 +12,8 @@ use crate::log::TopicPartition;
 use crate::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetQuestion};
 use crate::runtime::now;
 
-/// Partitions of one request that are asked at the same time. A search by timestamp may read
-/// from the disk.
+/// How many partitions of one request are queried concurrently. A timestamp lookup may read from
+/// disk.
 const CONCURRENT_PARTITIONS: usize = 32;
 
 pub(super) async fn answer(server: Rc<Server>, request: ListOffsetsRequest) -> ListOffsetsResponse {

@@ -1,4 +1,4 @@
-//! Metadata: live brokers, topics, leaders and shards, as this core's image has them.
+//! Metadata: live brokers, topics, leaders and shards, from this shard's image.
 
 use corelog_protocol::native::messages::{
     BrokerInfo, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata, TopicSelector,
@@ -47,8 +47,9 @@ pub(super) fn answer(
     }
 }
 
-/// As [`answer`], for a request that [names an unknown topic](names_unknown_topic). A broker that is behind with the
-/// metadata cannot tell that it does not exist, and has the client ask again.
+/// Handles a request that [names an unknown topic](names_unknown_topic). A broker with stale
+/// metadata cannot know that the topic does not exist, so it returns the retriable
+/// LEADER_NOT_AVAILABLE.
 pub(super) async fn answer_after_catching_up(
     router: Router,
     reached_by: ReachedBy,
@@ -64,7 +65,7 @@ pub(super) async fn answer_after_catching_up(
     response
 }
 
-/// Whether this core lacks one of these topics, and another broker may have it.
+/// Whether a topic is missing from this shard's image but may be known to another broker.
 pub(super) fn names_unknown_topic(router: &Router, topics: Option<&[TopicSelector]>) -> bool {
     let image = router.image();
     let mut selectors = topics.unwrap_or_default().iter();
@@ -83,7 +84,7 @@ pub(super) fn find<'a>(
     topic.map(|topic| &**topic)
 }
 
-/// The code, name and id with which a topic that is not there is answered.
+/// The error code, name and id to report for an unknown topic.
 pub(super) fn missing(selector: TopicSelector) -> (ErrorCode, String, TopicId) {
     match selector {
         TopicSelector::Name(name) => (ErrorCode::UnknownTopicOrPartition, name, TopicId::ZERO),

@@ -1,10 +1,10 @@
-//! The native dialect: Corelog's own frames on one port.
+//! The native protocol listener.
 //!
-//! `server` has the connections of a core, `connection` one of them, with `receiver` and `sender`
-//! as its two tasks. `request` sends each request to its API's file. What a connection does not
-//! do is decide about partitions: it asks the router and passes on the answers.
+//! `server` holds a shard's connections and `connection` serves one, with `receiver` and `sender`
+//! as its two tasks. `request` dispatches to the API handlers, which only translate to and from the
+//! router.
 //!
-//! Formats: `protocol/docs/native_wire_format.md`.
+//! The wire format is in `protocol/docs/native_wire_format.md`.
 
 mod alter_topic_configs;
 mod api_versions;

@@ -1,4 +1,5 @@
-//! ElectLeaders, Reassign and DrainBroker, on their way to the controller. Each fails as a whole if that did not decide.
+//! ElectLeaders, Reassign and DrainBroker, forwarded to the controller. Each fails as a whole if
+//! the controller returns no result.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
@@ -13,7 +14,7 @@ use crate::listener::topics::wrong_outcome;
 use crate::partition::Refusal;
 use crate::shard::Router;
 
-/// Partitions that a warning names.
+/// The most partitions listed in a warning.
 const NAMED: usize = 8;
 
 pub(super) async fn elect_leaders(
@@ -85,14 +86,14 @@ pub(super) async fn drain(
         Ok(Outcome::Drain(result)) => result,
         other => return Err(wrong_outcome(other)),
     };
-    // Replicas that move away leave nothing that a stop would take.
+    // If the replicas move away, stopping the broker affects no partition.
     let warns = request.draining && !request.replicas;
     let warning = |drained| warns.then(|| cost_of_a_stop(&drained)).flatten();
     let MoveOutcome { error, message } = outcome(result.map(warning));
     Ok(DrainBrokerResponse { error, message })
 }
 
-/// What would not be served while the drained broker is stopped.
+/// Lists the partitions that lose availability while the drained broker is stopped.
 fn cost_of_a_stop(drained: &Drained) -> Option<String> {
     let costs = [
         (

@@ -1,4 +1,4 @@
-//! What waits to be sent on one connection, in order.
+//! A connection's queue of outgoing responses and pushes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -25,12 +25,12 @@ use crate::listener::flow::InFlight;
 use crate::partition::{FetchedData, Refusal};
 use crate::runtime::Notify;
 
-/// At or above this many bytes of pushes waiting to be sent, or the part of what readers may hold
-/// that is [`PUSH_SHARE`], subscriptions do not push. However much credit a slow reader grants, this
-/// is what it holds of the broker's memory, plus one push per subscription.
+/// Subscriptions pause when this many push bytes are queued, or fewer as set by [`PUSH_SHARE`].
+/// However much credit a slow consumer grants, it pins only this much memory plus one push per
+/// subscription.
 const MAX_WAITING_PUSH_BYTES: usize = 4 * 1024 * 1024;
-/// One byte in so many of what readers may hold: so few connections that do not read leave room for
-/// the others.
+/// A connection may queue the shard's fetch memory divided by this, so that a few stalled consumers
+/// cannot starve the rest.
 const PUSH_SHARE: usize = 16;
 
 /// Record batches that follow a table, one piece per partition.
@@ -173,14 +173,14 @@ impl Reply {
 }
 
 pub(super) struct Outgoing {
-    /// The API that the request named, which an error names again.
+    /// The request's API key, echoed in an error frame.
     pub(super) api: u16,
     pub(super) correlation_id: u32,
     pub(super) reply: Reply,
-    /// Given back once the bytes are sent. Pushes and last words have none.
+    /// Released once the frame is sent. `None` for pushes and the final frame.
     #[expect(dead_code, reason = "held for what its drop does")]
     pub(super) in_flight: Option<InFlight>,
-    /// It holds records, and so memory that other readers may want.
+    /// Whether the frame pins fetch memory.
     pub(super) holds_records: bool,
 }
 
@@ -209,7 +209,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// `lending_limit`: what all readers of the shard may hold.
+    /// `fetch_memory_limit` is the limit for the whole shard.
     pub(super) fn new(lending_limit: usize) -> Self {
         Self {
             push_limit: (lending_limit / PUSH_SHARE).clamp(1, MAX_WAITING_PUSH_BYTES),
@@ -219,7 +219,7 @@ impl Outbox {
         }
     }
 
-    /// Bytes of pushes waiting to be sent at which subscriptions stop; one push is no larger, unless
+    /// The queued push bytes at which subscriptions pause. Also the maximum size of a push, unless
     /// it is a single batch.
     pub(super) fn push_limit(&self) -> usize {
         self.push_limit
@@ -244,7 +244,7 @@ impl Outbox {
         }
     }
 
-    /// Everything that waits to be sent and never will be.
+    /// Removes all unsent frames, on close.
     pub(super) fn take(&self) -> VecDeque<Outgoing> {
         self.queue.take()
     }

@@ -1,7 +1,7 @@
-//! Produce: record batches to their partitions' lines.
+//! Produce: queues record batches on their partitions.
 //!
-//! The payload is cut into the partitions' shares without looking inside: a partition checks its
-//! batches, and one partition's refusal is not another's.
+//! The payload is split by partition without being parsed. Each partition validates its own
+//! batches, and fails independently.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ use crate::partition::{Batches, ProduceCommand, ProduceOutcome, Refusal};
 use crate::runtime;
 use crate::shard::PendingProduce;
 
-/// Puts every partition's batches in line. Call order is offset order.
+/// Queues each partition's batches. Offsets are assigned in call order.
 pub(super) fn start(
     connection: &Rc<Connection>,
     request: &mut Request,
@@ -88,7 +88,7 @@ pub(super) fn start(
     }))
 }
 
-/// Waits for a produce that has no reply. Only the end of the connection can say that it failed.
+/// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
 async fn watch_unanswered(
     server: Rc<Server>,
     pending: Vec<(TopicPartition, PendingProduce)>,

@@ -1,4 +1,4 @@
-//! From frames to requests.
+//! The receiver task: reads frames and admits them as requests.
 
 use bytes::Bytes;
 use corelog_protocol::native::{FrameHeader, FrameKind};
@@ -14,7 +14,7 @@ use crate::listener::server::Served;
 use crate::metrics::RequestKind;
 use crate::partition::Batches;
 
-/// A frame that is a request, with what it is charged for.
+/// A request frame, with its shares of the receive budget and the in-flight limits.
 pub(super) struct Request {
     pub(super) header: FrameHeader,
     pub(super) metadata: Bytes,
@@ -37,8 +37,7 @@ pub(super) async fn first_frame(
     frame
 }
 
-/// The next request, once the connection may have one more in flight; `None` when the
-/// connection ends, for a reason that was then given to [`Connection::close`].
+/// Waits until the next request may run. `None` once [`Connection::close`] has been called.
 pub(super) async fn next_request(
     connection: &Connection,
     receiver: &mut Receiver<NativeFraming>,

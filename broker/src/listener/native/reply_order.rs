@@ -1,11 +1,10 @@
-//! Keeps the replies about one partition in the order of their requests.
+//! Keeps each partition's responses in request order.
 //!
-//! Requests are carried out at the same time and finish in any order. Replies may overtake each
-//! other across partitions, never within one: a reply is held back while an earlier request for
-//! one of its partitions is unanswered. Produces and fetches have an order each; a produce never
-//! waits for a fetch. Pure bookkeeping, one per connection and kind of request.
+//! Requests run concurrently and finish in any order. A response is held back only while an earlier
+//! request for one of its partitions is outstanding. Each connection orders produces and fetches
+//! separately, so a produce never waits for a fetch.
 //!
-//! In the usual case requests finish in order and this costs a push and a pop.
+//! Usually requests finish in order, and this costs one push and one pop.
 
 use std::collections::VecDeque;
 
@@ -64,7 +63,7 @@ struct Slot<R> {
 
 #[derive(Debug)]
 enum State<R> {
-    /// The request is being carried out.
+    /// The request is in flight.
     Pending,
     /// Finished, but an earlier request for the same partition is not.
     Held(R),

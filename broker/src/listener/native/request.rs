@@ -1,4 +1,4 @@
-//! From a request's frame to the work it asks for, and from the work's end to its reply.
+//! Dispatches native requests to their handlers and queues the responses.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -27,10 +27,10 @@ use crate::listener::flow::InFlight;
 use crate::listener::server::Served;
 use crate::partition::Refusal;
 
-/// How a request ends.
+/// The result of handling a request.
 pub(super) enum Answer {
     Reply(Reply),
-    /// A reply that keeps the order of its partitions.
+    /// A response that must keep per-partition order.
     Ordered(Order, Ticket, Reply),
     /// The request has no reply.
     Nothing,
@@ -38,14 +38,14 @@ pub(super) enum Answer {
     Close(Close),
 }
 
-/// Which of the connection's orders a ticket belongs to.
+/// Which `ReplyOrder` a ticket belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Produce,
     Fetch,
 }
 
-/// A request that has been carried out.
+/// A completed request.
 pub(super) struct Completion {
     api: u16,
     correlation_id: u32,
@@ -92,16 +92,16 @@ impl Request {
     }
 }
 
-/// Starts what a request asks for. What must happen in the order of arrival, such as taking a
-/// place in a partition's line, has happened when this returns; the future does the rest. `None`
-/// when there is no rest: the reply, if any, is queued.
+/// Starts a request. Steps that depend on arrival order, such as queueing on a partition, happen
+/// before this returns; the future does the rest. `None` if the request is complete and any
+/// response is queued.
 pub(super) fn start(
     connection: &Rc<Connection>,
     mut request: Request,
 ) -> Option<impl Future<Output = Completion> + use<>> {
     let answer = match begin(connection, &mut request) {
         Ok(Begun::UnderWay(work)) => {
-            // The work keeps its own share of what it still needs.
+            // The future keeps its own slices of the bytes that it needs.
             request.metadata.clear();
             request.payload.clear();
             return Some(work.map(move |answer| request.complete(answer)));
@@ -122,8 +122,8 @@ enum Begun<F> {
     UnderWay(F),
 }
 
-/// Where each API is taken up. A produce is carried out without a box around it; the others are
-/// boxed, so that their size is not moved about for every produce.
+/// Dispatches by API key. All futures except the produce's are boxed, so that they do not enlarge
+/// it.
 fn begin(
     connection: &Rc<Connection>,
     request: &mut Request,
@@ -138,7 +138,7 @@ fn begin(
         ));
     };
     if api != ApiKey::Produce {
-        // Only a produce keeps what it received.
+        // Only a produce retains the received bytes.
         request.charge = None;
         if !request.payload.is_empty() {
             return Err(Refusal::new(
@@ -208,7 +208,7 @@ fn begin(
         ApiKey::ConsumerGroupHeartbeat => {
             let sender = connection.group_member();
             let heartbeat: ConsumerGroupHeartbeatRequest = decode(request)?;
-            // One that waits for news is no reason for a connection that ends to wait for it.
+            // A closing connection does not wait for a long-polling heartbeat.
             let under_way = (heartbeat.wait_ms > 0).then(|| connection.flow.read_under_way());
             let answer = groups::heartbeat(Rc::clone(server), sender, heartbeat);
             let answer = answer.inspect(move |_| drop(under_way));
@@ -347,7 +347,7 @@ fn begin(
     Ok(Begun::UnderWay(Either::Right(boxed)))
 }
 
-/// A request that always has a response of its own.
+/// Wraps a handler that always returns its API's response.
 fn reply<T: 'static>(
     answer: impl Future<Output = T> + 'static,
     reply: fn(T) -> Reply,
@@ -357,7 +357,7 @@ fn reply<T: 'static>(
         .boxed_local()
 }
 
-/// A request to the controller, which may be refused as a whole.
+/// Wraps a controller request, which may fail as a whole with an error frame.
 fn change<T: 'static>(
     server: &Rc<Server>,
     answer: impl Future<Output = Result<T, Refusal>> + 'static,
@@ -381,7 +381,7 @@ pub(super) fn decode<M: Message>(request: &Request) -> Result<M, Refusal> {
     M::decode(&request.metadata).map_err(refuse)
 }
 
-/// What a peer is told about a request that cannot be read.
+/// The error for a malformed request.
 pub(super) fn refuse(error: DecodeError) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, error.to_string())
 }

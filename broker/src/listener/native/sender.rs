@@ -1,8 +1,8 @@
-//! The sending side of a connection: requests under way → replies → socket.
+//! The sender task: polls in-flight requests and writes their responses.
 //!
-//! Everything that is ready goes out in one vectored write: the tables of all replies lie in one
-//! buffer, and between them stand the log's own slices, uncopied. While a write waits for the
-//! peer, further replies gather for the next one.
+//! All ready responses go out in one vectored write. Their tables share one buffer, interleaved
+//! with zero-copy slices of the log. While a write is pending, further responses accumulate for the
+//! next.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -27,10 +27,10 @@ use crate::listener::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
 use crate::partition::FetchedData;
 use crate::runtime::WriteHalf;
 
-/// The tables' buffer is given back when a batch made it larger than this.
+/// The table buffer is freed after a batch if it has grown beyond this.
 const KEPT_TABLE_BYTES: usize = 64 * 1024;
 
-/// The requests of one connection that are being carried out.
+/// A connection's in-flight requests.
 pub(super) struct RequestSet<F>(RefCell<FuturesUnordered<F>>);
 
 impl<F> Default for RequestSet<F> {
@@ -40,7 +40,7 @@ impl<F> Default for RequestSet<F> {
 }
 
 impl<F: Future<Output = Completion>> RequestSet<F> {
-    /// The sender must be woken to poll it.
+    /// Adds a request. The caller must wake the sender to poll it.
     pub(super) fn add(&self, request: F) {
         self.0.borrow().push(request);
     }
@@ -49,13 +49,13 @@ impl<F: Future<Output = Completion>> RequestSet<F> {
         self.0.borrow().len()
     }
 
-    /// The next finished request. A request being polled must not touch the set it is in.
+    /// Polls for a finished request. The set is borrowed, so requests must not access it.
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<Completion>> {
         Pin::new(&mut *self.0.borrow_mut()).poll_next(context)
     }
 }
 
-/// Sends replies until the connection has ended and what its [`Ending`] grants is sent.
+/// Sends responses until the connection closes and has drained as its [`Ending`] requires.
 pub(super) async fn send_replies<F: Future<Output = Completion>>(
     connection: Rc<Connection>,
     requests: Rc<RequestSet<F>>,
@@ -72,7 +72,7 @@ pub(super) async fn send_replies<F: Future<Output = Completion>>(
             connection.close(Close::SocketFailed(error));
         }
     }
-    // An error means that the peer has gone, which is what this tells it.
+    // An error only means that the peer has already disconnected.
     let _ = socket.shutdown_write();
 }
 
@@ -109,7 +109,7 @@ fn poll_outbox<F: Future<Output = Completion>>(
     }
 }
 
-/// Replies that go out together. Its memory is used again for the next batch.
+/// Responses sent in one vectored write. The buffers are reused.
 #[derive(Default)]
 struct Batch {
     replies: Vec<Outgoing>,

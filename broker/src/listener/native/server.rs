@@ -1,4 +1,4 @@
-//! The native listener of one core.
+//! One shard's native listener.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -16,26 +16,26 @@ use crate::peer::Door;
 use crate::runtime::{self, Task};
 use crate::shard::{ConnectionLimit, Listening, Router};
 
-/// What the native connections of a core share.
+/// State shared by a shard's native connections.
 pub(super) type Server = server::Server<Connection>;
 
 pub(super) struct Shared {
-    /// One table builder for all connections: an idle one holds none.
+    /// Shared, so that idle connections hold no table builder.
     pub(super) encoder: RefCell<Encoder>,
-    /// For the connections of other nodes, on the core that accepts.
+    /// Takes inter-broker connections. Set only on the accepting shard.
     pub(super) door: OnceCell<Door>,
 }
 
-/// The native dialect on one core. Cheap to clone.
+/// A handle to one shard's native listener. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct NativeListener {
     server: Rc<Server>,
-    /// They end with the last clone.
+    /// Cancelled when the last clone is dropped.
     _tasks: Rc<[Task<()>; 2]>,
 }
 
 impl NativeListener {
-    /// Starts to serve the connections that other cores hand to this one.
+    /// Starts serving connections that migrate here from other shards.
     pub(crate) fn start(
         router: Router,
         options: ListenerOptions,
@@ -57,13 +57,13 @@ impl NativeListener {
         }
     }
 
-    /// Serves the clients that wait at the entrance, and those that come until [`NativeListener::stop`]. On one
-    /// core of the broker. `limit` counts the connections of all listeners.
+    /// Serves the acceptor's waiting and future clients until [`NativeListener::stop`]. Called on
+    /// one shard. `limit` is shared by all listeners.
     pub(crate) fn admit(&self, entrance: &Entrance, limit: Rc<ConnectionLimit>) {
         entrance.admit(Rc::clone(&self.server), limit);
     }
 
-    /// Tells every connection, lets it finish what is under way, and returns when all are closed.
+    /// Sends Goodbye on all connections, drains them and waits until they are closed.
     pub(crate) async fn stop(&self) {
         self.server.stop().await;
     }

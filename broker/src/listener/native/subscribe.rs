@@ -1,14 +1,13 @@
-//! Subscribe, SubscribeCredit and Unsubscribe: record batches pushed as they become readable.
+//! Subscribe, SubscribeCredit and Unsubscribe: pushes record batches as they become readable.
 //!
-//! A subscription is a task of its own that keeps a fetch waiting per partition and pushes what
-//! each brings. Two bounds hold it:
-//! - credit, in bytes of payload, which the client grants. A push takes from it; without credit
-//!   there is no push. Only a single batch larger than what is left may overdraw it, because it
-//!   cannot be cut;
-//! - bytes waiting in the connection's outbox, so that a reader that grants credit and does not
-//!   read holds a bounded part of the broker's memory.
+//! Each subscription is a task that keeps one long-polling fetch per partition and pushes the
+//! results. Two limits apply:
+//! - credit, in payload bytes, granted by the client and consumed by pushes. Only a single batch
+//!   may overdraw it, because batches cannot be split;
+//! - the bytes queued in the connection's outbox, which bounds the memory pinned by a client that
+//!   grants credit but does not read.
 //!
-//! An error of a partition, or the name of a nearer replica, is pushed once and ends that partition's part of the
+//! A partition error or a preferred read replica is pushed once, and removes the partition from the
 //! subscription.
 
 use std::cell::{Cell, RefCell};
@@ -39,12 +38,13 @@ use crate::shard::{Reader, Router};
 
 /// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
 const MAX_PARTITIONS: usize = 16 * 1024;
-/// How long a fetch waits for records before it is asked anew.
+/// How long a fetch waits for records before it is reissued.
 const FETCH_WAIT: Duration = Duration::from_secs(30);
-/// The same for a reader that may be at a follower, which has to be left when it falls out of sync.
+/// Shorter for a consumer that may be on a follower, which it must leave if that drops out of the
+/// ISR.
 const NEAR_FETCH_WAIT: Duration = Duration::from_secs(3);
-/// The pause before a fetch is asked anew that came back early and empty: its partition has as
-/// many waiting readers as it takes.
+/// The delay before reissuing a fetch that returned early and empty, because its partition is at
+/// the limit of waiting fetches.
 const CROWDED_PAUSE: Duration = Duration::from_millis(50);
 
 /// The subscriptions of one connection, by the correlation id of their Subscribe.
@@ -160,7 +160,7 @@ pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Resul
             .clamp(1, connection.outbox.push_limit()),
         isolation: subscribe.isolation,
     };
-    // The task runs later, so the response stands before the first push.
+    // The task runs later, so the response precedes the first push.
     let task = runtime::spawn(pusher.run(Rc::clone(connection), subscribe.partitions));
     let metrics = Rc::clone(connection.server.router.metrics());
     metrics.subscriptions.increment();
@@ -176,8 +176,8 @@ pub(super) fn subscribe(connection: &Rc<Connection>, request: &Request) -> Resul
     Ok(Answer::Reply(Reply::Subscribe(SubscribeResponse {})))
 }
 
-/// One way. Credit for a subscription that is not there is no error: it may have crossed the
-/// subscription's end.
+/// Handles SubscribeCredit, which has no response. An unknown subscription is ignored: it may have
+/// just ended.
 pub(super) fn credit(connection: &Connection, request: &Request) -> Result<Answer, Refusal> {
     let SubscribeCreditRequest {
         subscription,
@@ -189,8 +189,7 @@ pub(super) fn credit(connection: &Connection, request: &Request) -> Result<Answe
     Ok(Answer::Nothing)
 }
 
-/// After the response nothing more is pushed for the subscription. Ending one that is not there
-/// is no error.
+/// Handles Unsubscribe. No push follows the response. An unknown subscription is ignored.
 pub(super) fn unsubscribe(connection: &Connection, request: &Request) -> Result<Answer, Refusal> {
     let UnsubscribeRequest { subscription } = decode(request)?;
     let ended = connection
@@ -211,10 +210,10 @@ struct Pusher {
     isolation: IsolationLevel,
 }
 
-/// What a partition's fetch brought.
+/// The result of one partition's fetch.
 struct Arrival {
     partition: FetchPartition,
-    /// The most that the fetch was allowed to bring.
+    /// The fetch's size limit.
     max_bytes: usize,
     outcome: FetchOutcome,
 }
@@ -280,7 +279,7 @@ impl Pusher {
         self.router.fetch_for(self.reader.as_ref(), command).await
     }
 
-    /// Pushes what came; returns the partition with its next offset if it goes on.
+    /// Pushes a fetch result. Returns the partition's next position if it stays subscribed.
     async fn push(&self, connection: &Connection, arrival: Arrival) -> Option<FetchPartition> {
         let Arrival {
             mut partition,
@@ -293,8 +292,8 @@ impl Pusher {
             && let Some(end) = batch_end(&fetched.data)
         {
             bytes = fetched.data.len();
-            // Other partitions used the credit that this fetch counted on: it is asked anew for
-            // what is left, so that only a batch that cannot be cut overdraws.
+            // Other partitions used up the credit meanwhile. Refetch with what is left, so that
+            // only a single batch can overdraw.
             let left = self.credit.left();
             if left < bytes && left < max_bytes {
                 return Some(partition);
@@ -302,8 +301,8 @@ impl Pusher {
             let (id, from) = (topic_partition(&partition), partition.fetch_offset);
             self.router.count_sent(id, from, &fetched.data);
             partition.fetch_offset = end.next_offset;
-            // With the epoch that the client came with, the end of that epoch would look like a
-            // place where the log was cut back.
+            // With the client's initial epoch, reading past that epoch's end would look like
+            // divergence.
             partition.last_fetched_epoch = end.leader_epoch;
             goes_on = true;
         }

@@ -106,7 +106,7 @@ fn partitions_that_do_not_fit_a_record_are_refused_and_the_transaction_goes_on()
         Err(ErrorCode::PolicyViolation)
     );
     assert_eq!(rig.describe().partitions, [A0]);
-    // Large records end their turn.
+    // Large records fill the batch.
     rig.hand(&the_id(), rig.enlist_of(producer, &all[..too_many / 2], V2));
     assert!(rig.machine.is_full());
     assert_eq!(rig.machine.take_records(rig.now).len(), 1);

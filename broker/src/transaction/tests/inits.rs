@@ -1,4 +1,4 @@
-//! Who gets a transactional id.
+//! InitProducerId and fencing.
 
 use corelog_protocol::ErrorCode::{InvalidProducerIdMapping, ProducerFenced};
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
@@ -93,7 +93,7 @@ fn a_producer_that_asks_for_a_new_epoch_twice_gets_the_same_one() {
     let second = rig.init(Some(first)).unwrap();
     assert_eq!(second, identity(100, 1));
     assert_eq!(rig.init(Some(first)), Ok(second));
-    // A repetition that comes late leaves the next transaction alone.
+    // A late retry does not affect the next transaction.
     rig.enlist(second, &[A0], V1).unwrap();
     assert_eq!(rig.init(Some(first)), Ok(second));
     assert_eq!(rig.state(), TransactionState::Ongoing);

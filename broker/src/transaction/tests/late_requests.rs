@@ -1,4 +1,4 @@
-//! Requests of the first protocol that come over a connection which their producer has given up.
+//! V1 requests that arrive on a connection that the producer has abandoned.
 
 use corelog_protocol::ErrorCode::NotCoordinator;
 use corelog_protocol::TransactionOutcome::{Abort, Commit};
@@ -7,8 +7,8 @@ use corelog_protocol::TransactionState;
 use super::rig::{A0, B0, Rig};
 use crate::partition::Protocol::{V1, V2};
 
-/// A commit is held up on its way. The producer repeats it over a new connection and begins the next
-/// transaction, of which the first commit would now make one half count.
+/// An EndTxn is delayed. The producer retries on a new connection and begins the next transaction,
+/// half of which the delayed request would commit.
 #[test]
 fn a_late_end_does_not_end_the_next_transaction() {
     let (mut rig, producer) = Rig::ongoing(V1);

@@ -1,4 +1,5 @@
-//! What a start finds. That every record brings the machine back is checked by the rig, after each turn.
+//! Loading after a crash. The fixture also checks after every batch that replay reproduces the
+//! state.
 
 use std::time::Duration;
 

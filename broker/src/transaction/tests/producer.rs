@@ -21,17 +21,17 @@ pub(super) struct Producer {
     pub wish: Wish,
     /// Counts its transactions.
     pub transaction: usize,
-    /// Counts its requests. Only the answer to the latest is heard.
+    /// Counts its requests. Responses to all but the latest are ignored.
     pub request: usize,
     pub is_waiting: bool,
     pub commits: usize,
 }
 
-/// What it asks for, until it has got it.
+/// The request that the producer retries until it succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wish {
     Init,
-    /// Only by the first protocol.
+    /// V1 only.
     Add(TopicPartition),
     Write(TopicPartition),
     End(TransactionOutcome),
@@ -54,7 +54,7 @@ impl Producer {
         }
     }
 
-    /// Its next request, unless it waits for an answer.
+    /// The next request, unless one is in flight.
     pub(super) fn ask(&mut self) -> Option<Command> {
         if self.is_waiting {
             return None;
@@ -88,7 +88,7 @@ impl Producer {
         Some(command)
     }
 
-    /// Gives its connection up, and the request that may still be on its way in it.
+    /// Abandons the connection and any request in flight on it.
     pub(super) fn reconnect(&mut self, now: Instant, random: &mut StdRng) {
         self.connected = now;
         self.request += 1;
@@ -138,7 +138,7 @@ impl Producer {
         };
     }
 
-    /// How it gives up a transaction of which it does not know all.
+    /// How the producer aborts a transaction whose state is uncertain.
     fn way_out(&self) -> Wish {
         match self.protocol {
             Protocol::V1 => Wish::Init,

@@ -1,10 +1,10 @@
-//! Random producers of both protocols and their successors, over a network that loses, repeats and delays,
-//! with a coordinator that is killed or loaded again at any point.
+//! Seeded simulation of V1 and V2 producers and their successors. The network drops, duplicates and
+//! delays requests, and the coordinator is killed or reloaded at any point.
 //!
-//! What must hold: no identity has two owners; a transaction has one outcome, in all its partitions and for its
-//! producer; none is committed unless its producer asked for that; every command is answered; and once the
-//! trouble ends, every id commits again and nothing stays open. The rig adds that after every turn the log
-//! brings the same machine back.
+//! Invariants: no two producers share an id and epoch; all partitions and the producer see the same
+//! outcome; nothing commits unless the producer requested it; every command gets a response; and
+//! once faults stop, every id commits again and nothing stays open. The fixture also checks after
+//! every batch that replay reproduces the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
@@ -45,7 +45,7 @@ struct World {
     random: StdRng,
     is_calm: bool,
     producers: Vec<Producer>,
-    /// Requests on their way, and those that were held up in a connection that is given up.
+    /// Requests in flight. `held_up` has those delayed on abandoned connections.
     network: Vec<Request>,
     held_up: Vec<Request>,
     handed: BTreeMap<Ticket, (Request, Instant)>,
@@ -160,7 +160,7 @@ impl World {
         self.producers[number].reconnect(self.rig.now, &mut self.random);
     }
 
-    /// The turn that it is in is lost. Its markers are written or not, and none arrives later.
+    /// Loses the current batch. Each pending marker is written now or never.
     fn replace_coordinator(&mut self) {
         for (_, partition, marker) in std::mem::take(&mut self.markers) {
             if self.random.random_bool(0.5) {
@@ -212,7 +212,7 @@ impl World {
             (Wish::Write(partition), Command::Enlist { producer, .. }) => {
                 self.write(partition, producer, request.transaction);
             }
-            // By the first protocol, a batch that comes late is told by its sequence.
+            // In V1, a late batch is detected by its sequence number.
             (Wish::Write(partition), Command::Verify { producer, .. }) if is_heard => {
                 self.write(partition, producer, request.transaction);
             }
@@ -267,7 +267,7 @@ impl World {
         panic!("it does not happen that {what}");
     }
 
-    /// The producers die where they stand.
+    /// Crashes all producers.
     fn kill_producers(&mut self) {
         for producer in &mut self.producers {
             producer.request += 1;
@@ -303,7 +303,7 @@ fn run(seed: u64, first_epoch: i16) -> usize {
         asked_to_commit: BTreeSet::new(),
         outcomes: BTreeMap::new(),
     };
-    // Away from the beginning of the clock, before which no standby can have connected.
+    // Advance the clock, so that a standby can have connected in the past.
     world.rig.now += TIMEOUT;
     IDS.iter().for_each(|id| world.start_producer(id));
     (0..STEPS).for_each(|_| world.step());

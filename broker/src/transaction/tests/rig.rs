@@ -1,4 +1,5 @@
-//! A coordinator with a log and a clock. After every turn it is checked that the log would bring it back.
+//! Test fixture: a coordinator, its log and a manual clock. Checks after every batch that replay
+//! reproduces the state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(super) const A0: TopicPartition = partition(1, 0);
 pub(super) const A1: TopicPartition = partition(1, 1);
 pub(super) const B0: TopicPartition = partition(2, 0);
 
-/// Tells whose answer it is.
+/// Matches a response to its command.
 pub(super) type Ticket = usize;
 pub(super) type Answered = Result<Answer, ErrorCode>;
 
@@ -118,7 +119,7 @@ impl Rig {
         }
     }
 
-    /// One whose producer has enlisted [`A0`].
+    /// A fixture whose producer has added [`A0`] to its transaction.
     pub(super) fn ongoing(protocol: Protocol) -> (Self, Identity) {
         let mut rig = Self::new();
         let producer = rig.init(None).unwrap();
@@ -126,7 +127,7 @@ impl Rig {
         (rig, producer)
     }
 
-    /// Hands a command over within a turn.
+    /// Submits a command to the current batch.
     pub(super) fn hand(&mut self, id: &TransactionalId, command: Command) -> Ticket {
         self.tickets += 1;
         let moment = moment(self.now, self.began, &self.image);
@@ -140,7 +141,7 @@ impl Rig {
         self.machine.marked(id, partition, moment);
     }
 
-    /// Ends a turn: its records are durable, and its answers and endings leave.
+    /// Ends the batch: persists its records, and releases its responses and markers.
     pub(super) fn turn(&mut self) {
         let moment = moment(self.now, self.began, &self.image);
         self.machine.tick(moment);
@@ -173,7 +174,8 @@ impl Rig {
         self.assert_the_log_brings_it_back();
     }
 
-    /// A machine from the log is this one, once it has heard of the same markers.
+    /// Asserts that a coordinator loaded from the log equals this one, given the same written
+    /// markers.
     fn assert_the_log_brings_it_back(&self) {
         let mut loaded = self.load(false, self.now);
         let moment = moment(self.now, self.began, &self.image);
@@ -206,7 +208,7 @@ impl Rig {
         Coordinator::new(load, moment(self.now, self.began, &self.image))
     }
 
-    /// Throws the machine away, with the turn that it is in, and makes another from the log.
+    /// Discards the coordinator and its current batch, and reloads it from the log.
     pub(super) fn replace(&mut self, is_reload: bool) {
         self.replace_with(self.load(is_reload, self.now));
     }
@@ -234,7 +236,7 @@ impl Rig {
         self.turn();
     }
 
-    /// Further commands come over a new connection. The old one comes out.
+    /// Switches to a new connection. Returns the old one's accept time.
     pub(super) fn reconnect(&mut self) -> Instant {
         self.now += Duration::from_millis(1);
         std::mem::replace(&mut self.connected, self.now)
@@ -251,7 +253,7 @@ impl Rig {
         endings
     }
 
-    /// A turn with a command that gets no answer in it.
+    /// Runs a command in its own batch, and asserts that it is delayed.
     #[track_caller]
     pub(super) fn waits(&mut self, command: Command) -> Ticket {
         let ticket = self.hand(&the_id(), command);
@@ -260,7 +262,7 @@ impl Rig {
         ticket
     }
 
-    /// A turn with a command, and its answer.
+    /// Runs a command in its own batch, and returns the response.
     #[track_caller]
     pub(super) fn ask(&mut self, command: Command) -> Answered {
         let ticket = self.hand(&the_id(), command);

@@ -1,4 +1,4 @@
-//! Time-outs, expiry, and the patience of commands that wait.
+//! Transaction timeouts, id expiration and the deadline of delayed commands.
 
 use std::time::Duration;
 

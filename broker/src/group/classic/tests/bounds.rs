@@ -134,7 +134,7 @@ fn without_an_initial_delay_a_group_begins_at_once() {
     }
 }
 
-/// The delay may leave a rest of the first member's rebalance time-out that is shorter than any timer.
+/// After the delay, the remaining rebalance timeout may be below the timer resolution.
 #[test]
 fn an_initial_delay_is_over_with_the_rebalance_timeout() {
     let mut rig = Rig::with(ClassicConfig {
@@ -149,7 +149,7 @@ fn an_initial_delay_is_over_with_the_rebalance_timeout() {
     assert_eq!(rig.joined(first).generation, 1);
 }
 
-/// No member can sync in no time. The round ends, and so does every later one.
+/// No member can sync within a zero timeout, but every rebalance must still terminate.
 #[test]
 fn a_member_without_time_to_rebalance_is_gone_soon() {
     let mut rig = Rig::new();

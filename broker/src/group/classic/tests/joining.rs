@@ -51,7 +51,7 @@ fn the_first_rebalance_waits_for_members_that_start_a_little_later() {
     let first = rig.join_anew("a");
     rig.pass(seconds(2));
     let second = rig.join_anew("b");
-    // The delay is over, and begins again, because somebody came.
+    // The delay expires and is extended, because another member joined.
     rig.pass(seconds(2));
     assert!(rig.waits(first) && rig.waits(second));
     rig.pass(seconds(2));
@@ -82,7 +82,7 @@ fn a_member_that_comes_later_makes_the_others_join_again() {
     assert!(rig.waits(second));
     assert_eq!(rig.heartbeat(&seats[0]), ErrorCode::RebalanceInProgress);
     let first = rig.send_join(rejoin("a", &seats[0].0));
-    // Everyone has joined: nobody waits for a time-out.
+    // All members have joined, so the phase ends before the timeout.
     assert_eq!(rig.joined(first).generation, 2);
     assert_eq!(rig.joined(second).generation, 2);
     rig.settle(&[first, second], &["a", "b"]);

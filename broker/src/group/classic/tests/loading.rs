@@ -1,4 +1,4 @@
-//! Another coordinator takes the group over, with nothing but the records.
+//! Coordinator failover: the group is rebuilt from its records.
 
 use corelog_protocol::ErrorCode;
 
@@ -52,7 +52,7 @@ fn a_loaded_member_that_offers_more_than_was_recorded_joins_anew() {
     let mut rig = Rig::new();
     let seats = rig.stable(&["a", "b"]);
     rig.reload();
-    // The record holds what it said for `range` only.
+    // The record holds only the member's metadata for `range`.
     let join = rig.send_join(rejoin("b", &seats[1].0));
     assert!(rig.waits(join));
 }

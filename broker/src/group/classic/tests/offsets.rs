@@ -1,4 +1,4 @@
-//! Who may commit offsets, and which expire.
+//! Offset commit validation and expiration.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ fn commits_wait_while_the_assignments_are_on_their_way() {
         ..commit
     };
     assert_eq!(check(&mut rig, &transactional), ErrorCode::None);
-    // Old transactional producers do not say who they are.
+    // Transactional producers older than KIP-447 send no member id.
     let nobody = CommitClaim {
         is_transactional: true,
         ..claim(None, None)

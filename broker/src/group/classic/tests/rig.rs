@@ -1,4 +1,4 @@
-//! One group, a clock that the test turns, and every reply that came.
+//! Test fixture: one group, a manual clock and all responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,8 +13,7 @@ use crate::runtime::now;
 
 pub(super) const SESSION: Duration = Duration::from_secs(10);
 pub(super) const REBALANCE: Duration = Duration::from_secs(60);
-/// Ticks that may follow each other without any time in between. A time-out of zero is over as soon
-/// as it begins, so that the steps of a round fall together; but they are few.
+/// The most ticks allowed at one instant. With a zero timeout, a few rebalance steps coincide.
 const TICKS_AT_ONCE: usize = 4;
 
 pub(super) struct Rig {
@@ -180,8 +179,7 @@ impl Rig {
         self.send_join(rejoin(client, &member_id))
     }
 
-    /// Lets time pass, and does everything that is due on the way at its time. Says how often
-    /// something was.
+    /// Advances the clock, ticking at each deadline. Returns the number of ticks.
     pub(super) fn pass(&mut self, time: Duration) -> usize {
         let end = self.at.now + time;
         let mut ticks = 0;
@@ -217,7 +215,7 @@ impl Rig {
         self.settle(&joins, clients)
     }
 
-    /// Ends the round that these joins wait for, and has everyone sync.
+    /// Completes the rebalance that `joins` wait for, and syncs all members.
     pub(super) fn settle(&mut self, joins: &[Token], names: &[&str]) -> Vec<Seat> {
         if joins.iter().any(|join| self.waits(*join)) {
             self.pass(Duration::from_secs(6));

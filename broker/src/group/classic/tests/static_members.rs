@@ -125,7 +125,7 @@ fn an_old_client_that_restarts_as_leader_takes_itself_for_a_follower() {
     assert_eq!(joined.leader, Some(seats[0].0.clone()), "its former self");
     assert!(!joined.skip_assignment);
     assert!(joined.members.is_empty());
-    // It leads all the same: when it joins again, all do.
+    // It is still the leader, so its rejoin triggers a rebalance.
     let leader = rig.send_join(JoinRequest {
         member_id: Some(joined.member_id),
         ..join_static("a", "i0")
@@ -171,7 +171,7 @@ fn a_static_member_that_is_restarting_is_not_dropped_before_its_session_ends() {
     rig.pass(seconds(5));
     let joined = rig.joined(leader);
     assert_eq!((joined.generation, joined.members.len()), (2, 2));
-    // It comes back before it owes its sync for too long, and a new round begins for it.
+    // It returns before the sync deadline, which triggers a new rebalance.
     let back = rig.send_join(quick(join_static("b", "i1")));
     let leader = rig.send_join(as_member(0, join_static("a", "i0")));
     rig.settle(&[leader, back], &["a", "b"]);
@@ -208,9 +208,8 @@ fn when_only_static_members_are_left_the_round_waits_for_them() {
     assert_eq!(rig.joined(again).generation, 2);
 }
 
-/// Of two static members one falls silent, and the other does not join. A round that gave it the same
-/// time to do so again and again, which may be none, would stop the core until its session ends: Kafka
-/// lets a member have any rebalance time-out.
+/// One static member times out and the other does not rejoin. Kafka allows a zero rebalance
+/// timeout, and extending the join phase by that would spin the shard until the session expired.
 #[test]
 fn a_round_that_only_static_members_could_join_sleeps_between_its_looks() {
     for timeout in [Duration::ZERO, Duration::from_millis(1)] {
@@ -232,7 +231,7 @@ fn a_round_that_only_static_members_could_join_sleeps_between_its_looks() {
             rig.heartbeat_as(&seats[1], Some("i1")),
             ErrorCode::RebalanceInProgress
         );
-        // It renewed its session, and no more.
+        // The member only heartbeats.
         let ticks = rig.pass(seconds(59));
         assert!(ticks <= 13, "{ticks} ticks with a time-out of {timeout:?}");
         assert_eq!(rig.group.state(), GroupState::PreparingRebalance);
@@ -242,7 +241,7 @@ fn a_round_that_only_static_members_could_join_sleeps_between_its_looks() {
     }
 }
 
-/// Whoever joins meanwhile is answered at the next look, and waits no longer for the others.
+/// A member that joins meanwhile gets its response at the next deadline, without the others.
 #[test]
 fn a_static_member_that_joins_a_sleeping_round_is_answered() {
     let mut rig = Rig::new();

@@ -1,4 +1,4 @@
-//! A consumer as the coordinator meets it: slow, forgetful, gone without a word.
+//! A simulated consumer that can stall, lose responses and crash.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +19,14 @@ pub(super) struct Client {
     pub(super) member_id: MemberId,
     pub(super) instance_id: Option<String>,
     pub(super) subscription: Subscription,
-    /// 0 while it is to join.
+    /// 0 until it has joined.
     pub(super) epoch: i32,
     pub(super) past_epochs: Vec<i32>,
-    /// What it reads.
+    /// The partitions that it consumes.
     pub(super) owned: Partitions,
-    /// What it was told not to read any more, and still does.
+    /// Partitions that it must revoke but still consumes.
     pub(super) revoking: Partitions,
-    /// What it was told that it owns and has not reported as revoked: never two members' at once.
+    /// Partitions assigned and not reported as revoked. Must be disjoint across members.
     pub(super) told: Partitions,
     /// It keeps what it must revoke, and goes on with heartbeats.
     pub(super) is_stubborn: bool,
@@ -34,7 +34,7 @@ pub(super) struct Client {
     pub(super) is_silent: bool,
     /// The coordinator has let it in and not thrown it out.
     pub(super) is_member: bool,
-    /// Its last request or the reply was lost, or the coordinator has yet to hear everything.
+    /// The next heartbeat must be a full one.
     pub(super) says_all: bool,
     /// What it last said that it owns.
     reported: Partitions,
@@ -92,7 +92,7 @@ impl Client {
         }
     }
 
-    /// The coordinator has taken the heartbeat; whether the reply arrives is another question.
+    /// Notes that the coordinator handled the heartbeat. The response may still be lost.
     pub(super) fn heard(&mut self, heartbeat: &Heartbeat, now: Instant) {
         self.is_member = true;
         self.last_heard = now;
@@ -117,7 +117,6 @@ impl Client {
         }
     }
 
-    /// Gives up what it was told to.
     pub(super) fn revoke(&mut self) {
         if !self.is_stubborn {
             self.owned = &self.owned - &self.revoking;

@@ -1,4 +1,4 @@
-//! Who may commit and fetch offsets.
+//! OffsetCommit and OffsetFetch validation.
 
 use corelog_protocol::ErrorCode;
 

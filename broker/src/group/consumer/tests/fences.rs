@@ -1,4 +1,4 @@
-//! Members that the group has moved on from.
+//! Fencing of unknown members and stale epochs.
 
 use corelog_protocol::ErrorCode;
 

@@ -1,7 +1,6 @@
-//! A group must never let two consumers read one partition, and must never leave one unread for
-//! good. Both promises are easily lost in a corner: a member that is told to give something up,
-//! whose reply is lost, that crashes and comes back under another id while the coordinator moves.
-//! Random runs look into the corners; planted bugs prove that they see what lies there.
+//! Randomized tests that no partition ever has two owners or stays unassigned. They reach corner
+//! cases such as a lost revocation, followed by a crash and a rejoin under a new id during
+//! coordinator failover. Canaries prove that the checks can fail.
 
 use super::simulation::{Fault, Simulation};
 use crate::group::consumer::canary::{Canary, plant};

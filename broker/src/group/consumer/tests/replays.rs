@@ -1,4 +1,4 @@
-//! Moves of the coordinator. Random ones are in the random runs.
+//! Coordinator failover. `random_runs` covers it at random points.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ fn a_move_alone_writes_nothing() {
     assert_eq!(rig.log.len(), written);
 }
 
-/// While a log is being compacted, what a member gave up may be gone and what it held may be there.
+/// Partial compaction may remove a member's revocation but keep its older assignment.
 #[test]
 fn records_that_seem_to_give_a_partition_two_owners_are_taken_in_their_order() {
     let mut rig = Rig::new(&[("orders", 2)]);
@@ -56,7 +56,7 @@ fn records_that_seem_to_give_a_partition_two_owners_are_taken_in_their_order() {
     let kept = rig.current("a").assigned;
     rig.report("a", &kept);
     rig.beat("b");
-    // The last word on `a` moves behind that on `b`, as if it had been said again.
+    // Move the last record of `a` after that of `b`, as if it had been rewritten.
     let is_of_a = |record: &Record| {
         matches!(&record.change, Change::CurrentOfMember { member_id, .. }
             if member_id.as_str() == "a")

@@ -1,4 +1,4 @@
-//! Heartbeats that contradict themselves or say too much.
+//! Invalid and oversized heartbeats.
 
 use corelog_protocol::ErrorCode;
 
@@ -71,7 +71,7 @@ fn a_heartbeat_that_contradicts_itself_is_refused_by_name() {
     }
 }
 
-/// As a client of Node does it.
+/// A Node.js client sends such a request.
 #[test]
 fn of_a_member_that_leaves_only_the_ids_count() {
     let mut rig = Rig::new(&[("orders", 1)]);
@@ -159,7 +159,7 @@ fn a_member_that_says_too_much_about_itself_is_refused() {
     assert_eq!(rig.refusal(&joining), ErrorCode::InvalidRequest);
     rig.join("a", &["orders"]);
 
-    // Nor does a member grow by saying it bit by bit.
+    // The limit also applies across incremental updates.
     let mut more = going_on("a", 1);
     more.subscribed_topic_names = Some(names(&["n".repeat(70).as_str()]));
     rig.send(&more).unwrap();

@@ -20,14 +20,14 @@ use crate::group::consumer::{
 use crate::group::{GroupId, MemberId};
 use crate::runtime::Instant;
 
-/// Heartbeats of everybody until a group left alone must have settled. A silent member takes 9 of
-/// them to be missed, and so may, one after the other, take 6 each those that give nothing up.
+/// Heartbeat rounds within which the group must converge. A session timeout takes 9, and each
+/// member that does not revoke may add 6.
 const ROUNDS_MAX: usize = 120;
 const MEMBERS_MAX: usize = 8;
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "u0"];
 const PATTERNS: [&str; 3] = ["t.*", "t[01]|u.*", "none"];
 
-/// What a cheating coordinator is convicted of.
+/// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
     TwoOwners(String),
@@ -108,7 +108,7 @@ impl Simulation {
         self.check_owners()
     }
 
-    /// Leaves the group alone: everybody who lives goes on, and nothing else happens.
+    /// Runs heartbeats without faults until the group converges.
     pub(super) fn settle(&mut self) -> Result<(), Fault> {
         for _ in 0..ROUNDS_MAX {
             self.round()?;
@@ -194,7 +194,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// What the client's subscription means, found without the group.
+    /// Resolves the client's subscription independently of the group.
     fn subscribed(&self, client: &Client) -> Partitions {
         let subscription = &client.subscription;
         let pattern = Regex::new(&format!("^({})$", subscription.pattern)).unwrap();
@@ -356,7 +356,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Somebody stops; the answer does not matter to it any more.
+    /// A random client leaves and ignores the response.
     fn send_farewell(&mut self, epoch: HeartbeatEpoch) -> Result<Option<Client>, Fault> {
         let Some(id) = self.somebody() else {
             return Ok(None);
@@ -444,7 +444,7 @@ impl Simulation {
         }
     }
 
-    /// A heartbeat that was long under way, and a commit beside it.
+    /// Sends a long-delayed heartbeat and offset commit.
     fn send_stale_heartbeat(&mut self) -> Result<(), Fault> {
         let members = self.group.describe().members;
         let Some(member) = members.choose(&mut self.random) else {

@@ -1,6 +1,5 @@
-//! The story: a team moves its service from `group.protocol=classic` to `consumer` by restarting one
-//! instance after the other, and back a week later. The group goes on all the while: no partition is read by
-//! two, and none is left out.
+//! Scenario: a rolling restart moves a service from `group.protocol=classic` to `consumer`, and
+//! later back. No partition may have two owners or stay unassigned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +17,7 @@ use crate::group::consumer::{Heartbeat, HeartbeatEpoch, Partitions, TopicPartiti
 use crate::group::coordinator::*;
 use crate::runtime::sim::seeds;
 
-/// Heartbeats of everybody until a group left alone must have settled.
+/// Heartbeat rounds within which the group must converge.
 const ROUNDS_MAX: usize = 60;
 /// Between two heartbeats.
 const BEAT: Duration = Duration::from_secs(3);
@@ -37,7 +36,7 @@ struct World {
     rig: Rig,
     random: StdRng,
     members: BTreeMap<String, Member>,
-    /// Who waits for an answer that comes later.
+    /// The members with parked requests.
     waiting: BTreeMap<Token, String>,
     made: u128,
     cooperative: bool,
@@ -79,7 +78,7 @@ impl World {
         self.members.insert(name, member);
     }
 
-    /// The member stops as a client does that is closed: it says so.
+    /// Closes a member gracefully.
     fn stop(&mut self, name: &str) {
         self.waiting.retain(|_, waiting| waiting != name);
         match self.members.remove(name) {
@@ -130,7 +129,7 @@ impl World {
         }
     }
 
-    /// The member says what it has to say.
+    /// Sends the member's next request.
     fn step(&mut self, name: &str) {
         self.made += 1;
         match self.members.get_mut(name) {
@@ -170,7 +169,7 @@ impl World {
         self.check_owners();
     }
 
-    /// Brings the answers that came later.
+    /// Delivers the responses to parked requests.
     fn deliver(&mut self) {
         for (token, answer) in self.rig.coordinator.take_released() {
             let name = self.waiting.remove(&token);
@@ -353,7 +352,7 @@ fn offsets_are_committed_while_a_group_goes_back() {
         let read = [commit(TOPIC, 0, 5)];
         let by = client.claim();
         world.rig.commit("g", by.clone(), &read).unwrap();
-        // Its next round ends that.
+        // After the next rebalance the old epoch is rejected.
         world.settle();
         let refused = world.rig.commit("g", by, &read).unwrap_err();
         assert_eq!(refused.code(), ErrorCode::IllegalGeneration);

@@ -1,4 +1,4 @@
-//! A consumer of the classic protocol as the coordinator meets it, eager or cooperative.
+//! A simulated classic consumer, eager or cooperative.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl ClassicClient {
         }
     }
 
-    /// Who it says it is when it commits.
+    /// The identity for offset commits.
     pub(super) fn claim(&self) -> Claim {
         Claim {
             member_id: self.member_id.clone(),
@@ -127,7 +127,7 @@ impl ClassicClient {
         Some(Command::Leave(LeaveRequest { members }))
     }
 
-    /// Its coordinator moved. Whoever waited for an answer asks again.
+    /// After coordinator failover, a waiting client rejoins.
     pub(super) fn coordinator_moved(&mut self) {
         self.has_moved = true;
         if matches!(self.stage, Stage::Waits) {
@@ -171,7 +171,8 @@ impl ClassicClient {
         };
     }
 
-    /// One that gives something up joins again, so that somebody else gets it.
+    /// Applies an assignment. After revoking partitions the client rejoins, so that they can be
+    /// reassigned.
     fn read(&mut self, assignment: &Bytes) -> Stage {
         let mut assigned = Owned::new();
         if !assignment.is_empty() {
@@ -188,8 +189,8 @@ impl ClassicClient {
         }
     }
 
-    /// Deals the three partitions out. Where members keep what they have while they join, nobody gets what
-    /// another one still has.
+    /// Assigns the three partitions. In cooperative mode, withholds those that another member still
+    /// owns.
     fn assign(&self, joined: &Joined) -> Vec<Assignment> {
         let mut owners = BTreeMap::new();
         for member in &joined.members {

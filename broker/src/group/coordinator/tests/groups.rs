@@ -95,7 +95,7 @@ fn a_group_with_members_is_not_deleted_and_one_without_is_with_its_offsets() {
     }
 }
 
-/// One batch of the log takes no more.
+/// The tombstones exceed one batch.
 #[test]
 fn a_group_with_very_many_offsets_is_deleted_in_several_goes() {
     let mut rig = Rig::new();
@@ -177,12 +177,12 @@ fn a_refused_join_leaves_no_group_behind() {
     let refused = rig.heartbeat("g", refused).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::InvalidRequest);
     assert!(rig.names().is_empty());
-    // Who subscribes to nothing yet is a member all the same.
+    // A member may join with an empty subscription.
     assert!(rig.heartbeat("g", join("a", &[])).is_ok());
 }
 
-/// A group of two static members as another broker may have left it: they have no time at all to
-/// join again. The first falls silent, and the second does not come either.
+/// Two static members are loaded with a zero rebalance timeout. One times out and the other does
+/// not rejoin.
 #[test]
 fn a_round_that_nobody_joins_does_not_keep_the_coordinator_awake() {
     let mut record = classic(&["a", "b"]);

@@ -91,7 +91,7 @@ fn a_commit_of_a_member_needs_its_group() {
     let mut rig = Rig::new();
     let refused = rig.commit("g", member("a", 3), &[commit("orders", 0, 5)]);
     assert_eq!(refused.unwrap_err().code(), ErrorCode::UnknownMemberId);
-    // Nor does a refused commit make one.
+    // A rejected commit does not create the group either.
     assert!(rig.names().is_empty());
 }
 
@@ -129,7 +129,7 @@ fn offsets_of_a_deleted_topic_are_dropped() {
     rig.commit("g", Claim::default(), &all).unwrap();
     rig.commit("only", Claim::default(), &all[..1]).unwrap();
     rig.delete_topic("orders", false);
-    // They count no more, and are gone soon.
+    // The offsets are hidden at once, and deleted on the next tick.
     assert_eq!(rig.committed("g"), offsets([("payments", 0, 6)]));
     assert!(rig.names().contains("only"));
     rig.turn_clock(Duration::ZERO);
@@ -152,7 +152,7 @@ fn offsets_of_a_topic_are_not_those_of_the_next_one_of_its_name() {
         if is_dropped_first {
             rig.turn_clock(Duration::ZERO);
         }
-        // Somebody who still reads the first commits, and is sent to look again.
+        // A commit for the old topic id gets a retriable error.
         let late = rig.commit("g", Claim::default(), &of_the_first);
         assert_eq!(
             late.unwrap_err().code(),
@@ -182,7 +182,7 @@ fn offsets_of_a_topic_that_went_while_nobody_was_there_are_dropped_after_the_loa
     assert_eq!(rig.log.len(), written + 1);
 }
 
-/// The log refuses a batch that is too large, and so everything of one tick would be lost again and again.
+/// The log rejects oversized batches, so an unbounded tick would fail forever.
 #[test]
 fn a_tick_makes_records_of_a_bounded_number_and_goes_on_at_once() {
     let mut rig = Rig::new();

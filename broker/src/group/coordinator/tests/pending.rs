@@ -53,7 +53,7 @@ impl Rig {
         Ok(())
     }
 
-    /// Of `orders-0` in group `g`, by nobody's member.
+    /// Commits an offset for `orders-0` in group `g`, as a non-member.
     fn send(&mut self, producer: Identity, offset: i64) {
         let commits = [commit("orders", 0, offset)];
         self.commit_in(producer, "g", Claim::default(), &commits)

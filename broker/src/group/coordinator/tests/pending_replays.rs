@@ -58,7 +58,7 @@ fn written(entries: &[Entry]) -> Vec<Written<'_>> {
     records.collect()
 }
 
-/// The last record of the key decides that was not aborted; one that is open only for who wants a stable offset.
+/// The key's last non-aborted record wins. Pending records matter only with `require_stable`.
 fn expected(written: &[Written<'_>], key: (&str, i32), require_stable: bool) -> Seen {
     let mut of_key = written.iter().filter(|it| it.key == key);
     match of_key.rfind(|it| it.counts.unwrap_or(require_stable)) {

@@ -1,4 +1,4 @@
-//! Whatever was decided, a coordinator that is built from the log knows it too.
+//! Replaying the log reproduces the coordinator's state.
 
 use std::collections::HashMap;
 use std::time::Duration;

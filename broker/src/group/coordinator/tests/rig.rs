@@ -1,4 +1,4 @@
-//! One coordinator, a clock that the test turns, and every record it decided.
+//! Test fixture: one coordinator, a manual clock and its log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -238,7 +238,7 @@ impl Rig {
     }
 }
 
-/// A coordinator out of keys and values. Its waits have not begun.
+/// Replays keys and values into a new coordinator, without starting its timers.
 pub(super) fn load(config: &CoordinatorConfig, log: &[(Bytes, Option<Bytes>)]) -> Coordinator {
     let mut coordinator = Coordinator::new(config.clone());
     for (key, value) in log {

@@ -1,4 +1,4 @@
-//! What tools ask about accounts, of which there are none: DescribeUserScramCredentials and DescribeClientQuotas.
+//! DescribeUserScramCredentials and DescribeClientQuotas. There are no users or quotas.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::describe_user_scram_credentials::DescribeUserScramCredentialsResult;
@@ -10,7 +10,7 @@ use corelog_protocol::kafka::messages::{
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 
-/// What one request is told of.
+/// The most users per request.
 const NAMES_MAX: usize = 2000;
 
 pub(in crate::listener::kafka) fn describe_users(call: &Call) -> Result<Answer, Close> {

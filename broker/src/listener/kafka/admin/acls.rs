@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls: nobody keeps any.
+//! DescribeAcls, CreateAcls and DeleteAcls. All fail with SECURITY_DISABLED.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::create_acls::AclCreationResult;

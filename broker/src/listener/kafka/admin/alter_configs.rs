@@ -1,5 +1,5 @@
-//! AlterConfigs, which replaces all that somebody set, and IncrementalAlterConfigs (KIP-339), which changes it setting by
-//! setting: of topics, brokers, groups, client metrics, and the levels of logging.
+//! AlterConfigs, which replaces all of a resource's overrides, and IncrementalAlterConfigs
+//! (KIP-339). Both cover topics, brokers, groups, client metrics and loggers.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{
@@ -24,7 +24,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// What a resource's request asks for.
+/// The requested change to one resource.
 enum Wish {
     Topic(AlterTopic),
     Settings(AlterSettings),
@@ -122,7 +122,7 @@ fn wish(nodes: NodeMap<'_>, asked: Resource<'_>, mut changes: Vec<ConfigChange>)
     }
 }
 
-/// What a resource's request became: why it was refused, if it was.
+/// Applies the changes. Returns each resource's error, if any.
 async fn alter(
     call: &Call,
     wishes: Vec<Result<Wish, Refusal>>,
@@ -157,7 +157,7 @@ async fn alter(
     results
 }
 
-/// Puts what becomes of each of the command's parts in its place.
+/// Sends the command to the controller and stores its errors in `results` at the indexes `places`.
 async fn carry_out(
     call: &Call,
     command: Command,
@@ -180,7 +180,7 @@ async fn carry_out(
     }
 }
 
-/// All of them, or none.
+/// Sets all log levels or none.
 fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), Refusal> {
     let refuse = |error: LevelError| Refusal::new(ErrorCode::InvalidConfig, error.to_string());
     let levels = levels.iter();

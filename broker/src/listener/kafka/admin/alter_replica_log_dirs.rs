@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (KIP-113). There is one folder: a replica can only stay where it is.
+//! AlterReplicaLogDirs (KIP-113). There is one data directory, so replicas never move.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,12 @@
-//! Where a client wants a partition's replicas to be. It chooses brokers; which of a broker's nodes has the partition
-//! follows from the partition.
+//! Manual replica assignments. The client chooses only brokers; the partition determines the node
+//! within each broker.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use crate::listener::kafka::nodes::NodeMap;
 use crate::partition::Refusal;
 
-/// The brokers of these nodes.
+/// Maps node ids to distinct brokers.
 pub(super) fn brokers_of(nodes: NodeMap<'_>, replicas: &[i32]) -> Result<Vec<BrokerId>, Refusal> {
     let refuse = |message| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
     if replicas.is_empty() {

@@ -1,5 +1,4 @@
-//! What Kafka's tools look for in a broker's settings, under the names that they know: mostly another view of a
-//! setting of ours, and what is always so.
+//! Broker configs that Kafka's tools expect. Each is derived from a Corelog setting or is constant.
 
 use crate::config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
 use crate::listener::kafka::call::Call;
@@ -8,7 +7,7 @@ use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 const OF: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];
 
-/// `settings` are the broker's under our names.
+/// Derives Kafka's configs from the broker's own `settings`.
 pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<ConfigDescription> {
     let server = call.server();
     let (config, image) = (&*server.config, server.router.image());
@@ -18,7 +17,7 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
     let listens = listens.map(|listens| format!("PLAINTEXT://{listens}"));
     let data_dir = config.data_dir.display().to_string();
     let find = |ours: &str| settings.iter().find(|it| it.name == ours);
-    // It was given where the setting of ours was that it shows.
+    // A derived config reports the source of the setting that it is derived from.
     let view = |name, ours: &str, value: String, allowed| {
         let mut shown = ConfigDescription::new(name, value, allowed, OF);
         shown.source = find(ours).map_or(shown.source, |ours| ours.source);
@@ -68,8 +67,8 @@ pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<Confi
     ]
 }
 
-/// Applications make their topics with the factors that they read here. One that nobody has set is shown as what a topic
-/// gets in this cluster.
+/// Caps default replication factors at what this cluster can provide, because applications create
+/// topics with the values that they read here.
 pub(super) fn fit_factors(image: &MetadataImage, settings: &mut [ConfigDescription]) {
     let most = if image.replicates() {
         image.brokers.len().max(1)
@@ -90,7 +89,7 @@ pub(super) fn fit_factors(image: &MetadataImage, settings: &mut [ConfigDescripti
     }
 }
 
-/// The topic is not there before the first transaction.
+/// `__transaction_state` does not exist before the first transaction.
 fn transactions_min_in_sync(image: &MetadataImage) -> u16 {
     image
         .topic(TRANSACTIONS_TOPIC)

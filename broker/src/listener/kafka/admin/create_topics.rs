@@ -18,7 +18,7 @@ use crate::listener::kafka::nodes::NodeMap;
 use crate::listener::topics;
 use crate::partition::Refusal;
 
-/// The broker's default, or as many as the assignments say.
+/// Use the broker's default, or the count implied by the assignments.
 const UNSAID: i32 = -1;
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
@@ -33,7 +33,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     let results = results.await;
     let mut told = HashSet::new();
     let topics = request.topics.iter().zip(&results);
-    // A name that is there twice is refused, and told so once.
+    // A duplicate name gets a single error entry.
     let topics = topics.filter(|(asked, _)| told.insert(asked.name));
     let topics = topics.map(|(asked, result)| match result {
         Ok(created) => described(asked.name, created),

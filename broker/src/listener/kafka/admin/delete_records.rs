@@ -1,4 +1,4 @@
-//! DeleteRecords (KIP-107): moves the start of logs forward.
+//! DeleteRecords (KIP-107): advances log start offsets.
 
 use corelog_protocol::DeleteUntil;
 use corelog_protocol::kafka::messages::delete_records::{
@@ -16,9 +16,9 @@ use crate::metadata::TopicImage;
 use crate::partition::DeleteRecordsCommand;
 use crate::runtime;
 
-/// Partitions of one request that are deleted from at the same time: they wait for the same flushes of the journals.
+/// Partitions are handled concurrently, so that they share journal fsyncs.
 const CONCURRENT_PARTITIONS: usize = 256;
-/// Everything that can be read.
+/// Delete up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
@@ -53,7 +53,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-/// Returns where the log starts then.
+/// Returns the new log start offset.
 async fn delete(
     call: &Call,
     topic: Option<&TopicImage>,

@@ -8,7 +8,7 @@ use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::operations;
 
-/// What can be asked (KIP-919).
+/// Endpoint types (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 

@@ -1,4 +1,4 @@
-//! DescribeConfigs: what somebody set is in the image; the rest is what the broker was started with.
+//! DescribeConfigs. Dynamic configs come from the metadata image, static ones from startup.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,10 @@ use crate::metadata::SettingsOwner;
 use crate::partition::Refusal;
 use crate::runtime::yield_now;
 
-/// What one request is told of. All settings of so many, with what they are for, make some 20 MB.
+/// The most resources per request. With documentation, that is a response of about 20 MB.
 const RESOURCES_MAX: usize = 2000;
 
-/// A setting, and what it would be if the topic did not set it.
+/// A config, and its value without the topic's override.
 struct Setting {
     is: ConfigDescription,
     without: Option<ConfigDescription>,
@@ -95,7 +95,7 @@ fn describe(
             settings::tell_changed(&image, id, &mut without);
             settings
         }
-        // As in Kafka, whose clients ask the broker itself.
+        // As in Kafka, only a broker itself describes its configs.
         Resource::Broker(id) if id != server.router.broker_id() => {
             let name = resource.resource_name;
             let message = format!("only broker `{name}` knows what it was started with: ask it");
@@ -107,7 +107,7 @@ fn describe(
             let theirs = broker_names::describe(call, &settings);
             [settings, theirs].concat()
         }
-        // Only what somebody set.
+        // Only dynamic cluster-wide defaults.
         Resource::AllBrokers => {
             let mut settings = settings::of_broker(call, &image, asked);
             settings.retain(|it| own.contains_key(it.name));
@@ -133,7 +133,7 @@ fn levels(resource: &DescribeConfigsResource<'_>) -> Vec<(String, &'static str)>
     levels
 }
 
-/// Keys that nobody knows are passed over, as Kafka does it.
+/// Unknown keys are ignored, as in Kafka.
 fn is_wanted(resource: &DescribeConfigsResource<'_>, name: &str) -> bool {
     let keys = resource.configuration_keys.as_deref();
     keys.is_none_or(|keys| keys.contains(&name))
@@ -169,7 +169,7 @@ fn result(
     }
 }
 
-/// Where the value comes from, and what would be in its place, in turn.
+/// The config's synonyms, in order of precedence.
 fn synonyms(
     setting: &Setting,
     resource_type: i8,

@@ -1,4 +1,4 @@
-//! DescribeLogDirs (KIP-113): how large the partitions are. A node tells of those of its own cores.
+//! DescribeLogDirs (KIP-113). Each node reports the partitions of its own shards.
 
 use std::collections::HashSet;
 
@@ -50,7 +50,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     topics.retain(|topic| !topic.partitions.is_empty());
     let log_dir = server.config.data_dir.to_string_lossy();
     let disk = server.router.free_space();
-    // Some file systems do not say.
+    // Some file systems do not report their size.
     let bytes = |number: u64| i64::try_from(number).unwrap_or(-1);
     Ok(call.reply(&DescribeLogDirsResponse {
         results: vec![DescribeLogDirsResult {
@@ -64,8 +64,8 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-/// Those of the partitions that the asked node has. One that cannot tell its size, as it is being opened or its log
-/// directory failed, is left out.
+/// Describes the partitions on the queried node. Omits those of unknown size: still opening, or in
+/// a failed log directory.
 fn describe<'a>(
     call: &Call,
     image: &MetadataImage,

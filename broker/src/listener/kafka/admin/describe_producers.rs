@@ -1,4 +1,4 @@
-//! DescribeProducers (KIP-664): the producers that partitions remember, and their open transactions.
+//! DescribeProducers (KIP-664): each partition's producer state and open transactions.
 
 use std::collections::HashSet;
 
@@ -63,7 +63,7 @@ async fn describe(
         topic_id: topic.id,
         partition: PartitionIndex::try_from(partition).map_err(|_| unknown())?,
     };
-    // `kafka-transactions.sh --broker-id` asks a broker for all that it holds.
+    // `kafka-transactions.sh --broker-id` queries followers too.
     let router = &call.server().router;
     let outcome = router.describe_producers_from(Source::AnyReplica, topic_partition);
     outcome.await.result

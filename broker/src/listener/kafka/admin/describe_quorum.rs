@@ -93,7 +93,7 @@ fn describe(nodes: NodeMap<'_>, view: &ClusterView, leader_id: i32) -> Partition
     }
 }
 
-/// Where Kafka's tools can ask a voter; of a dedicated controller, where the other members do.
+/// A voter's Kafka listener or, for a dedicated controller, its inter-broker address.
 fn node<'a>(nodes: NodeMap<'a>, voter: &'a MemberView) -> Node<'a> {
     let for_clients = nodes
         .of_broker(voter.broker)

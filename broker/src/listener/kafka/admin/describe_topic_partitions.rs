@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): what Metadata says of partitions, in portions.
+//! DescribeTopicPartitions (KIP-966): paginated partition metadata.
 
 use std::collections::BTreeSet;
 

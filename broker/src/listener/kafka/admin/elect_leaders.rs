@@ -1,4 +1,5 @@
-//! ElectLeaders (KIP-460). Kafka's clients take a success for a leader that leads, so the answer waits for the hand-overs.
+//! ElectLeaders (KIP-460). Kafka clients take success to mean that the new leader is active, so the
+//! response waits for the leader transfers.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,7 @@ use crate::shard::Router;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// A topic as the client names it, and who is to lead each of these partitions.
+/// A topic name, and the election result for each partition.
 type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, Refusal>)>);
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
@@ -66,7 +67,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-/// Kafka's admin client names the time after which it gives up itself, so the answer has to leave before that.
+/// The admin client sends its own deadline as the timeout, so respond a little earlier.
 fn patience(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     (asked - asked / 10).min(LONGEST_TIMEOUT)
@@ -104,7 +105,7 @@ async fn elect_named<'a>(
     decided
 }
 
-/// Only those are told that were elected for, or should have been.
+/// Reports only the partitions that needed an election.
 async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided<'static>>, Refusal> {
     let mut topics: BTreeMap<Cow<'static, str>, Vec<_>> = BTreeMap::new();
     for (NamedPartition { topic, partition }, result) in elect(router, None, kind).await? {
@@ -141,7 +142,8 @@ async fn elect(
     }
 }
 
-/// Waits until the hand-overs are made or given up, and takes back the success of those that were not made.
+/// Waits until the leader transfers complete or are cancelled, and turns incomplete ones into
+/// errors.
 async fn await_leaders(router: &Router, decided: &mut [Decided<'_>], deadline: Instant) {
     let are_over = |image: &MetadataImage| {
         decided.iter().all(|(topic, partitions)| {

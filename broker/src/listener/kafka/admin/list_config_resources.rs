@@ -1,4 +1,4 @@
-//! ListConfigResources (KIP-1142): what has settings.
+//! ListConfigResources (KIP-1142).
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::list_config_resources::ConfigResource;
@@ -20,7 +20,7 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
         .filter_map(|it| nodes.of_broker(it.id).next());
     let brokers: Vec<_> = brokers.map(|node| node.id.to_string()).collect();
     let kinds = match (&request.resource_types[..], call.version) {
-        // Before version 1 it was about client metrics only.
+        // Version 0 lists only client metrics.
         (_, 0) => &[CLIENT_METRICS][..],
         ([], _) => ALL,
         (asked, _) => asked,
@@ -35,7 +35,7 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
     let brokers = brokers
         .iter()
         .flat_map(|id| [(LOGGERS, &**id), (BROKER, &**id)]);
-    // Groups and client metrics of which somebody set something.
+    // Groups and client metrics are listed only if they have overrides.
     let owners = image
         .settings_owners()
         .filter_map(|(owner, _)| match owner {

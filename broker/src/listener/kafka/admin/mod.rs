@@ -1,7 +1,8 @@
-//! The APIs of administration: topics, their settings and records, and what the cluster consists of.
+//! Admin APIs for topics, configs, records and the cluster.
 //!
-//! Every broker takes them. What they change goes to the controller, wherever that is, and is answered when every core
-//! of this broker goes by it. That wait has its own bound, so the time-outs of these requests are not looked at.
+//! Any broker accepts them. Changes are forwarded to the controller, and the response waits until
+//! all of this broker's shards have applied them. That wait has its own limit, so it ignores the
+//! request's timeout.
 
 pub(super) mod accounts;
 pub(super) mod acls;
@@ -55,7 +56,7 @@ use crate::controller::{NamedPartition, TopicError};
 use crate::metadata::TopicImage;
 use crate::partition::Refusal;
 
-/// Has those of the wishes carried out that make sense, all with one command, and puts every outcome in its place.
+/// Executes the valid items as one command. Returns a result for every item, in the original order.
 async fn in_place<W, T>(
     wishes: Vec<Result<W, Refusal>>,
     carry_out: impl AsyncFnOnce(Vec<W>) -> Result<Vec<Result<T, TopicError>>, Refusal>,
@@ -85,8 +86,9 @@ async fn in_place<W, T>(
     places.collect()
 }
 
-/// Only what exists goes to the controller, and once, however much a request names: `named` is what it has named so far.
-/// The refusals are constant, because a partition takes four bytes of a request and its topic's name may take 32 KiB.
+/// Checks that a partition exists and is not in `named` yet, which bounds what is sent to the
+/// controller. The error messages are constant, because a partition takes four bytes of a request
+/// while its topic's name may take 32 KiB.
 fn named_partition(
     topic: Option<&TopicImage>,
     index: i32,

@@ -23,7 +23,7 @@ use crate::listener::kafka::nodes::NodeMap;
 use crate::listener::topics::wrong_outcome;
 use crate::metadata::{PartitionImage, TopicImage};
 
-/// Topics and partitions that do not exist are passed over, as those are that do not move.
+/// Lists ongoing reassignments. Unknown topics and partitions are ignored.
 pub(in crate::listener::kafka) fn list(call: &Call) -> Result<Answer, Close> {
     let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -59,7 +59,7 @@ fn ongoing(
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),
 ) -> OngoingPartitionReassignment {
-    // Kafka has no replica in both lists.
+    // Kafka never lists a replica as both adding and removing.
     let mut adding = partition.adding.clone();
     adding.retain(|it| !partition.removing.contains(it));
     OngoingPartitionReassignment {

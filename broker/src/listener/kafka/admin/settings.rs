@@ -1,4 +1,4 @@
-//! Settings as Kafka's messages have them.
+//! Config resources, sources and types in the Kafka protocol.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -9,15 +9,15 @@ use crate::listener::kafka::call::Call;
 use crate::metadata::{MetadataImage, SettingsOwner, TopicImage};
 use crate::partition::Refusal;
 
-/// What has settings.
+/// Kafka's `ConfigResource`.
 #[derive(Clone, Copy)]
 pub(super) enum Resource<'a> {
     Topic(&'a str),
-    /// Any that is registered.
+    /// Any registered broker.
     Broker(BrokerId),
-    /// What brokers go by that do not set something else themselves.
+    /// The cluster-wide broker defaults.
     AllBrokers,
-    /// This broker's levels of logging.
+    /// This broker's log levels.
     Loggers,
     ClientMetrics(&'a str),
     Group(&'a str),
@@ -32,7 +32,7 @@ pub(super) const GROUP: i8 = 32;
 
 impl<'a> Resource<'a> {
     /// # Errors
-    /// It is nothing that has settings here.
+    /// INVALID_REQUEST if the resource type or name is invalid on this broker.
     pub(super) fn new(call: &Call, kind: i8, name: &'a str) -> Result<Self, Refusal> {
         let refuse = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
         match (kind, name) {
@@ -62,7 +62,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// Who has these settings in the metadata; `None` for topics and loggers.
+    /// The resource's key in the metadata; `None` for topics and loggers.
     pub(super) fn owner(self) -> Option<SettingsOwner> {
         match self {
             Self::Topic(_) | Self::Loggers => None,
@@ -83,7 +83,7 @@ pub(super) fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Topic
     })
 }
 
-/// What a topic goes by, with nodes in the place of brokers.
+/// A topic's effective configs, with broker ids mapped to node ids.
 pub(super) fn of_topic(
     call: &Call,
     image: &MetadataImage,
@@ -98,7 +98,7 @@ pub(super) fn of_topic(
     settings
 }
 
-/// What a broker goes by; of all brokers, what they go by that set nothing else themselves.
+/// A broker's effective configs, or the cluster-wide defaults.
 pub(super) fn of_broker(
     call: &Call,
     image: &MetadataImage,
@@ -122,7 +122,7 @@ pub(super) fn of_broker(
     in_force.describe_changed(shards, all, own)
 }
 
-/// A topic's settings say where they come from when somebody set them for brokers that were running.
+/// Sets the source of topic configs that are inherited from dynamic broker configs.
 pub(super) fn tell_changed(
     image: &MetadataImage,
     broker: BrokerId,

@@ -1,4 +1,5 @@
-//! UnregisterBroker. It never gives up a partition: nothing in the request could say that this is meant.
+//! UnregisterBroker. It never abandons partitions, because the request has no field to confirm
+//! that.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};

@@ -1,7 +1,7 @@
 //! AddRaftVoter and RemoveRaftVoter (KIP-853).
 //!
-//! A node joins its cluster by itself and tells where it is, so the addresses in a request are not looked at. The
-//! answer comes when the change is committed.
+//! Nodes register their own addresses when they join, so the request's listeners are ignored. The
+//! response waits until the change is committed.
 
 use corelog_protocol::kafka::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
@@ -55,7 +55,7 @@ async fn change(
     let directory =
         (directory != TopicId::ZERO).then(|| DirectoryId::from_bytes(*directory.as_bytes()));
     let refusal = |error: ControllerError| Refusal::new(error.code(), error.to_string());
-    // Kafka's tools are told when there is nothing to do.
+    // Kafka's tools expect an error for a no-op.
     let view = router.quorum().await.map_err(refusal)?;
     let voter = view
         .members

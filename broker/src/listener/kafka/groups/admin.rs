@@ -118,7 +118,7 @@ fn answer_about<'a>(
     group: &'a str,
     described: &'a Result<GroupDescription, Refusal>,
 ) -> DescribedGroup<'a> {
-    /// Before, a group that is not there is a dead one, and no error.
+    /// Older versions report an unknown group as Dead, without an error.
     const FIRST_WITH_NOT_FOUND: i16 = 6;
     let described = match described {
         Ok(described) => described,

@@ -46,7 +46,7 @@ fn understand(
     call: &Call,
     request: &ConsumerGroupHeartbeatRequest<'_>,
 ) -> Result<(GroupId, Heartbeat), Refusal> {
-    /// In version 0 the coordinator draws the id of a member that joins.
+    /// In version 0 the coordinator generates the member id.
     const FIRST_WITH_OWN_ID: i16 = 1;
     const JOIN: i32 = 0;
     if request.group_id.is_empty() {
@@ -119,7 +119,7 @@ fn answer_to(reply: &HeartbeatReply) -> ConsumerGroupHeartbeatResponse<'_> {
     }
 }
 
-/// The set topic by topic; it is in that order.
+/// Groups the sorted set by topic.
 fn by_topic(
     partitions: &Partitions,
 ) -> impl Iterator<Item = (corelog_protocol::TopicId, Vec<i32>)> {
@@ -140,7 +140,7 @@ pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, 
     let router = &call.server().router;
     let described: Vec<_> = stream::iter(&request.group_ids)
         .map(async |group| {
-            // Members need a name for their group.
+            // A consumer group's id cannot be empty.
             group_id(group)?;
             groups::ask(router, group, Command::Describe).await
         })
@@ -204,7 +204,7 @@ pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, 
 }
 
 fn describe_member<'a>(image: &'a MetadataImage, member: &'a MemberDescription) -> Member<'a> {
-    /// `ConsumerGroupDescribeResponse` has no names for these.
+    /// Values of `member_type`.
     const CLASSIC: i8 = 0;
     const CONSUMER: i8 = 1;
     let metadata = &member.metadata;
@@ -227,7 +227,7 @@ fn describe_member<'a>(image: &'a MetadataImage, member: &'a MemberDescription) 
     }
 }
 
-/// Partitions of topics that were deleted meanwhile have no name any more, and are left out.
+/// Omits partitions of deleted topics, which have no name.
 fn described_assignment<'a>(
     image: &'a MetadataImage,
     partitions: &Partitions,

@@ -68,7 +68,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-/// The broker that leads the key's ledger, and that partition.
+/// Returns the leader and the partition of the coordinator's log for `key`.
 async fn find(call: &Call, key_type: i8, key: &str) -> Result<(BrokerId, TopicPartition), Refusal> {
     let router = &call.server().router;
     let place = match key_type {

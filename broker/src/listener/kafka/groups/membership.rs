@@ -21,11 +21,11 @@ use crate::listener::kafka::call::{Answer, Call};
 use crate::partition::Refusal;
 
 pub(in crate::listener::kafka) async fn join(mut call: Call) -> Result<Answer, Close> {
-    /// The client takes its member id before it joins (KIP-394).
+    /// The first version with MEMBER_ID_REQUIRED (KIP-394).
     const FIRST_WITH_ID_FIRST: i16 = 4;
-    /// Without a name of a protocol there is null instead of nothing.
+    /// The first version in which an absent protocol name is null instead of empty.
     const FIRST_WITH_NULL_PROTOCOL: i16 = 7;
-    /// The leader may be told that it has nothing to assign (KIP-814).
+    /// The first version with `skip_assignment` (KIP-814).
     const FIRST_WITH_SKIP: i16 = 9;
     let request: JoinGroupRequest<'_> = call.decode()?;
     let asked_as = request.member_id.to_owned();
@@ -35,7 +35,7 @@ pub(in crate::listener::kafka) async fn join(mut call: Call) -> Result<Answer, C
         join.knows_skip_assignment = call.version >= FIRST_WITH_SKIP;
     }
     drop(request);
-    // Its members may take their time.
+    // The request may be parked for a whole rebalance timeout.
     call.release_copied_body();
     let answered = match understood {
         Ok((group, join)) => {
@@ -187,7 +187,7 @@ pub(in crate::listener::kafka) async fn heartbeat(call: &Call) -> Result<Answer,
 }
 
 pub(in crate::listener::kafka) async fn leave(call: &Call) -> Result<Answer, Close> {
-    /// From this version on one request names several members, each with an answer of its own.
+    /// The first version with a batch of members, each with its own result.
     const FIRST_WITH_MANY: i16 = 3;
     let request: LeaveGroupRequest<'_> = call.decode()?;
     let understood = group_id(request.group_id).and_then(|group| {

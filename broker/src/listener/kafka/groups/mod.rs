@@ -1,7 +1,7 @@
-//! The APIs of groups: members of both protocols, offsets, administration.
+//! Group APIs: classic and consumer membership, offsets and administration.
 //!
-//! Here topics have names; what is asked about one that does not exist is answered partition by partition. The coordinator
-//! is one command and perhaps one hop away.
+//! Each request becomes a command for the coordinator, which may be on another shard. Unknown
+//! topics are reported per partition.
 
 mod admin;
 mod consumer;
@@ -27,16 +27,16 @@ use crate::group::{GroupId, MemberId};
 use crate::partition::Refusal;
 use crate::runtime::random_u64;
 
-/// The generation, or member epoch, of who is nobody's member.
+/// The generation or member epoch that non-members send.
 const NO_EPOCH: i32 = -1;
 
-/// Has a command carried out by the coordinator of a group.
+/// Sends a command to the group's coordinator.
 async fn ask(call: &Call, group: GroupId, command: Command) -> Result<Answer, Refusal> {
     let router = &call.server().router;
     router.group(group, command, Duration::ZERO).await.result
 }
 
-/// Where a member's client is, as Kafka writes it.
+/// The client's address in Kafka's format.
 fn client_host(call: &Call) -> String {
     format!("/{}", call.connection.peer.ip())
 }
@@ -49,7 +49,7 @@ fn optional_member(id: &str) -> Result<Option<MemberId>, Refusal> {
     }
 }
 
-/// Who a request about offsets says that it comes from.
+/// The member that an offset request claims to come from.
 pub(super) fn claim(
     member: Option<&str>,
     instance: Option<&str>,

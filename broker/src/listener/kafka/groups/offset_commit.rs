@@ -1,6 +1,7 @@
-//! OffsetCommit, and what TxnOffsetCommit has in common with it.
+//! OffsetCommit, and the parts shared with TxnOffsetCommit.
 //!
-//! What can be committed is. What cannot is told partition by partition: there is no other place for it.
+//! Valid offsets are committed even if others fail. The response has only per-partition error
+//! codes.
 
 use std::borrow::Cow;
 
@@ -19,7 +20,7 @@ use crate::listener::kafka::call::{Answer, Call};
 use crate::metadata::TopicImage;
 use crate::partition::Refusal;
 
-/// Before, a group that is not there was taken for one that has moved on.
+/// Older versions get ILLEGAL_GENERATION for an unknown group.
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
@@ -67,11 +68,11 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-/// Those of a request's offsets that can be committed, or why none is.
+/// A request's valid offsets, or an error for the whole request.
 pub(in crate::listener::kafka) struct Offered(Result<Vec<Commit>, Refusal>);
 
 impl Offered {
-    /// With them comes what is wrong with each offset by itself, in the request's order.
+    /// Validates the offsets. Also returns each partition's error, in request order.
     pub(in crate::listener::kafka) fn check(
         call: &Call,
         topics: &[OffsetCommitRequestTopic<'_>],
@@ -101,7 +102,7 @@ impl Offered {
         )
     }
 
-    /// Has the group's coordinator carry out the command that is made of them.
+    /// Builds a command from the offsets and sends it to the group's coordinator.
     pub(in crate::listener::kafka) async fn commit(
         self,
         call: &Call,
@@ -122,7 +123,7 @@ fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(
     check_named_once(topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();
         let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
-        // Each version names it by one of them.
+        // Depending on the version, a topic has a name or an id.
         let name = match topic.topic_id {
             TopicId::ZERO => Cow::Borrowed(topic.name),
             id => Cow::Owned(id.to_string()),

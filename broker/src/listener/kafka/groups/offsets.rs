@@ -27,17 +27,17 @@ use crate::partition::Refusal;
 /// From this version on OffsetFetch names topics by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
-/// What one group is asked.
+/// One group's part of an OffsetFetch request.
 struct Asked<'a> {
     group: &'a str,
     member: Option<&'a str>,
     epoch: i32,
-    /// Offsets that an open transaction may yet replace are not told (KIP-447).
+    /// Withholds offsets that an open transaction may still replace (KIP-447).
     require_stable: bool,
     topics: Option<Vec<(&'a str, &'a [i32])>>,
 }
 
-/// What it answered: topics with their partitions, or why not.
+/// One group's offsets by topic, or its error.
 type Fetched = Result<Vec<(String, Vec<FetchedOffset>)>, ErrorCode>;
 
 struct FetchedOffset {
@@ -99,7 +99,7 @@ pub(in crate::listener::kafka) async fn fetch(call: &Call) -> Result<Answer, Clo
             Ok(topics) => (&topics[..], ErrorCode::None),
             Err(code) => (&[][..], *code),
         };
-        // In the order of the question, or all there are.
+        // Topics are in request order, unless all were requested.
         let id = |index: usize, name: &str| match &asked.topics {
             Some(topics) => topics[index].topic_id,
             None => image.topic(name).map_or(TopicId::ZERO, |topic| topic.id),
@@ -136,7 +136,7 @@ pub(in crate::listener::kafka) async fn fetch(call: &Call) -> Result<Answer, Clo
     }))
 }
 
-/// The name of a topic; nothing was ever committed under that of one that is not there.
+/// The topic's name. An unknown id maps to the empty name, which has no offsets.
 fn name_of<'a>(
     image: &'a MetadataImage,
     version: i16,
@@ -197,7 +197,7 @@ fn all_of_topic(found: CommittedTopic) -> (String, Vec<FetchedOffset>) {
     (found.topic, offsets.collect())
 }
 
-/// The answers in the order of the question. Partitions that cannot be are answered as well.
+/// Returns the offsets in request order, with errors for negative partition indexes.
 fn in_order_of(asked: &[i32], found: CommittedTopic) -> (String, Vec<FetchedOffset>) {
     let (topic, offsets) = all_of_topic(found);
     let mut offsets = offsets.into_iter();
@@ -212,7 +212,6 @@ fn in_order_of(asked: &[i32], found: CommittedTopic) -> (String, Vec<FetchedOffs
 }
 
 fn fetched(partition: i32, committed: Option<coordinator::Committed>) -> FetchedOffset {
-    /// There is none.
     const NO_OFFSET: i64 = -1;
     let offset = committed.as_ref().map(|committed| committed.offset);
     let epoch = committed.as_ref().and_then(|it| it.leader_epoch);
@@ -225,7 +224,8 @@ fn fetched(partition: i32, committed: Option<coordinator::Committed>) -> Fetched
     }
 }
 
-/// The answer of the versions that are about one group. The first has no place for an error but with each partition.
+/// Builds the response for single-group versions. The oldest has no top-level error code, so each
+/// partition repeats the error.
 fn reply_of_one(call: &Call, asked: &Asked<'_>, fetched: &Fetched) -> Answer {
     let partition = |it: &'_ FetchedOffset| OffsetFetchResponsePartition {
         partition_index: it.partition,

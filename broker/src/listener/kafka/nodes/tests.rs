@@ -5,7 +5,7 @@ use crate::metadata::{BrokerDefaults, MetadataRecord};
 
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
-/// Broker 3, which answers.
+/// Broker 3, the local broker.
 fn own(config: BrokerConfig, listening: &[u16]) -> Nodes {
     let broker_id = BrokerId::new(3);
     Nodes::new(

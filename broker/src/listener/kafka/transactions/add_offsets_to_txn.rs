@@ -1,5 +1,5 @@
-//! AddOffsetsToTxn: a producer of the older protocol names a group before it commits offsets of it. What becomes a part
-//! of the transaction is the group's partition of `__consumer_offsets`.
+//! AddOffsetsToTxn: a V1 producer adds the group's `__consumer_offsets` partition to its
+//! transaction before it commits offsets.
 
 use corelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 

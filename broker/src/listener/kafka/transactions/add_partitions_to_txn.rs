@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: a producer of the older protocol names partitions before it writes to them.
+//! AddPartitionsToTxn: a V1 producer adds partitions to its transaction before it writes to them.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, is_internal};
 use crate::partition::Refusal;
 
-/// Adds all of the partitions or none. The answer has no place for an error but with each of them.
+/// Adds all partitions or none. The response has only per-partition error codes.
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -50,7 +50,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
 
 fn writable(image: &MetadataImage, topic: &str, index: i32) -> Result<TopicPartition, ErrorCode> {
     match is_internal(topic) {
-        // Kafka's answer, with or without an authorizer.
+        // Kafka returns this with or without an authorizer.
         true => Err(ErrorCode::TopicAuthorizationFailed),
         false => partition(image, topic, index).ok_or(ErrorCode::UnknownTopicOrPartition),
     }

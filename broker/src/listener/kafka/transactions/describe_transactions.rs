@@ -1,4 +1,4 @@
-//! DescribeTransactions (KIP-664): where transactional ids stand, and which partitions their transactions have.
+//! DescribeTransactions (KIP-664).
 
 use std::collections::HashSet;
 
@@ -17,7 +17,8 @@ use crate::transaction::Description;
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
     let request: DescribeTransactionsRequest<'_> = call.decode()?;
     let router = &call.server().router;
-    // There is no place to say that they are too many. Each is told once: it may have thousands of partitions.
+    // The response has no top-level error, so excess ids are dropped. Duplicates are too: one id
+    // may have thousands of partitions.
     let mut seen = HashSet::new();
     let asked = request.transactional_ids.into_iter();
     let asked = asked.filter(|id| seen.insert(*id)).take(DESCRIBED_MAX);

@@ -1,4 +1,5 @@
-//! EndTxn: commit or abort. The answer leaves when the decision is durable; the markers follow.
+//! EndTxn. The response is sent once the Prepare record is durable, without waiting for the
+//! markers.
 
 use corelog_protocol::TransactionOutcome;
 use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
@@ -25,7 +26,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     Ok(reply_or_turn_away(call, error, &response))
 }
 
-/// Returns who the producer is in its next transaction.
+/// Returns the producer id and epoch for the next transaction.
 async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<Identity, Refusal> {
     let command = Command::End {
         producer: identity(request.producer_id, request.producer_epoch)?,

@@ -1,13 +1,13 @@
-//! Which error codes of transactions each version of a request knows, and what it is told in place of the others.
+//! Maps transaction errors to codes that the request's version understands.
 //!
-//! The sources are the remarks in Kafka's schemas, and what its brokers answer.
+//! The mapping follows the comments in Kafka's schemas and the behaviour of its brokers.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::KafkaApi;
 
 use crate::listener::kafka::call::Call;
 
-/// Counts an error of an answer, and makes a number of it that the request's version knows.
+/// Maps the error for the request's version, counts it, and returns its wire code.
 pub(in crate::listener::kafka) fn known_code(call: &Call, error: ErrorCode) -> i16 {
     call.code(in_version(call.api, call.version, error))
 }
@@ -18,12 +18,12 @@ fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
         AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
     };
     match (error, api, version) {
-        // The transaction of a newer producer has timed out. Kafka tells that by the epoch, and Kafka Streams goes on only
-        // after these answers (KAFKA-20785).
+        // A V2 transaction has timed out. Kafka reports a stale epoch, and Kafka Streams recovers
+        // only from these errors (KAFKA-20785).
         (Code::TransactionAbortable, EndTxn, 5..) => Code::ProducerFenced,
         (Code::TransactionAbortable, Produce, 12..)
         | (Code::TransactionAbortable, TxnOffsetCommit, 5..) => Code::InvalidProducerEpoch,
-        // KIP-588: only a transaction's coordinator says that a producer is fenced for good.
+        // KIP-588: only the transaction coordinator returns the fatal PRODUCER_FENCED.
         (Code::ProducerFenced, InitProducerId, ..4)
         | (Code::ProducerFenced, AddPartitionsToTxn | AddOffsetsToTxn | EndTxn, ..2)
         | (Code::ProducerFenced, Produce | TxnOffsetCommit, _) => Code::InvalidProducerEpoch,
@@ -31,14 +31,14 @@ fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
         (Code::TransactionAbortable, InitProducerId | AddPartitionsToTxn, ..5)
         | (Code::TransactionAbortable, AddOffsetsToTxn | EndTxn | TxnOffsetCommit, ..=3)
         | (Code::TransactionAbortable, Produce, ..=10) => Code::InvalidTxnState,
-        // What every client repeats a batch for, without looking for another leader.
+        // Every client retries NOT_ENOUGH_REPLICAS without a metadata refresh.
         (Code::ConcurrentTransactions, Produce, ..12)
         | (
             Code::CoordinatorLoadInProgress | Code::CoordinatorNotAvailable | Code::NotCoordinator,
             Produce,
             _,
         ) => Code::NotEnoughReplicas,
-        // Offsets are repeated for the errors of coordinators; the oldest clients know only one of them (KAFKA-7296).
+        // Clients retry commits on coordinator errors; the oldest only on this one (KAFKA-7296).
         (Code::NotEnoughReplicas, TxnOffsetCommit, _)
         | (Code::CoordinatorLoadInProgress, TxnOffsetCommit, ..2) => Code::CoordinatorNotAvailable,
         // KIP-1319.
@@ -53,7 +53,7 @@ fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
 mod tests {
     use super::*;
 
-    /// The first version that is told the error itself; those before it are told `instead`.
+    /// The first version that gets `error` itself. Asserts that older ones get `instead`.
     fn first_to_know(api: KafkaApi, error: ErrorCode, instead: ErrorCode) -> Option<i16> {
         let told = |version| in_version(api, version, error);
         let first = api.versions().find(|version| told(*version) == error);

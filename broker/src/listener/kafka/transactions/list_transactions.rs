@@ -10,7 +10,7 @@ use crate::listener::transactions::{Filter, list};
 use crate::partition::Refusal;
 use crate::transaction::Description;
 
-/// States that Kafka's transactions pass through and none here does.
+/// Transient Kafka states that are valid filters but never occur here.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
@@ -40,7 +40,8 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
     }))
 }
 
-/// What is wanted of those that the asked node coordinates: clients ask every node, and add the answers up.
+/// Lists only the ids that the queried node coordinates: clients query every node and merge the
+/// results.
 async fn of_node(
     call: &Call,
     request: &ListTransactionsRequest<'_>,

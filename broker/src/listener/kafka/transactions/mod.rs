@@ -1,7 +1,7 @@
-//! The APIs of transactions, in both of Kafka's protocols: those of producers, and those of operators (KIP-664).
+//! Transaction APIs for producers (V1 and KIP-890's V2) and operators (KIP-664).
 //!
-//! Which protocol a producer speaks shows in the versions of its requests, and nowhere else. Coordinators refuse with the
-//! newest error codes; `errors` makes of them what a version knows.
+//! Only the request version shows which protocol a producer uses. Coordinators return the newest
+//! error codes, which `errors` maps for older versions.
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -34,7 +34,7 @@ use crate::metadata::MetadataImage;
 use crate::partition::{Identity, Protocol, Refusal, Sender, TransactionalId};
 use crate::transaction::Command;
 
-/// The protocol that a producer's request is a part of.
+/// The transaction protocol implied by the request's version.
 fn protocol(call: &Call) -> Protocol {
     match (call.api, call.version) {
         (KafkaApi::Produce, 12..) | (KafkaApi::EndTxn | KafkaApi::TxnOffsetCommit, 5..) => {
@@ -44,7 +44,7 @@ fn protocol(call: &Call) -> Protocol {
     }
 }
 
-/// Who sent the batches or the offsets of a request.
+/// Identifies the sender of a transactional produce or offset commit.
 pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, Refusal> {
     Ok(Sender {
         transactional_id: TransactionalId::try_from(transactional_id)?,
@@ -53,10 +53,10 @@ pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, Refu
     })
 }
 
-/// The producer that a request names.
+/// Parses a producer id and epoch.
 ///
 /// # Errors
-/// What a coordinator says of any id, or epoch, that it has not given out.
+/// Either is negative. The code is the one that the coordinator returns for an unknown id or epoch.
 fn identity(id: i64, epoch: i16) -> Result<Identity, Refusal> {
     let never_given = |code, what: String| {
         Refusal::new(
@@ -82,7 +82,7 @@ fn partition(image: &MetadataImage, topic: &str, index: i32) -> Option<TopicPart
     })
 }
 
-/// Makes partitions a part of the transaction of a producer that names them itself.
+/// Adds partitions to the producer's transaction at its explicit request.
 async fn enlist(
     call: &Call,
     transactional_id: &str,
@@ -103,10 +103,11 @@ fn error_of<T>(outcome: &Result<T, Refusal>) -> ErrorCode {
     outcome.as_ref().err().map_or(ErrorCode::None, |it| it.code)
 }
 
-/// The answer to a request that ends a transaction or adds to it; `error` is what became of it.
+/// Responds to a request that ends or extends a transaction; `error` is its result.
 ///
-/// In the older protocol a coordinator takes nothing over a connection that is older than the producer's newest, and says
-/// NOT_COORDINATOR. A client would look the coordinator up and ask again over the same connection for ever, so that ends.
+/// In V1 the coordinator rejects any connection older than the producer's newest with
+/// NOT_COORDINATOR. The client would rediscover the coordinator and retry on the same connection
+/// forever, so it is closed.
 fn reply_or_turn_away<'a>(
     call: &Call,
     error: ErrorCode,

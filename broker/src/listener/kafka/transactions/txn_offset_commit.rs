@@ -1,4 +1,5 @@
-//! TxnOffsetCommit: offsets that count if the transaction is committed (KIP-447). It goes to the group's coordinator.
+//! TxnOffsetCommit (KIP-447), handled by the group coordinator. The offsets take effect when the
+//! transaction commits.
 
 use corelog_protocol::kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -1,7 +1,7 @@
-//! WriteTxnMarkers, as `kafka-transactions abort` sends it (KIP-664).
+//! WriteTxnMarkers, as sent by `kafka-transactions abort` (KIP-664).
 //!
-//! Kafka's coordinators send their markers this way. Here it comes only from clients, and a client may only abort: a
-//! commit in some partitions of a transaction would tear it.
+//! Unlike in Kafka, coordinators do not use this API. Clients may only abort: committing some of a
+//! transaction's partitions would break atomicity.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::write_txn_markers::{
@@ -14,7 +14,7 @@ use super::{error_of, identity, partition};
 use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 
-/// Markers that one request may have written: each of them asks a partition and every coordinator.
+/// The most markers per request. Each one queries a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
 
 pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Close> {
@@ -51,7 +51,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
 
 async fn abort(call: &Call, marker: &WritableTxnMarker<'_>, topic: &str, index: i32) -> ErrorCode {
     if marker.transaction_result {
-        // What Kafka says to whoever may not act as a broker.
+        // Kafka's error for a client without the CLUSTER_ACTION permission.
         return ErrorCode::ClusterAuthorizationFailed;
     }
     let router = &call.server().router;
@@ -62,9 +62,10 @@ async fn abort(call: &Call, marker: &WritableTxnMarker<'_>, topic: &str, index: 
         return ErrorCode::InvalidProducerEpoch;
     };
     match error_of(&router.abort_transaction(partition, producer).await) {
-        // Nothing is open, perhaps because this request is a repetition. Kafka takes such a marker, to no effect.
+        // No transaction is open, perhaps because this is a retry. Kafka accepts such a marker as a
+        // no-op.
         ErrorCode::InvalidTxnState => ErrorCode::None,
-        // Kafka's tools ask a partition's leader, and know only the errors of one.
+        // Kafka's tools send this to the partition leader, and handle only a leader's errors.
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable

@@ -113,7 +113,7 @@ pub(in crate::listener::native) async fn describe(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let server = &*server;
-    // Groups may be large, and each is answered as often as it is named.
+    // Deduplicate, so that repeating a large group cannot amplify the response.
     let mut named = HashSet::new();
     let groups = request.groups.into_iter();
     let groups: Vec<String> = groups.filter(|group| named.insert(group.clone())).collect();
@@ -197,8 +197,8 @@ fn consumer_member(member: consumer::MemberDescription) -> GroupMember {
     }
 }
 
-/// A member of a classic group of consumers, with what its leader gave it. Of one that writes these texts in a way of its
-/// own there is as much to tell as of any other classic member.
+/// Describes a classic consumer with its subscription and assignment. Either is left empty if it
+/// cannot be decoded.
 fn classic_consumer(
     member: classic::MemberDescription,
     generation: i32,
@@ -209,7 +209,7 @@ fn classic_consumer(
     let assigned = assignment.assigned_partitions.into_iter();
     GroupMember {
         topic_names: subscription.topics,
-        // One that was deleted is nobody's any more.
+        // Skip deleted topics.
         assigned: assigned
             .filter_map(|topic| {
                 Some(TopicPartitions {
@@ -222,7 +222,7 @@ fn classic_consumer(
     }
 }
 
-/// What members of another protocol type share is between them and their leader.
+/// Describes a member of another protocol type, whose assignment is opaque.
 fn classic_member(member: classic::MemberDescription, generation: i32) -> GroupMember {
     GroupMember {
         member_id: member.member_id.to_string(),

@@ -17,7 +17,7 @@ use crate::group::coordinator::{Answer, Command};
 use crate::listener::groups::{check_text, group_id, member_id};
 use crate::partition::Refusal;
 
-/// Who sends it, beside what it says itself.
+/// Member details that come from the connection instead of the request.
 pub(in crate::listener::native) struct Sender {
     pub(in crate::listener::native) client_id: String,
     pub(in crate::listener::native) client_host: String,
@@ -115,7 +115,7 @@ fn partitions(topics: &[TopicPartitions]) -> Partitions {
     topics.collect()
 }
 
-/// The set in order of its topics, which it is in already.
+/// Groups the sorted set by topic.
 pub(super) fn by_topic(partitions: &Partitions) -> Vec<TopicPartitions> {
     let mut topics: Vec<TopicPartitions> = Vec::new();
     for found in partitions {

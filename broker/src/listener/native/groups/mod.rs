@@ -1,7 +1,7 @@
-//! The APIs of groups: their members, their offsets, their administration.
+//! Group APIs: membership, offsets and administration.
 //!
-//! What a request names by topic id is looked up here, by the metadata of the shard that received it;
-//! the coordinator is one command and perhaps one hop away.
+//! Topic ids are resolved against the receiving shard's metadata. Each request then becomes a
+//! command for the coordinator, which may be on another shard.
 
 mod admin;
 mod heartbeat;
@@ -29,7 +29,6 @@ fn claim(member: Option<&MemberEpoch>) -> Result<Claim, Refusal> {
     })
 }
 
-/// The code and the sentence of an answer's refusal.
 fn error_parts(refusal: Refusal) -> (ErrorCode, Option<String>) {
     (refusal.code, Some(refusal.message.into_owned()))
 }

@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete; the first two also as transactions need them.
+//! OffsetCommit, OffsetFetch, their transactional variants, and OffsetDelete.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub(in crate::listener::native) async fn commit_in_transaction(
     TransactionOffsetCommitResponse(commit_as(&server, offsets, command).await)
 }
 
-/// Commits what can be; partitions that do not exist are told so, each.
+/// Commits the valid offsets. Invalid ones get per-partition errors.
 async fn commit_as(
     server: &Server,
     request: OffsetCommitRequest,
@@ -226,7 +226,7 @@ async fn fetch_offsets(
     response
 }
 
-/// Those of the topics that exist, by name.
+/// Resolves topic ids to names, dropping unknown topics.
 fn named(image: &MetadataImage, topics: &[TopicPartitions]) -> Vec<(String, Vec<PartitionIndex>)> {
     let known = topics.iter().filter_map(|topic| {
         let found = image.topic_by_id(topic.topic_id)?;
@@ -235,7 +235,7 @@ fn named(image: &MetadataImage, topics: &[TopicPartitions]) -> Vec<(String, Vec<
     known.collect()
 }
 
-/// The answer in the order of the question; topics that do not exist are told so.
+/// Builds the response in request order, with errors for unknown topics.
 fn in_order_of(
     image: &MetadataImage,
     asked: &[TopicPartitions],
@@ -264,7 +264,7 @@ fn in_order_of(
     topics.collect()
 }
 
-/// Every offset of a topic that exists. Others are about to be dropped.
+/// Builds the response for all topics. Skips deleted ones, whose offsets are about to be removed.
 fn all(image: &MetadataImage, found: Vec<CommittedTopic>) -> Vec<OffsetFetchTopicResponse> {
     let known = found.into_iter().filter_map(|committed| {
         let topic = image.topic(&committed.topic)?;
@@ -355,7 +355,7 @@ fn understand_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, Comman
     Ok((group_id(&request.group)?, command))
 }
 
-/// The coordinator answers topic by topic, in the order of the question.
+/// Expands the coordinator's per-topic results, which are in request order, to partitions.
 fn deleted_by_topic(
     request: &OffsetDeleteRequest,
     deleted: Vec<Result<(), CoordinatorError>>,

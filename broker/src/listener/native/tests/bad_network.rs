@@ -1,12 +1,12 @@
-//! Clients produce, fetch and subscribe over connections that are slow, cut frames at any byte, break
-//! and fall silent, while the broker's machine loses its power now and then.
+//! Clients produce, fetch and subscribe over connections that are slow, split frames at any byte,
+//! break and stall, while the broker occasionally loses power.
 //!
-//! Whatever happens: what was acknowledged, or shown to a reader, is there after every restart at its
-//! offset, with its bytes, once; replies match their requests and keep a partition's order; every wait
-//! ends; and when the clients are gone, so is all memory that they had.
+//! Invariants: every acknowledged or consumed record survives each restart unchanged, at its offset
+//! and without duplicates; responses match their requests and keep per-partition order; nothing
+//! hangs; and all of a client's memory is freed after it disconnects.
 //!
-//! The sleeps are simulated time and part of what a seed plays: how long a round lasts, how long a
-//! client idles or reads nothing. No outcome is waited for with one.
+//! Sleeps use simulated time and are part of the seeded schedule. None is used to wait for a
+//! result.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ use super::rig::{Broker, PARTITIONS};
 use crate::runtime::sim::{Weather, seeds};
 use crate::runtime::{Simulator, Storage, now, sleep, spawn};
 
-/// Produces under way on one connection.
+/// Produces in flight per connection.
 const PIPELINE: usize = 4;
 
 type SharedModel = Rc<RefCell<Model>>;
@@ -91,7 +91,7 @@ fn run_seed(seed: u64) -> (Simulator, SharedModel) {
     let network = simulator.network();
     network.set_weather(weather(&mut random));
     simulator.run(async {
-        // Clients are at it again when the broker is told to stop.
+        // Shut down while clients are active.
         let broker = Broker::start(storage.clone()).await;
         let over = Rc::<Cell<bool>>::default();
         let clients = spawn_clients(clients, &model, &over);
@@ -148,7 +148,7 @@ fn spawn_clients(
             let mut random = StdRng::seed_from_u64(seed ^ number);
             spawn(async move {
                 while !over.get() {
-                    // Its connection ends some way or other, and it comes again.
+                    // However the connection ends, the client reconnects.
                     let _ended = match number % 3 {
                         0 => produce(&model, &over, &mut random).await,
                         1 => fetch(&model, &over, &mut random).await,
@@ -199,7 +199,7 @@ async fn produce(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) ->
                 }
                 model.acknowledged += 1;
             }
-            // Too slow, or at the stop: it may be there or not.
+            // After a timeout or shutdown, the record may or may not be written.
             ErrorCode::RequestTimedOut | ErrorCode::NotLeaderOrFollower => {}
             error => panic!("{error:?}: {:?}", answer.error_message),
         }
@@ -249,7 +249,7 @@ async fn subscribe(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) 
         let records = records(&frame.payload);
         note_read(model, partition, &mut offset, records, high_watermark);
         if random.random_range(0..4) == 0 {
-            // Credit remains, and nobody reads.
+            // Stop reading while credit remains.
             let until = now() + Duration::from_millis(random.random_range(0..5000));
             while !over.get() && now() < until {
                 sleep(Duration::from_millis(50)).await;
@@ -264,7 +264,7 @@ async fn subscribe(model: &SharedModel, over: &Cell<bool>, random: &mut StdRng) 
     Ok(())
 }
 
-/// What readers see goes on where they were, and ends at the high watermark.
+/// Checks that consumed offsets are contiguous and below the high watermark.
 fn note_read(
     model: &SharedModel,
     partition: i32,

@@ -27,7 +27,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// A connection whose Hello was answered.
+    /// Connects and completes the handshake.
     pub(super) async fn connect() -> io::Result<Self> {
         let mut client = Self {
             socket: in_time(Connection::connect(address())).await?,
@@ -67,7 +67,7 @@ impl Client {
             if let Some(frame) = decode_frame(&mut self.received, &limits).unwrap() {
                 let is_goodbye = frame.header.api_key() == Some(ApiKey::Goodbye);
                 if is_goodbye || frame.header.kind == FrameKind::Error {
-                    // The broker's last words.
+                    // The broker's final frame before it closes.
                     return Err(io::ErrorKind::ConnectionAborted.into());
                 }
                 return Ok(frame);

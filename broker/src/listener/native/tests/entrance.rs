@@ -1,4 +1,4 @@
-//! Nodes and clients at one port, from before the start until after the stop.
+//! Brokers and clients share one port, from before startup until after shutdown.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ async fn client() -> Connection {
     client
 }
 
-/// `None` where it is closed without a word.
+/// `None` if the connection closes without a response.
 async fn answer_to(client: &mut Connection) -> Option<ErrorCode> {
     let mut bytes = BytesMut::new();
     loop {

@@ -29,8 +29,7 @@ const ONLY: OneTopic = OneTopic {
 };
 const SHARD: ShardId = ShardId::new(0);
 const MEMORY: usize = 4 << 20;
-/// In virtual time. Whatever ends at all ends long before: every time-out of the listener is a few
-/// seconds.
+/// In simulated time. Far above the listener's timeouts, which are a few seconds.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 pub(super) fn address() -> SocketAddr {
@@ -47,7 +46,7 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// Recovers what the disk holds, where nothing may be suspect, and serves it.
+    /// Recovers the log, which must show no corruption, and starts serving.
     pub(super) async fn start(storage: Storage) -> Self {
         let (socket, options) = (Listener::bind(address()).unwrap(), native_options());
         let entrance = Entrance::open(socket, peer::door(1).0, &options, Progress::default());
@@ -113,12 +112,12 @@ impl Broker {
         self.log.lending().limit()
     }
 
-    /// The first step of a stop.
+    /// The first step of shutdown.
     pub(super) async fn stop_clients(&self) {
         self.listener.stop().await;
     }
 
-    /// A clean stop, which may not hang, and after which nothing is held.
+    /// Shuts down cleanly, and checks that nothing hangs or leaks.
     pub(super) async fn stop(self, context: &str) {
         let in_time = |what| format!("{context}: {what} does not end");
         timeout(PATIENCE, self.listener.stop())
@@ -164,7 +163,7 @@ fn log_options() -> LogOptions {
         write_out_bytes: 64 << 10,
         cache_bytes_per_partition: 128 << 10,
         read_bytes: 64 << 10,
-        // A few replies: readers wait for each other.
+        // Enough for only a few responses, so that fetches contend for memory.
         lent_bytes: 512 << 10,
         open_files: 4,
         index_bytes: 4 << 10,

@@ -1,4 +1,4 @@
-//! AbortTransaction: an operator ends a transaction that holds a partition's readers back.
+//! AbortTransaction: an operator aborts a transaction that blocks a partition's last stable offset.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers that partitions remember, and their open transactions.
+//! DescribeProducers: each partition's producer state and open transactions.
 
 use std::collections::HashSet;
 use std::rc::Rc;

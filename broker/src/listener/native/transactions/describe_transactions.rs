@@ -1,4 +1,4 @@
-//! DescribeTransactions: where transactional ids stand, and which partitions their transactions have.
+//! DescribeTransactions: the state and partitions of transactional ids.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -23,7 +23,7 @@ pub(in crate::listener::native) async fn answer(
 ) -> DescribeTransactionsResponse {
     let mut seen = HashSet::new();
     let asked = request.transactional_ids.iter();
-    // Each is told once: it may have thousands of partitions.
+    // Describe each id only once: it may have thousands of partitions.
     let asked = asked.map(|id| (id, seen.len() < DESCRIBED_MAX && seen.insert(id)));
     let transactions = stream::iter(asked).map(async |(id, is_told)| {
         let outcome = match is_told {

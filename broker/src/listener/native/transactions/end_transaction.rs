@@ -1,4 +1,5 @@
-//! EndTransaction: commit or abort. The answer leaves when the decision is durable; the markers follow.
+//! EndTransaction. The response is sent once the Prepare record is durable, without waiting for the
+//! markers.
 
 use std::rc::Rc;
 

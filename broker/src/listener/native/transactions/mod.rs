@@ -1,7 +1,7 @@
-//! The APIs of transactions: those of producers, and those of operators.
+//! Transaction APIs for producers and operators.
 //!
-//! A native producer speaks the protocol of KIP-890, so its late requests are told by their epoch. A coordinator is one
-//! command and perhaps one hop away. Offsets in a transaction are the groups' matter.
+//! Native producers use the KIP-890 protocol, so stale requests are fenced by epoch. The
+//! coordinator may be on another shard. Transactional offset commits are in `groups`.
 
 mod abort_transaction;
 mod describe_producers;
@@ -27,7 +27,8 @@ use crate::partition::{Identity, Protocol, Refusal, Sender, TransactionalId};
 use crate::runtime::Instant;
 use crate::transaction::Command;
 
-/// Who sent batches or offsets over a connection that was accepted at `connected`.
+/// Identifies the sender of a transactional produce or offset commit. `connected` is its
+/// connection's accept time.
 pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sender, Refusal> {
     Ok(Sender {
         transactional_id: TransactionalId::try_from(transactional_id)?,
@@ -36,7 +37,8 @@ pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sende
     })
 }
 
-/// Has a producer's command carried out. Returns who it is from now on, and where its coordinator is if not here.
+/// Sends a command to the coordinator. Returns the producer's new id and epoch, and a routing hint
+/// if the coordinator is elsewhere.
 async fn next_identity(
     server: &Server,
     transactional_id: &str,
@@ -51,7 +53,7 @@ async fn next_identity(
     }
 }
 
-/// An outcome as responses have it: what there is, a code and a sentence. A refusal is counted.
+/// Splits a result into value, error code and message, and counts the error.
 fn parts<T>(
     server: &Server,
     outcome: Result<T, Refusal>,

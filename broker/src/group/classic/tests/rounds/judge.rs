@@ -1,4 +1,4 @@
-//! What must hold, while the clients are troubled and when they are left alone.
+//! Safety checks during fault injection, and liveness checks after it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,25 +13,25 @@ use crate::runtime::Instant;
 pub(super) enum Fault {
     /// Two members were given one partition in one generation, or hold it at the end.
     TwoOwners(String),
-    /// A process was told that it is a member after another took its place.
+    /// A replaced static member was not fenced.
     NotFenced(String),
     /// The group is stable, and nobody reads a partition.
     LostPartition(String),
-    /// A rebalance lasts longer than anything explains.
+    /// A rebalance outlasts its timeouts.
     StuckRebalance(String),
-    /// A request waits longer than anything explains.
+    /// A request stays parked beyond its timeouts.
     Unanswered(String),
     AnsweredTwice(String),
 }
 
-/// The longest that a join or a sync waits: the others' rebalance time-out.
+/// The longest that JoinGroup or SyncGroup may wait: the largest rebalance timeout.
 const PATIENCE: Duration = MAX_REBALANCE_TIMEOUT.saturating_add(Duration::from_secs(1));
-/// How long the clients are left alone at the end: the busiest comes back, sessions end, and a few
-/// rounds are made.
+/// The fault-free period at the end: enough for the slowest client, session expiration and a few
+/// rebalances.
 const PEACE: Duration = Duration::from_secs(400);
 
 impl World {
-    /// Who is told that a partition is its own, or still is.
+    /// Checks a response that grants or confirms partition ownership.
     pub(super) fn check_reply(
         &mut self,
         waiting: &Waiting,
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// Leaves the members alone, and judges what they come to.
+    /// Stops injecting faults and checks that the group converges.
     pub(super) fn settle(mut self) -> Result<(), Fault> {
         self.calm = true;
         for process in &mut self.processes {
@@ -148,7 +148,7 @@ impl World {
         Ok(())
     }
 
-    /// Nobody is left: neither is anybody in the group, whose sessions have all ended.
+    /// With no clients left, all sessions must have expired.
     fn judge_deserted(&self) -> Result<(), Fault> {
         const { assert!(PEACE.as_secs() > 2 * MAX_SESSION_TIMEOUT.as_secs()) }
         match self.group.state() {

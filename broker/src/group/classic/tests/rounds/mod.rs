@@ -1,15 +1,15 @@
-//! Clients come, go, crash, fall asleep and are restarted, topics grow, and the coordinator moves,
-//! as a seed decides. What must hold:
+//! Seeded simulation of a classic group. Clients join, leave, crash, stall and restart, topics
+//! grow, and the coordinator fails over. Invariants:
 //!
-//! * of one generation, a partition is never given to two members;
-//! * a static member that was replaced is never again told that it is one;
-//! * no request waits longer than the rebalance time-outs explain, and none is answered twice;
-//! * no rebalance lasts longer than they explain;
-//! * once the trouble is over the group becomes stable, and every partition has an owner.
+//! * no partition has two owners in one generation;
+//! * a replaced static member stays fenced;
+//! * every request gets exactly one response, within the rebalance timeouts;
+//! * every rebalance ends within those timeouts;
+//! * once faults stop, the group becomes Stable and every partition has an owner.
 //!
-//! The story behind the canaries: a coordinator that takes assignments from any leader, that
-//! overlooks a departure, that waits for members who never come, or that knows a static member by
-//! its instance id alone, serves a group of well-behaved clients for months.
+//! The canaries are bugs that well-behaved clients would not expose for months: accepting
+//! assignments from any leader, missing a departure, waiting forever for a member, and not fencing
+//! a static member.
 
 mod judge;
 mod process;
@@ -25,7 +25,7 @@ use crate::runtime::sim::seeds_for_steps;
 
 /// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
 const STEPS: u64 = 40_000;
-/// Steps before a group is left in peace and judged.
+/// Steps before faults stop and convergence is checked.
 const STEPS_PER_SEED: u64 = 2_000;
 
 fn run_seed(seed: u64) -> Result<(), Fault> {

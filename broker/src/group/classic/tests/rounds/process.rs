@@ -1,5 +1,4 @@
-//! A client as real ones are: it has one request of a rebalance under way at a time, heartbeats
-//! beside it, and does what the replies tell it.
+//! A simulated client: one JoinGroup or SyncGroup in flight at a time, plus background heartbeats.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use super::subscription::{assignor, decode, decode_partitions, encode, encode_pa
 use crate::group::MemberId;
 use crate::group::classic::*;
 
-/// A request, but for its token.
+/// A request without its token.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     Join(JoinRequest),
@@ -45,7 +44,7 @@ pub(super) enum Doing {
     Stopped,
 }
 
-/// What the process wants next of the world.
+/// What the simulation should schedule for the client.
 #[derive(Debug, PartialEq)]
 pub(super) enum Wish {
     Nothing,
@@ -59,7 +58,7 @@ pub(super) struct Process {
     pub(super) instance_id: Option<String>,
     pub(super) doing: Doing,
     pub(super) member_id: Option<MemberId>,
-    /// Of its last join that was answered.
+    /// From the last JoinGroup response.
     pub(super) generation: Option<i32>,
     pub(super) owned: BTreeSet<TopicPartition>,
     /// What it last owned, for the sticky assignors.
@@ -72,9 +71,9 @@ pub(super) struct Process {
     rebalance_timeout: Duration,
     knows_skip_assignment: bool,
     takes_member_id_first: bool,
-    /// It takes its time now and then, and more than the group grants.
+    /// The client sometimes stalls beyond its timeouts.
     pub(super) dawdles: bool,
-    /// The request of a rebalance that is under way.
+    /// The JoinGroup or SyncGroup in flight.
     pub(super) pending: Option<Token>,
     pub(super) pending_heartbeat: Option<Token>,
 }
@@ -170,7 +169,7 @@ impl Process {
         self.pending = None;
     }
 
-    /// Sends what it was about to.
+    /// Returns the client's next request.
     pub(super) fn wake(&mut self) -> Option<Request> {
         match std::mem::replace(&mut self.doing, Doing::Syncing) {
             Doing::Idle | Doing::Busy => Some(self.join()),
@@ -230,7 +229,7 @@ impl Process {
         }
     }
 
-    /// It is out, and what it owned is lost.
+    /// Resets a client that was removed from the group and lost its partitions.
     fn reset(&mut self, forgets_id: bool) {
         if forgets_id {
             self.member_id = None;
@@ -240,7 +239,7 @@ impl Process {
         self.owned.clear();
     }
 
-    /// Takes the answer to its request of a rebalance.
+    /// Handles a JoinGroup or SyncGroup response.
     pub(super) fn take(
         &mut self,
         answer: Answer,
@@ -254,7 +253,7 @@ impl Process {
             Answer::Reply(Reply::Join(Err(error)) | Reply::Sync(Err(error))) => {
                 self.take_error(&error, random)
             }
-            // Nobody tells what became of the request: it starts over.
+            // The outcome is unknown, so start over.
             Answer::Disconnected => self.retry(random),
             Answer::Reply(Reply::Heartbeat(_) | Reply::Leave(_)) => Wish::Nothing,
         }
@@ -299,7 +298,8 @@ impl Process {
         self.previous_generation = self.generation;
         self.owned = assigned;
         if gives_up {
-            // A cooperative member has let go of something: another may have it now.
+            // A cooperative member rejoins after revoking, so that the partitions can be
+            // reassigned.
             self.doing = Doing::Idle;
             return Wish::Wake(Duration::ZERO);
         }
@@ -346,7 +346,7 @@ impl Process {
         Wish::Wake(Duration::from_millis(random.random_range(0..200)))
     }
 
-    /// Takes the answer to a heartbeat.
+    /// Handles a Heartbeat response.
     pub(super) fn take_heartbeat(&mut self, answer: &Answer, random: &mut StdRng) -> Wish {
         self.pending_heartbeat = None;
         let Answer::Reply(Reply::Heartbeat(Err(error))) = answer else {
@@ -373,7 +373,7 @@ impl Process {
                 }
                 _ => self.retry(random),
             },
-            // While it syncs, the reply to that says the same; while it is busy it does not look.
+            // A syncing client gets the same error from SyncGroup, and a busy one does not poll.
             _ => Wish::Nothing,
         }
     }

@@ -1,4 +1,4 @@
-//! What happens to clients, topics and the coordinator while nobody leaves them alone.
+//! Fault injection for clients, topics and the coordinator.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl World {
                 *count = (*count + 1).min(6);
             }
             14..16 => {
-                // A connection breaks; what was on its way is on its way.
+                // The connection breaks, but a request in flight still arrives.
                 if let Some(process) = self.any_live()
                     && let Some(token) = self.processes[process].pending
                 {
@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    /// Starts a static member. Its former process was stopped, or nobody noticed that it still runs.
+    /// Starts a static member. Its previous process is stopped or left as a zombie.
     fn restart_static(&mut self) {
         let instance_id = format!("i{}", self.random.random_range(0..3));
         let is_former = |process: &&mut Process| {
@@ -101,18 +101,18 @@ impl World {
         self.start(Some(instance_id));
     }
 
-    /// The coordinator dies. What was not durable is gone, and replies that waited for it.
+    /// Crashes the coordinator, losing non-durable records and the responses that waited for them.
     fn crash(&mut self) {
         let now = self.at.now;
         self.crashes.insert(self.epoch, now);
         self.log.retain(|(durable, _)| *durable <= now);
         self.given.retain(|_, (_, released)| *released <= now);
-        // Whoever leads next computes anew.
+        // The next leader recomputes the assignment.
         self.assigned_with.clear();
         self.take_over();
     }
 
-    /// Another coordinator goes on with all that was written. Whoever waits for an answer loses the connection.
+    /// Loads a new coordinator from the log. Clients with parked requests are disconnected.
     fn take_over(&mut self) {
         let waiting = std::mem::take(&mut self.waiting);
         for (token, waiting) in waiting {

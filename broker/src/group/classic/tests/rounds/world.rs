@@ -22,7 +22,7 @@ const TICKS_AT_ONCE: usize = 4;
 
 #[derive(Debug)]
 pub(super) enum Event {
-    /// The process does what it was about to, unless it has changed its mind since.
+    /// The client takes its next step, unless a later wake-up superseded this one.
     Wake { process: usize, wake: u64 },
     /// The process' heartbeat thread runs.
     Beat { process: usize },
@@ -33,7 +33,7 @@ pub(super) enum Event {
         process: usize,
         request: Request,
     },
-    /// An answer reaches the process, if it was released before the coordinator went.
+    /// A response reaches the client, if it was sent before the coordinator failed.
     Deliver {
         process: usize,
         token: Token,
@@ -41,7 +41,6 @@ pub(super) enum Event {
         epoch: usize,
         released: Instant,
     },
-    /// Something happens to somebody.
     Trouble,
 }
 
@@ -70,9 +69,9 @@ pub(super) struct World {
     pub(super) cooperative: bool,
     pub(super) processes: Vec<Process>,
     pub(super) wakes: Vec<u64>,
-    /// What each process, as the leader, last computed with.
+    /// The partition counts that each client last used as leader.
     pub(super) computed_with: BTreeMap<usize, PartitionCounts>,
-    /// What the assignments in force were computed with.
+    /// The partition counts behind the current assignment.
     pub(super) assigned_with: PartitionCounts,
     pub(super) topics: PartitionCounts,
     /// Which process was given a partition in a generation, and when that was durable.
@@ -150,7 +149,7 @@ impl World {
         self.check_waits()
     }
 
-    /// Does what falls due in the group on the way.
+    /// Advances the clock, ticking the group at each deadline.
     pub(super) fn pass_until(&mut self, time: Instant) -> Result<(), Fault> {
         let mut at_once = 0;
         while let Some(due) = self.group.next_deadline().filter(|due| *due <= time) {
