@@ -25,19 +25,19 @@ pub(super) enum Close {
     NotARequest(FrameKind),
     #[error("the first frame must be Hello, but its API is {api}")]
     HelloExpected { api: u16 },
-    #[error("Hello was refused: {}", .0.message)]
+    #[error("Hello was rejected: {}", .0.message)]
     HelloRefused(Refusal),
     #[error("no Hello came within {0:?}")]
     HelloTimedOut(Duration),
-    #[error("a frame begun made next to no progress for {0:?}")]
+    #[error("a partial frame stalled for {0:?}")]
     FrameTimedOut(Duration),
-    #[error("the peer took no bytes for {0:?}")]
+    #[error("the peer read no bytes for {0:?}")]
     SendTimedOut(Duration),
     #[error(
-        "the peer held records that it did not take for {0:?} while other readers waited for memory"
+        "the peer left records unread for {0:?} while other readers waited for memory"
     )]
     HeldMemory(Duration),
-    #[error("nothing was asked for {0:?}")]
+    #[error("the connection was idle for {0:?}")]
     Idle(Duration),
     #[error("the broker has {limit} connections, which is its limit (max.connections)")]
     TooManyConnections { limit: usize },
@@ -52,7 +52,7 @@ pub(super) enum Close {
     UnansweredFailure(Refusal),
     #[error("the broker is stopping")]
     Stopping,
-    #[error("these bytes are no Kafka request, but {0}")]
+    #[error("expected a Kafka request, but received {0}")]
     OtherProtocol(&'static str),
     #[error("this port is for Kafka's clients, and a native client has connected")]
     NativeClient,
@@ -62,20 +62,20 @@ pub(super) enum Close {
         "a Kafka request claims {claimed} bytes, allowed are 10 to {max} (socket.request.max.bytes)"
     )]
     RequestLength { claimed: i32, max: usize },
-    #[error("a Kafka request has a damaged header: {0}")]
+    #[error("a Kafka request has a malformed header: {0}")]
     BadRequestHeader(#[source] ReadError),
     #[error("a Kafka request asks for API {key} in version {version}, which is not served")]
     UnknownApi { key: i16, version: i16 },
     #[error("a Kafka request {} is of version {version}, which is not served", .api.name())]
     ApiVersion { api: KafkaApi, version: i16 },
-    #[error("a Kafka request {} of version {version} is damaged: {error}", .api.name())]
+    #[error("a Kafka request {} of version {version} is malformed: {error}", .api.name())]
     BadRequest {
         api: KafkaApi,
         version: i16,
         #[source]
         error: ReadError,
     },
-    #[error("a Kafka request {} makes no sense: {what}", .api.name())]
+    #[error("a Kafka request {} is invalid: {what}", .api.name())]
     Senseless { api: KafkaApi, what: String },
     /// The coordinator will always reject the producer on this connection. A live producer
     /// reconnects.
@@ -87,7 +87,7 @@ pub(super) enum Close {
     /// Kafka clients prefer a connected broker for Metadata, and would never find the new leaders.
     #[error("this broker's metadata is outdated, so the client is to ask another")]
     OutdatedMetadata,
-    #[error("the answer to a Kafka request {} cannot be written: {error}", .api.name())]
+    #[error("the response to a Kafka request {} cannot be encoded: {error}", .api.name())]
     Unanswerable {
         api: KafkaApi,
         #[source]

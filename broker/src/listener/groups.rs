@@ -187,7 +187,7 @@ pub(super) async fn delete(router: &Router, group: &str) -> Result<(), Refusal> 
         match ask(router, group, Command::Delete).await {
             Ok(Answer::Deleted { is_complete: true }) => return Ok(()),
             Ok(Answer::Deleted { is_complete: false }) => has_begun = true,
-            Ok(other) => unreachable!("a group was deleted, and it says {other:?}"),
+            Ok(other) => unreachable!("unexpected response: {other:?}"),
             // The rest was deleted concurrently.
             Err(refusal) if has_begun && refusal.code == ErrorCode::GroupIdNotFound => {
                 return Ok(());

@@ -214,7 +214,7 @@ impl<C: Served> Server<C> {
                 Ok(socket) => socket,
                 Err(error) => {
                     server.log(|suppressed| {
-                        tracing::warn!(%error, suppressed, "cannot take up a connection");
+                        tracing::warn!(%error, suppressed, "cannot set up a connection");
                     });
                     return;
                 }

@@ -49,7 +49,7 @@ pub(super) async fn ask(router: &Router, id: &str, command: Command) -> Result<A
 pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, Refusal> {
     match ask(router, id, Command::Describe).await? {
         Answer::Described(description) => Ok(description),
-        other => unreachable!("a description was asked for, and it says {other:?}"),
+        other => unreachable!("unexpected response: {other:?}"),
     }
 }
 
@@ -89,7 +89,7 @@ pub(super) fn is_open(description: &Description) -> bool {
 pub(super) fn producer_of(answer: Answer) -> Identity {
     match answer {
         Answer::Producer(producer) => producer,
-        other => unreachable!("a producer is told who it is, and it says {other:?}"),
+        other => unreachable!("unexpected response: {other:?}"),
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) fn right_port(
                         format!("Kafka's clients connect to {place} (kafka.listen)")
                     }
                     None => "Kafka's clients connect to the port of kafka.listen, which stands in \
-                             ports.json in the data folder"
+                             ports.json in the data directory"
                         .to_owned(),
                 }
             }

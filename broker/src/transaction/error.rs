@@ -10,7 +10,7 @@ pub(crate) enum TransactionError {
     NotFound,
     #[error(
         "the transactional id does not belong to producer {0}: it has expired \
-         (transactional.id.expiration.ms), was forgotten to make room for newer ones, or another \
+         (transactional.id.expiration.ms), was evicted for newer ones, or another \
          producer has it now; make a new producer"
     )]
     WrongProducer(ProducerId),
@@ -29,7 +29,7 @@ pub(crate) enum TransactionError {
         outcome: TransactionOutcome,
         state: TransactionState,
     },
-    #[error("the partition is no part of an open transaction of {0}: add it to one first")]
+    #[error("the partition is not part of an open transaction of {0}: add it to one first")]
     NotEnlisted(Identity),
     #[error("there is no partition {0}")]
     UnknownPartition(TopicPartition),
@@ -38,7 +38,7 @@ pub(crate) enum TransactionError {
          since: connect again"
     )]
     Late,
-    #[error("the markers of the transaction before are still being written: try again")]
+    #[error("the previous transaction's markers are still being written: try again")]
     StillEnding,
     #[error("the coordinator has not got a new producer id yet: try again")]
     NoProducerId,

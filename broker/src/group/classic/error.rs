@@ -11,7 +11,7 @@ pub(crate) enum ClassicError {
     #[error("group `{0}` was removed; join again")]
     Removed(GroupId),
 
-    #[error("`{0}` is no member of the group; join again without a member id")]
+    #[error("`{0}` is not a member of the group; join again without a member id")]
     UnknownMember(String),
 
     #[error(
@@ -23,7 +23,7 @@ pub(crate) enum ClassicError {
     #[error("generation {given} is not the group's, which is {current}; join again")]
     IllegalGeneration { given: i32, current: i32 },
 
-    #[error("the group rebalances; join again")]
+    #[error("the group is rebalancing; join again")]
     RebalanceInProgress,
 
     #[error(

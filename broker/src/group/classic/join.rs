@@ -135,7 +135,7 @@ impl ClassicGroup {
         let member_id = request.new_member_id(new_uuid());
         assert!(
             !self.members.contains_key(&member_id) && !self.unused_ids.contains_key(&member_id),
-            "a member id was drawn twice"
+            "duplicate member id"
         );
         let instance_id = request.instance_id.as_ref();
         if let Some(old_id) = instance_id.and_then(|id| self.instances.get(id)).cloned() {
@@ -239,13 +239,13 @@ impl ClassicGroup {
         outcome: &mut Outcome,
     ) {
         let Some(mut member) = self.members.remove(old_id) else {
-            unreachable!("an instance id stands for a member that is not there");
+            unreachable!("an instance id maps to an unknown member");
         };
         let instance_id = request.instance_id.clone().unwrap_or_default();
         tracing::info!(
             group = %self.id, instance = instance_id, old = %old_id, new = %new_id,
             reason = request.reason.as_deref().unwrap_or_default(),
-            "a static member joins in place of its former self"
+            "a static member rejoined with a new member id"
         );
         let fenced = ClassicError::FencedInstance {
             instance_id: instance_id.clone(),

@@ -69,12 +69,12 @@ impl ClassicGroup {
             }
         }
         for id in &silent {
-            tracing::info!(group = %self.id, member = %id, "removed a member that fell silent");
+            tracing::info!(group = %self.id, member = %id, "removed a member whose session expired");
             self.take_out(id, outcome);
         }
         if !silent.is_empty() || self.unused_ids.len() < ids {
             let is_noticed = !silent.is_empty() && !is_planted(Canary::DepartureUnnoticed);
-            self.after_departures(at, "members fell silent", is_noticed, outcome);
+            self.after_departures(at, "member sessions expired", is_noticed, outcome);
         }
     }
 
@@ -136,7 +136,7 @@ impl ClassicGroup {
             initial,
         };
         tracing::info!(
-            group = %self.id, generation = self.generation, reason, "the group rebalances"
+            group = %self.id, generation = self.generation, reason, "the group is rebalancing"
         );
         self.complete_join_if_all_joined(at, outcome);
     }

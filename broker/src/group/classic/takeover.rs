@@ -94,7 +94,7 @@ impl ClassicGroup {
         group.taken_over_at = Some(moving.told);
         tracing::info!(
             group = %group.id, generation = group.generation,
-            "the group rebalances: its last member of the consumer protocol has gone"
+            "the group is rebalancing: its last member of the consumer protocol has gone"
         );
         (group, outcome)
     }

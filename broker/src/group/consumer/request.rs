@@ -95,12 +95,12 @@ impl Heartbeat {
         );
         let timeout = self.rebalance_timeout_ms.filter(|_| !is_leaving);
         if timeout.is_some_and(|timeout| timeout <= 0) {
-            return Err(invalid("the rebalance time-out is not positive"));
+            return Err(invalid("the rebalance timeout is not positive"));
         }
         match self.epoch {
             HeartbeatEpoch::Join => self.validate_join()?,
             HeartbeatEpoch::LeaveForNow if self.instance_id.is_none() => {
-                return Err(invalid("only a member with an instance id leaves for now"));
+                return Err(invalid("only a member with an instance id can leave temporarily"));
             }
             _ => {}
         }
@@ -116,15 +116,15 @@ impl Heartbeat {
 
     fn validate_join(&self) -> Result<(), GroupError> {
         if self.rebalance_timeout_ms.is_none() {
-            return Err(invalid("a member that joins says its rebalance time-out"));
+            return Err(invalid("a joining member must set its rebalance timeout"));
         }
         if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
-            return Err(invalid("a member that joins says that it owns nothing"));
+            return Err(invalid("a joining member must report that it owns nothing"));
         }
         // An empty subscription is valid; an absent one is not.
         if self.subscribed_topic_names.is_none() && self.subscribed_topic_regex.is_none() {
             return Err(invalid(
-                "a member that joins says what it subscribes to, by names or by a pattern",
+                "a joining member must state what it subscribes to, by names or by a pattern",
             ));
         }
         Ok(())
@@ -172,7 +172,7 @@ impl Heartbeat {
         let (bytes, most) = (bytes_of(&metadata), config.member_metadata_bytes_max);
         if bytes > most {
             return Err(invalid(format!(
-                "a member says at most {most} bytes about itself, not {bytes}"
+                "a member's metadata may have at most {most} bytes, not {bytes}"
             )));
         }
         Ok(metadata)

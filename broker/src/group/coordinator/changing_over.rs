@@ -56,7 +56,7 @@ pub(super) fn in_consumer_group(
             Ok(Answer::ClassicHeartbeatTaken)
         }
         Command::Leave(request) => Ok(Answer::Left(expel(group, request, turn.records))),
-        other => unreachable!("no matter of the classic protocol's members: {other:?}"),
+        other => unreachable!("not a classic protocol command: {other:?}"),
     }
 }
 

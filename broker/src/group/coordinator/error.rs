@@ -27,7 +27,7 @@ pub(crate) enum CoordinatorError {
          before its offsets are deleted"
     )]
     Subscribed { topic: String },
-    #[error("topic `{topic}` has just been deleted, or made: try again")]
+    #[error("topic `{topic}` has just been deleted or created: try again")]
     TopicChanged { topic: String },
     #[error(
         "this coordinator has its {max} groups: delete some, or raise group.coordinator.groups.max"

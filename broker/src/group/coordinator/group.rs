@@ -240,7 +240,7 @@ impl Group {
             Command::Sync(request) => group.sync(at, token, request),
             Command::ClassicHeartbeat(request) => group.heartbeat(at, token, &request),
             Command::Leave(request) => group.leave(at, token, request),
-            other => unreachable!("no matter of the classic protocol's members: {other:?}"),
+            other => unreachable!("not a classic protocol command: {other:?}"),
         };
         let records = outcome.records.iter().map(records::of_classic);
         turn.records.extend(records);

@@ -140,7 +140,7 @@ async fn create_missing(
             // The topic was created concurrently.
             .filter(|(_, code)| *code != ErrorCode::TopicAlreadyExists)
             .collect(),
-        Ok(outcome) => unreachable!("topics were created, and it says {outcome:?}"),
+        Ok(outcome) => unreachable!("unexpected response: {outcome:?}"),
         Err(error) => {
             let code = match error {
                 // Clients take this to mean that the topic is being created, and retry.

@@ -87,6 +87,6 @@ async fn carry_out(call: Call, in_flight: &mut InFlight) -> Result<Answer, Close
         KafkaApi::ListPartitionReassignments => admin::list_partition_reassignments(&call),
         KafkaApi::SaslHandshake => sasl::handshake(&call),
         KafkaApi::SaslAuthenticate => sasl::authenticate(&call),
-        KafkaApi::Produce => unreachable!("a produce is started, not carried out"),
+        KafkaApi::Produce => unreachable!("produces are dispatched by `start`"),
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn authenticate(call: &Call) -> Result<Answer, Close> {
     Ok(call.reply(&SaslAuthenticateResponse {
         error_code: call.code(ErrorCode::IllegalSaslState),
         error_message: Some(
-            "nobody authenticates here: connect without SASL (security.protocol=PLAINTEXT)",
+            "SASL is not enabled: connect without SASL (security.protocol=PLAINTEXT)",
         ),
         ..Default::default()
     }))

@@ -102,7 +102,7 @@ fn settings(
                 ErrorCode::InvalidRequest,
                 format!(
                     "this is broker {id}, which does not know the settings of broker `{name}`: \
-                     only a broker that runs tells its own"
+                     each running broker describes only its own"
                 ),
             ))
         }

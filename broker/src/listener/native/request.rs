@@ -340,7 +340,7 @@ fn begin(
         ApiKey::Goodbye => {
             return Err(Refusal::new(
                 ErrorCode::InvalidRequest,
-                "Goodbye is the broker's; a client closes its connection",
+                "only the broker sends Goodbye; a client closes its connection",
             ));
         }
     };

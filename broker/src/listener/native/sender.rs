@@ -191,6 +191,6 @@ fn encode(outgoing: &mut Outgoing, encoder: &mut Encoder, out: &mut BytesMut) ->
     outgoing
         .reply
         .encode(frame, 0, encoder, out)
-        .expect("a sentence fits every limit");
+        .expect("an error frame fits every limit");
     0
 }

@@ -19,7 +19,7 @@ pub(in crate::listener::kafka) fn describe_users(call: &Call) -> Result<Answer, 
     if users.len() > NAMES_MAX {
         return Ok(call.reply(&DescribeUserScramCredentialsResponse {
             error_code: call.code(ErrorCode::InvalidRequest),
-            error_message: Some("these are more users than one request is told of: ask in several"),
+            error_message: Some("too many users in one request: split it"),
             ..Default::default()
         }));
     }

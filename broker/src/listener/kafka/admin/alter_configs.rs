@@ -245,7 +245,7 @@ fn list<'a>(in_force: &'a [ConfigDescription], name: &str) -> Result<Vec<&'a str
         }
         _ => Err(Refusal::new(
             ErrorCode::InvalidConfig,
-            format!("`{name}` is no list: nothing can be appended to it or subtracted from it"),
+            format!("`{name}` is not a list: nothing can be appended to it or subtracted from it"),
         )),
     }
 }

@@ -18,7 +18,7 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
         BROKERS => (ErrorCode::None, None),
         CONTROLLERS => (
             ErrorCode::MismatchedEndpointType,
-            Some("this is a broker: it tells of brokers"),
+            Some("this endpoint describes brokers, not controllers"),
         ),
         _ => (
             ErrorCode::UnsupportedEndpointType,

@@ -43,7 +43,7 @@ pub(in crate::listener::kafka) async fn answer(call: &Call) -> Result<Answer, Cl
             ..RESOURCES_MAX => describe(call, resource, request.include_documentation),
             _ => Err(Refusal::new(
                 ErrorCode::InvalidRequest,
-                format!("one request is told of {RESOURCES_MAX} resources: ask in several"),
+                format!("a request may name at most {RESOURCES_MAX} resources: ask in several"),
             )),
         });
         yield_now().await;
@@ -98,7 +98,7 @@ fn describe(
         // As in Kafka, only a broker itself describes its configs.
         Resource::Broker(id) if id != server.router.broker_id() => {
             let name = resource.resource_name;
-            let message = format!("only broker `{name}` knows what it was started with: ask it");
+            let message = format!("only broker `{name}` knows its static configs: ask it");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         Resource::Broker(_) => {

@@ -170,7 +170,7 @@ async fn await_leaders(router: &Router, decided: &mut [Decided<'_>], deadline: I
 fn led_by(partition: &PartitionImage, leader: BrokerId) -> Result<BrokerId, Refusal> {
     if partition.successor == Some(leader) {
         let message =
-            format!("the leader has not handed over to broker {leader} yet, and goes on trying");
+            format!("the leader transfer to broker {leader} is still in progress");
         return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
     }
     if partition.leader != Some(leader) {

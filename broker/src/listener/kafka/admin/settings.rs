@@ -52,7 +52,7 @@ impl<'a> Resource<'a> {
                     None => refuse(format!("there is no broker `{name}`")),
                 }
             }
-            (CLIENT_METRICS | GROUP, "") => refuse("its name is missing".to_owned()),
+            (CLIENT_METRICS | GROUP, "") => refuse("the resource name is missing".to_owned()),
             (CLIENT_METRICS, name) => Ok(Self::ClientMetrics(name)),
             (GROUP, name) => Ok(Self::Group(name)),
             (kind, _) => refuse(format!(

@@ -109,7 +109,7 @@ fn classic(group: &str, described: coordinator::Answer) -> Result<GroupDescripti
             ErrorCode::GroupIdNotFound,
             format!("group {group} is not a classic group"),
         )),
-        other => unreachable!("a group was described, and it says {other:?}"),
+        other => unreachable!("unexpected response: {other:?}"),
     }
 }
 

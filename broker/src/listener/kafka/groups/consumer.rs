@@ -33,7 +33,7 @@ pub(in crate::listener::kafka) async fn heartbeat(call: &Call) -> Result<Answer,
     };
     Ok(match &answered {
         Ok(coordinator::Answer::Heartbeat(reply)) => call.reply(&answer_to(reply)),
-        Ok(other) => unreachable!("a heartbeat was sent, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => call.reply(&ConsumerGroupHeartbeatResponse {
             error_code: call.code(refusal.code),
             error_message: Some(&refusal.message),
@@ -157,7 +157,7 @@ pub(in crate::listener::kafka) async fn describe(call: &Call) -> Result<Answer, 
                 ErrorCode::GroupIdNotFound,
                 format!("group {group} is not a consumer group"),
             )),
-            other => unreachable!("a group was described, and it says {other:?}"),
+            other => unreachable!("unexpected response: {other:?}"),
         })
         .collect();
     let states: Vec<String> = described

@@ -61,7 +61,7 @@ pub(in crate::listener::kafka) async fn join(mut call: Call) -> Result<Answer, C
         Ok(coordinator::Answer::MemberIdRequired(id)) => {
             return Ok(refused(ErrorCode::MemberIdRequired, id.as_str()));
         }
-        Ok(other) => unreachable!("a member joined, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => return Ok(refused(refusal.code, &asked_as)),
     };
     let members = joined.members.iter().map(|member| JoinGroupResponseMember {
@@ -134,7 +134,7 @@ pub(in crate::listener::kafka) async fn sync(mut call: Call) -> Result<Answer, C
             assignment: &synced.assignment,
             ..Default::default()
         }),
-        Ok(other) => unreachable!("a member synced, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => call.reply(&SyncGroupResponse {
             error_code: call.code(refusal.code),
             ..Default::default()
@@ -217,7 +217,7 @@ pub(in crate::listener::kafka) async fn leave(call: &Call) -> Result<Answer, Clo
     };
     let left = match &answered {
         Ok(coordinator::Answer::Left(left)) => left,
-        Ok(other) => unreachable!("members left, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => {
             return Ok(call.reply(&LeaveGroupResponse {
                 error_code: call.code(refusal.code),

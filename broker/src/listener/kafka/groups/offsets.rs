@@ -180,7 +180,7 @@ async fn fetch_of_group(call: &Call, asked: &Asked<'_>) -> Fetched {
                 .map(|((_, partitions), found)| in_order_of(partitions, found))
                 .collect(),
         }),
-        Ok(other) => unreachable!("offsets were asked for, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => Err(refusal.code),
     }
 }
@@ -278,7 +278,7 @@ pub(in crate::listener::kafka) async fn delete(call: &Call) -> Result<Answer, Cl
     };
     let deleted = match outcome {
         Ok(coordinator::Answer::OffsetsDeleted(deleted)) => deleted,
-        Ok(other) => unreachable!("offsets were deleted, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => {
             return Ok(call.reply(&OffsetDeleteResponse {
                 error_code: call.code(refusal.code),

@@ -123,7 +123,7 @@ pub(in crate::listener::native) async fn describe(
                 Ok(Answer::Described(description)) => {
                     described(group, description, &server.router.image())
                 }
-                Ok(other) => unreachable!("a group was described, and it says {other:?}"),
+                Ok(other) => unreachable!("unexpected response: {other:?}"),
                 Err(refusal) => {
                     let (error, message) = error_parts(refusal);
                     GroupDescription::refused(group, error, message)

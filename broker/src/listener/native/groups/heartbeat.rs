@@ -39,7 +39,7 @@ pub(in crate::listener::native) async fn heartbeat(
     };
     let mut response = match result {
         Ok(Answer::Heartbeat(reply)) => answered(reply),
-        Ok(other) => unreachable!("a heartbeat was sent, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => {
             server.note_error(refusal.code);
             let (error, message) = error_parts(refusal);

@@ -219,7 +219,7 @@ async fn fetch_offsets(
             },
             hint: None,
         },
-        Ok(other) => unreachable!("offsets were asked for, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => refused(refusal),
     };
     response.hint = outcome.hint;
@@ -333,7 +333,7 @@ pub(in crate::listener::native) async fn delete_offsets(
             topics: deleted_by_topic(&request, deleted),
             hint: None,
         },
-        Ok(other) => unreachable!("offsets were deleted, and it says {other:?}"),
+        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(refusal) => refused(refusal),
     };
     response.hint = outcome.hint;
