@@ -19,6 +19,7 @@ const SMALL_REMAINDER: usize = 4 * 1024;
 /// The first read of a frame that may be read in parts; small, because these bytes are copied. A
 /// connection may buffer this much without charging the receive budget.
 pub(super) const HEAD_STEP: usize = 4 * 1024;
+const _: () = assert!(HEAD_STEP <= READ_STEP);
 /// The most to allocate before a header arrives, however long the previous frame was.
 const MAX_ROOM_AHEAD: usize = 2 * 1024 * 1024;
 
@@ -107,6 +108,7 @@ impl<F: Framing> FrameBuffer<F> {
     /// Hands the [current frame](Self::begun_frame) to the caller, which must consume all of it,
     /// first from this buffer and then from the socket. Returns its length.
     pub(super) fn begin_parts(&mut self) -> usize {
+        debug_assert!(self.begun_frame().is_some(), "the frame is at most twice as long as the last");
         self.last_frame = self.frame_length.take().expect("a frame is begun");
         self.last_frame
     }

@@ -150,6 +150,7 @@ impl PartitionReads {
 
     /// Counts the records of the final read only; reads below `min_bytes` are discarded.
     fn count_sent(&self, outcomes: &[FetchOutcome]) {
+        debug_assert_eq!(outcomes.len(), self.partitions.len(), "one outcome per partition");
         for (partition, outcome) in self.partitions.iter().zip(outcomes) {
             if let Ok(fetched) = &outcome.result {
                 let id = topic_partition(partition);

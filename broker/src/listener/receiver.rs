@@ -133,6 +133,7 @@ impl<F: Framing> Receiver<F> {
         self.charge_for(FrameCharge::Whole { length: bytes })
             .await?;
         let charge = self.charge.take()?;
+        debug_assert!(charge.bytes() >= bytes, "an admitted frame is charged in full");
         let in_flight = self.flow.admit(bytes, received);
         Some((charge, self.flow.unless_closing(in_flight).await?))
     }

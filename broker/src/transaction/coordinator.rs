@@ -350,6 +350,7 @@ impl<R> Coordinator<R> {
     }
 
     fn insert(&mut self, id: &TransactionalId, entry: Entry) {
+        debug_assert!(!self.entries.contains_key(id), "the id is new");
         self.memory_bytes += memory_of(id);
         self.schedule.add(id, &entry);
         self.entries.insert(id.clone(), Box::new(entry));
@@ -388,7 +389,7 @@ impl<R> Coordinator<R> {
             self.schedule.remove(id, phase, due);
             self.schedule.add(id, entry);
             self.endings.extend(ending(id, entry, self.epoch));
-            // The only way out of Prepare is Complete.
+            assert!(!was_ending || matches!(entry.phase, Phase::Complete(_)), "Prepare leads only to Complete");
             match was_ending {
                 true => self.unrecorded.note_complete(id, moment.now),
                 false => self.unrecorded.note(id, entry.partitions.bytes()),

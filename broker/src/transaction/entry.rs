@@ -172,12 +172,14 @@ impl Entry {
 
     /// Resets the id to Empty.
     pub(super) fn clear(&mut self, step: &mut Step<'_>) {
+        assert!(matches!(self.phase, Phase::Empty | Phase::Complete(_)), "no transaction is open");
         self.started_ms = None;
         self.protocol = Protocol::V1;
         self.enter(Phase::Empty, step);
     }
 
     pub(super) fn begin(&mut self, protocol: Protocol, step: &mut Step<'_>) {
+        assert!(matches!(self.phase, Phase::Empty | Phase::Complete(_)), "no transaction is open");
         self.started_ms = Some(step.moment.unix_millis);
         self.protocol = protocol;
         self.enter(Phase::Ongoing, step);
@@ -190,6 +192,7 @@ impl Entry {
         protocol: Protocol,
         step: &mut Step<'_>,
     ) -> Result<(), NoSpareId> {
+        assert!(!self.is_ending(), "the outcome in Prepare is final");
         let ended = self.current;
         self.protocol = match protocol {
             Protocol::V2 if !is_planted(Canary::EpochNotRaised) => {
@@ -212,6 +215,7 @@ impl Entry {
     /// Aborts the transaction and bumps the epoch, which fences the producer's later batches and
     /// requests.
     pub(super) fn fence(&mut self, step: &mut Step<'_>) -> Result<(), NoSpareId> {
+        assert!(self.phase == Phase::Ongoing, "only an open transaction is fenced");
         self.end(TransactionOutcome::Abort, Protocol::V2, step)
     }
 

@@ -116,6 +116,7 @@ impl Partitions {
             self.topics.remove(&id.topic_id);
         }
         if self.topics.is_empty() {
+            assert_eq!(self.bytes, 0, "an empty set has no encoded size");
             // An emptied map keeps its last node, which is larger than all the rest of an idle id.
             self.topics = BTreeMap::new();
         }

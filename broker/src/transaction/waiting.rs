@@ -55,6 +55,7 @@ impl<R> Waiting<R> {
     }
 
     pub(super) fn add(&mut self, waiter: Waiter<R>, wait: Wait) {
+        assert!(!self.is_full(), "the caller checks the limit");
         let turns = self.by_id.entry(waiter.id.clone()).or_default();
         turns.insert(waiter.turn);
         self.waiters.insert(waiter.turn, (waiter, wait));

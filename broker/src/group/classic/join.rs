@@ -18,6 +18,7 @@ const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// The longest prefix of a client or instance id used in a member id. It is only for readability,
 /// and must keep the member id within `ID_BYTES_MAX`.
 const ID_NAME_BYTES_MAX: usize = 256;
+const _: () = assert!(ID_NAME_BYTES_MAX + 1 + uuid::fmt::Hyphenated::LENGTH <= crate::group::ID_BYTES_MAX);
 
 impl ClassicGroup {
     /// Handles JoinGroup. `new_uuid` generates member id suffixes and must not repeat.

@@ -108,6 +108,7 @@ impl ClassicGroup {
 
     /// Enters PreparingRebalance.
     pub(super) fn prepare_rebalance(&mut self, at: Moment, reason: &str, outcome: &mut Outcome) {
+        assert!(self.phase != Phase::Dead, "a deleted group does not rebalance");
         let is_completing = matches!(self.phase, Phase::CompletingRebalance { .. });
         for member in self.members.values_mut() {
             member.owes_sync = false;
@@ -176,6 +177,7 @@ impl ClassicGroup {
     /// Starts the next generation with the members that joined. Absent static members may be
     /// restarting, so they stay until their sessions expire.
     fn complete_join(&mut self, at: Moment, outcome: &mut Outcome) {
+        assert!(matches!(self.phase, Phase::PreparingRebalance { .. }), "the join phase is in progress");
         let is_late = |member: &Member| !member.waits_for_join() && !member.is_static();
         let late = self.members.iter().filter(|(_, member)| is_late(member));
         let late: Vec<MemberId> = late.map(|(id, _)| id.clone()).collect();

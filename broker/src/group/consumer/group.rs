@@ -178,6 +178,7 @@ impl ConsumerGroup {
             .filter(|(id, _)| subscribers.iter().any(|s| s.topics.contains(id)))
             .collect();
         let assigned = self.assignor().assign(&subscribers, &partitions);
+        assert_eq!(assigned.len(), members.len(), "each member has a target");
         let before = subscribers.into_iter().map(|subscriber| subscriber.target);
         for ((member_id, before), target) in members.into_iter().zip(before).zip(assigned) {
             if target != before {

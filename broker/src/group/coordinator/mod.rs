@@ -159,6 +159,7 @@ impl Coordinator {
         let (mut records, mut in_transaction) = (Vec::new(), Vec::new());
         let producer = command.producer();
         let result = self.decide(group_id, command, moment, &mut records, &mut in_transaction);
+        assert!(producer.is_some() || in_transaction.is_empty(), "transactional records have a producer");
         if let Some(producer) = producer {
             for record in &in_transaction {
                 self.apply_in_transaction(producer, record);

@@ -136,6 +136,7 @@ impl Coordinator {
                 offsets.end_pending(topic, *partition, producer, outcome);
             }
         }
+        assert_eq!(self.open.offsets == 0, self.open.by_producer.is_empty(), "the offset count matches the index");
         ended.offsets.into_keys().collect()
     }
 

@@ -38,6 +38,7 @@ pub(super) struct Requests {
 impl Requests {
     /// Adds a request. The caller must wake the sender to poll it.
     pub(super) fn add(&self, api: KafkaApi, request: LocalBoxFuture<'static, Finished>) {
+        debug_assert!(api == KafkaApi::Produce || self.len() == 0, "only produces are pipelined");
         self.others_than_produces.set(api != KafkaApi::Produce);
         self.under_way.borrow_mut().push_back(request);
     }

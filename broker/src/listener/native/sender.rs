@@ -140,6 +140,7 @@ impl Batch {
     /// The batch in order, in pieces of at most [`BATCH_BYTES`]. Tables of replies without payload
     /// lie side by side and are one piece.
     fn slices(&self) -> Vec<IoSlice<'_>> {
+        debug_assert_eq!(self.replies.len(), self.table_ends.len(), "one table per reply");
         let mut slices = Vec::with_capacity(2 * self.replies.len() + 1);
         let mut tables = 0..0;
         for (outgoing, &table_end) in self.replies.iter().zip(&self.table_ends) {
