@@ -4,7 +4,7 @@ use crate::group::GroupId;
 use crate::group::classic::ClassicError;
 use crate::group::consumer::GroupError;
 
-/// Why a coordinator refused a command.
+/// Why the group coordinator rejected a command.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub(crate) enum CoordinatorError {
     #[error(transparent)]
@@ -27,7 +27,7 @@ pub(crate) enum CoordinatorError {
          before its offsets are deleted"
     )]
     Subscribed { topic: String },
-    #[error("topic `{topic}` has just been deleted, or made: try again")]
+    #[error("topic `{topic}` has just been deleted or created: try again")]
     TopicChanged { topic: String },
     #[error(
         "this coordinator has its {max} groups: delete some, or raise group.coordinator.groups.max"
@@ -48,7 +48,7 @@ impl CoordinatorError {
             Self::NotFound(_) | Self::IsClassic(_) => ErrorCode::GroupIdNotFound,
             Self::Inhabited(_) => ErrorCode::UnknownMemberId,
             Self::Subscribed { .. } => ErrorCode::GroupSubscribedToTopic,
-            // The next try finds the topic gone, or there.
+            // Retriable: the retry will see consistent metadata.
             Self::TopicChanged { .. } => ErrorCode::CoordinatorLoadInProgress,
             Self::TooManyGroups { .. } => ErrorCode::PolicyViolation,
             Self::TooManyPending { .. } => ErrorCode::TransactionAbortable,

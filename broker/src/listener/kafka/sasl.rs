@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate: refused, as no mechanism is configured. Kafka answers so on a listener without SASL.
+//! SaslHandshake and SaslAuthenticate. Both fail with ILLEGAL_SASL_STATE, as on a Kafka listener
+//! without SASL.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{
@@ -21,7 +22,7 @@ pub(super) fn authenticate(call: &Call) -> Result<Answer, Close> {
     Ok(call.reply(&SaslAuthenticateResponse {
         error_code: call.code(ErrorCode::IllegalSaslState),
         error_message: Some(
-            "nobody authenticates here: connect without SASL (security.protocol=PLAINTEXT)",
+            "SASL is not enabled: connect without SASL (security.protocol=PLAINTEXT)",
         ),
         ..Default::default()
     }))

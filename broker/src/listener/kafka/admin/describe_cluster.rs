@@ -8,7 +8,7 @@ use crate::listener::close::Close;
 use crate::listener::kafka::call::{Answer, Call};
 use crate::listener::kafka::operations;
 
-/// What can be asked (KIP-919).
+/// Endpoint types (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
@@ -18,7 +18,7 @@ pub(in crate::listener::kafka) fn answer(call: &Call) -> Result<Answer, Close> {
         BROKERS => (ErrorCode::None, None),
         CONTROLLERS => (
             ErrorCode::MismatchedEndpointType,
-            Some("this is a broker: it tells of brokers"),
+            Some("this endpoint describes brokers, not controllers"),
         ),
         _ => (
             ErrorCode::UnsupportedEndpointType,

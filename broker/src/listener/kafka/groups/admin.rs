@@ -109,7 +109,7 @@ fn classic(group: &str, described: coordinator::Answer) -> Result<GroupDescripti
             ErrorCode::GroupIdNotFound,
             format!("group {group} is not a classic group"),
         )),
-        other => unreachable!("a group was described, and it says {other:?}"),
+        other => unreachable!("unexpected response: {other:?}"),
     }
 }
 
@@ -118,7 +118,7 @@ fn answer_about<'a>(
     group: &'a str,
     described: &'a Result<GroupDescription, Refusal>,
 ) -> DescribedGroup<'a> {
-    /// Before, a group that is not there is a dead one, and no error.
+    /// Older versions report an unknown group as Dead, without an error.
     const FIRST_WITH_NOT_FOUND: i16 = 6;
     let described = match described {
         Ok(described) => described,
