@@ -1,5 +1,7 @@
-//! The files of replicas that were copied anew. They lie in `quarantine`, beside what a repair took out, and nothing
-//! reads them.
+//! Quarantining a whole replica, so that it can be replicated again from its leader.
+//!
+//! Its directory moves to `quarantine`, next to the files that a repair removed. The broker never
+//! reads it again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +11,7 @@ use super::paths::{ASIDE_FOLDER, DATA_FOLDER};
 use super::{LogError, LogFailure, ShardLog, TopicPartition};
 use crate::runtime::unix_millis;
 
-/// Why a replica was set aside. Its folder's name ends in that.
+/// Why a replica was quarantined. Determines the suffix of its directory's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Aside {
     Damaged,
@@ -25,21 +27,22 @@ impl Aside {
     }
 }
 
-/// What is done with the folder of a replica that was set aside as damaged.
+/// What to do with the directory of a replica that was quarantined as corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DamagedCopy {
     Wait,
     Remove,
-    /// It is renamed to `.diverged`, which only an operator removes.
+    /// Rename it to `.diverged`, which only an operator removes.
     Keep,
 }
 
 impl ShardLog {
-    /// Moves the folder of a partition, opened or not, out of the way, and returns where it is now. The partition is
-    /// empty from then on, and can be opened as a new one.
+    /// Moves a partition's directory to `quarantine`, whether or not its log is open, and returns
+    /// the new path. The partition can then be opened as a new, empty one.
     ///
-    /// The folder moves before a checkpoint says so: a start would empty it. One that finds no folder where records
-    /// should be sets the partition aside again.
+    /// The directory moves before a checkpoint declares the partition empty; otherwise recovery
+    /// would delete its records. After a crash in between, startup finds the directory missing and
+    /// quarantines the partition again.
     pub(crate) async fn set_aside(
         &self,
         id: TopicPartition,
@@ -53,13 +56,13 @@ impl ShardLog {
             Path::new(ASIDE_FOLDER).join(name),
         );
         let storage = &self.resources().storage;
-        // The damage may be that all of `data` is gone.
+        // The corruption may be that `data` itself is gone.
         for parent in [ASIDE_FOLDER, DATA_FOLDER].map(Path::new) {
             let created = storage.create_dir_all(parent).await;
             created.map_err(LogError::io("create", parent))?;
         }
         if self.logs().get(id).is_some() {
-            // What the tail holds belongs to the copy, and is missing there only if the disk is full.
+            // Write out the tail, so that the quarantined copy is complete unless the disk is full.
             self.checkpoint_if_room().await?;
         }
         if let Some(log) = self.logs().put_to_rest(id) {
@@ -75,7 +78,7 @@ impl ShardLog {
             log.mark_deleted();
             resources.commits.flush_through(last_group).await?;
             log.compaction.ended().await;
-            // A checkpoint under way may still write to its files.
+            // A running checkpoint may still write to the log's files.
             drop(resources.checkpoints.turn().await);
             let _released = folder::release(&log).await;
             self.move_folder(&from, &to).await?;
@@ -86,12 +89,13 @@ impl ShardLog {
         Ok(to)
     }
 
-    /// Also true of a log that could not be [set aside](Self::set_aside).
+    /// Also true of a log for which [quarantining](Self::set_aside) failed.
     pub(crate) fn is_open(&self, id: TopicPartition) -> bool {
         self.logs().get(id).is_some()
     }
 
-    /// `decide` is given the name of the partition's folder of each damaged copy.
+    /// Calls `decide` with the original directory name of each corrupt replica in quarantine, and
+    /// carries out the result.
     pub(crate) async fn dispose_of_damaged(
         &self,
         mut decide: impl FnMut(&str) -> DamagedCopy,
@@ -129,10 +133,10 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Durably. One that is missing is no error.
+    /// Renames a directory durably. A missing source is not an error.
     async fn move_folder(&self, from: &Path, to: &Path) -> Result<(), LogError> {
         let storage = &self.resources().storage;
-        // The move must not outlive the name of the folder that it leads to.
+        // The target's parent directory must be durable before the rename is.
         let synced = storage.sync_dir(Path::new("")).await;
         synced.map_err(LogError::io("sync", Path::new(".")))?;
         match storage.rename(from, to).await {

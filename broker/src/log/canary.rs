@@ -1,4 +1,4 @@
-//! Bugs that the crash tests must catch.
+//! Deliberate bugs that the crash tests must detect.
 
 use crate::canary::canaries;
 
@@ -7,82 +7,82 @@ canaries! {
     IdleChunkKept,
     /// An append keeps a part of its memory while it waits for the rest.
     MemoryTakenInParts,
-    /// Groups are acknowledged as flushed without a flush.
+    /// Groups are acknowledged as durable without an fsync.
     FlushRemoved,
     /// The journal is recycled although the segments were not synced.
     RecycleBeforeSegmentSync,
-    /// The journal is left to a segment's flush although the segment had nothing to flush.
+    /// The journal relies on a segment's fsync although that fsync was skipped.
     JournalRidesAlong,
-    /// The segment's flush, to which the journal is left, begins before the journal's write has ended.
+    /// The segment fsync that the journal relies on starts before the journal write completes.
     FlushedTooEarly,
-    /// A berth joins the tail without the old bytes of the block that it begins in.
+    /// An append reservation joins the tail without the existing bytes of its first block.
     BegunBlockLeftBehind,
-    /// A berth joins the tail wherever the log ends.
+    /// An append reservation joins the tail without a check of its alignment.
     GuessNotChecked,
-    /// A start takes the claim of a new partition's folder for durable because it is there.
+    /// Startup assumes that an existing `partition.metadata` of a new partition is durable.
     ClaimNotSynced,
-    /// What was written for long is not flushed.
+    /// Data older than `flush_age` is not fsynced.
     AgeForgotten,
-    /// A start does not look at the copy of the newest group in the page cache.
+    /// Recovery ignores the early copies of the newest groups.
     EarlyCopyNotRead,
-    /// A start takes what was written for what is there, although the power was cut.
+    /// Recovery trusts unsynced writes even after a power loss.
     AnyBootIsThisOne,
-    /// A start takes extents of groups that were not flushed for written.
+    /// Recovery does not verify the extents of unsynced groups.
     ExtentsNotRead,
-    /// A start does not mind flushed groups that are damaged.
+    /// Recovery ignores fsynced groups that are corrupt.
     DamagedGroupsIgnored,
-    /// A start does not mind flushed groups that are missing.
+    /// Recovery ignores fsynced groups that are missing.
     MissingGroupsIgnored,
-    /// A start does not mind whom a group it cannot read may have named.
+    /// Recovery ignores the partitions that an unreadable group may have contained.
     DoubtsForgotten,
-    /// A start finds suspects and does not tell the next one.
+    /// Recovery does not persist the suspect partitions.
     SuspectsForgotten,
-    /// A log start is acknowledged before it is flushed.
+    /// A new log start offset is acknowledged before it is fsynced.
     LogStartNotAwaited,
     /// Compaction removes segments although what replaces them was not synced.
     SourcesRemovedBeforeSwap,
-    /// Compaction remembers how far it came before it has come there.
+    /// Compaction persists the first dirty offset before it swaps the segments.
     FirstDirtyBeforeSwap,
-    /// Compaction lets a marker go although a batch of its transaction is left.
+    /// Compaction removes a marker while a batch of its transaction remains.
     MarkerCompactedBeforeItsRecords,
-    /// A checkpoint remembers batches of producers that are in memory only.
+    /// A checkpoint's producer state includes batches that are only in memory.
     ProducersAheadOfCheckpoint,
-    /// A start does not mind the producers of batches that no checkpoint covers.
+    /// Recovery does not update the producer state from replayed batches.
     ProducersNotReplayed,
-    /// Nothing of the disk is held back for when it is full.
+    /// No disk space is reserved for a full disk.
     NothingHeldBack,
-    /// A checkpoint that waited for its turn is written although the last one was, and the logs are closed.
+    /// A queued checkpoint is written after the final one, when the logs are closed.
     CheckpointBehindTheLast,
-    /// A start does not mind whom the checkpoints leave out.
+    /// Recovery ignores partitions that the checkpoints omit.
     LeftOutForgotten,
-    /// A transaction counts as ended although its marker is not flushed.
+    /// The last stable offset advances past a marker that is not fsynced.
     StablePastUnflushedMarker,
-    /// A checkpoint lets the journal forget markers, and keeps no list of what they aborted.
+    /// A checkpoint recycles the journal without persisting the transaction indexes.
     AbortedListLostAtCheckpoint,
-    /// A start does not mind the transactions that batches open which no checkpoint covers.
+    /// Recovery ignores transactions that replayed batches open.
     OpenTransactionLostAtReplay,
-    /// A segment that compaction wrote has the lists of aborted transactions of those it replaces.
+    /// A cleaned segment keeps the transaction indexes of its sources.
     OldListWithNewSegment,
-    /// A leader that takes over does not note its epoch.
+    /// A new leader does not record its epoch.
     EpochNotNoted,
-    /// The journal does not say that offsets are left out.
+    /// Journal entries do not flag offset gaps.
     GapsNotFlagged,
     /// A truncation leaves the high watermark where it was.
     HighWatermarkNotCut,
-    /// Compaction drops a tombstone before a checkpoint says so.
+    /// Compaction drops a tombstone before a checkpoint records that.
     TombstoneDroppedUnannounced,
-    /// A truncation leaves the producers as they were.
+    /// A truncation leaves the producer state unchanged.
     ProducersNotCut,
-    /// The producers of batches that are copied from a leader are not noted.
+    /// Follower appends do not update the producer state.
     CopiedProducersNotNoted,
-    /// Batches are copied from a leader whatever their checksums say.
+    /// Follower appends do not verify CRCs.
     ChecksumNotChecked,
-    /// Batches from the disk leave the broker whatever their CRC and their epoch say.
+    /// Disk reads verify neither the CRC nor the leader epoch.
     ReadsNotChecked,
-    /// Neither a start nor a read minds closed segments that are missing or too short.
+    /// Startup and reads ignore closed segments that are missing or too short.
     ManifestNotChecked,
     /// A segment is served although its first batch is not the one that was written.
     FirstCrcNotChecked,
-    /// A read that fails with EIO does not count as damage.
+    /// A read that fails with EIO does not count as corruption.
     MediaErrorIgnored,
 }

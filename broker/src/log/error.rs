@@ -1,4 +1,4 @@
-//! What can go wrong with a log, an enum per operation.
+//! The log's error types, one enum per operation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,15 @@ use crate::runtime::{is_full, is_media_error, is_short_of_files};
 
 const MISSING_FILE: &str = "No such file or directory (os error 2)";
 
-/// Why a log directory stopped accepting writes. It stays stopped until the broker is restarted:
-/// after a failed write or sync nobody knows what the disk holds, and a second sync that succeeds
-/// proves nothing about the pages the first one lost.
+/// Why a log directory stopped accepting writes. The failure lasts until the broker restarts: after
+/// a failed write or fsync the disk's contents are unknown, and a successful retry proves nothing
+/// about the pages that were lost.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{operation} of {} failed: {reason}; the log directory accepts no writes until the broker is restarted", .path.display())]
 pub struct LogFailure {
-    /// What was being done, such as "write" or "sync".
+    /// The operation, such as "write" or "sync".
     pub operation: &'static str,
-    /// The file or folder.
+    /// The file or directory.
     pub path: PathBuf,
     /// The error of the operating system.
     pub reason: String,
@@ -38,12 +38,12 @@ impl LogFailure {
         }
     }
 
-    /// A file or a folder has disappeared. The disk itself has reported no error.
+    /// A file or a directory has disappeared. The disk itself has reported no error.
     pub(crate) fn is_missing_file(&self) -> bool {
         self.reason == MISSING_FILE
     }
 
-    /// Somebody waited for something when the logs were closed.
+    /// The error for callers that were still waiting when the logs were closed.
     pub(crate) fn closed() -> LogFailure {
         LogFailure {
             operation: "flush",
@@ -59,12 +59,12 @@ pub enum LogError {
     /// The log directory has stopped.
     #[error(transparent)]
     Stopped(#[from] LogFailure),
-    /// A file or folder could not be used.
+    /// A file or directory could not be used.
     #[error("cannot {operation} {}: {source}", .path.display())]
     Io {
-        /// What was being done.
+        /// The operation.
         operation: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,
@@ -72,7 +72,7 @@ pub enum LogError {
     /// The options contradict each other.
     #[error("{0}")]
     Options(String),
-    /// The disk has no room for the commit journal.
+    /// The disk has no space for the commit journal.
     #[error("no space left for the commit journal: a shard needs {files} files of journal.file.bytes={file_bytes} at least, {} bytes, and {free_bytes} are free; make room, or lower journal.file.bytes", .file_bytes * *.files as u64)]
     NoRoomForJournal {
         /// Bytes of one file.
@@ -90,17 +90,17 @@ pub enum LogError {
         /// Logs that are open.
         open: usize,
     },
-    /// The folder belongs to another topic.
+    /// The directory belongs to another topic.
     #[error("{} belongs to topic id {found}, not {expected}: move it away or restore the metadata it belongs to; to take over what it holds for the new topic, remove its partition.metadata and restart the broker", .path.display())]
     ForeignFolder {
-        /// The partition's folder.
+        /// The partition's directory.
         path: PathBuf,
         /// The id that `partition.metadata` names.
         found: String,
         /// The id that the metadata names.
         expected: String,
     },
-    /// The folder's segments are not what they should be. Nothing of them was changed.
+    /// The segments are missing or corrupt. No file was changed.
     #[error("the log of {topic_partition} is suspect: {reason}")]
     Suspect {
         /// The partition.
@@ -111,7 +111,8 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// The disk had no room, or the process no file descriptor: the same may succeed later.
+    /// Whether the disk was full or the process was out of file descriptors, so that a retry may
+    /// succeed.
     pub(crate) fn may_pass(&self) -> bool {
         let passes = |source: &io::Error| is_full(source) || is_short_of_files(source);
         matches!(self, LogError::Io { source, .. } if passes(source))
@@ -122,7 +123,7 @@ impl LogError {
         matches!(self, LogError::Io { operation: "read" | "list", source, .. } if is_media_error(source))
     }
 
-    /// A folder or a file was removed while it was being looked at.
+    /// Whether a file or directory was removed concurrently.
     pub(crate) fn is_removal(&self) -> bool {
         use io::ErrorKind::{Interrupted, NotFound};
         matches!(self, LogError::Io { source, .. } if matches!(source.kind(), NotFound | Interrupted))
@@ -138,13 +139,13 @@ impl LogError {
     }
 }
 
-/// An append was refused; nothing was stored.
+/// An append was rejected; nothing was stored.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// The log directory has stopped.
     #[error(transparent)]
     Stopped(#[from] LogFailure),
-    /// The file system has no room for these bytes. Reads go on, and appends do when there is room.
+    /// The disk is full. Reads continue, and appends resume once there is free space.
     #[error("no space left on the broker's disk for {} ({bytes} more bytes): delete topics or records, or make room; reads go on", .path.display())]
     DiskFull {
         /// The segment.
@@ -168,7 +169,7 @@ pub enum AppendError {
     Deleted,
 }
 
-/// The log start was not moved, or the end not cut back.
+/// Advancing the log start offset or truncating the log failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RearrangeError {
     /// The log directory has stopped.
@@ -181,12 +182,12 @@ pub enum RearrangeError {
     OutOfRange {
         /// The offset asked for.
         asked: Offset,
-        /// The first offset held.
+        /// The log start offset.
         log_start: Offset,
-        /// The log end.
+        /// The log end offset.
         log_end: Offset,
     },
-    /// The place could not be read.
+    /// The truncation point could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The partition was deleted meanwhile.
@@ -204,9 +205,9 @@ pub enum ReadError {
     OutOfRange {
         /// The offset asked for.
         asked: Offset,
-        /// The first offset held.
+        /// The log start offset.
         log_start: Offset,
-        /// The log end.
+        /// The log end offset.
         log_end: Offset,
     },
     /// The bytes on disk are not what was written.
@@ -230,7 +231,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// The disk has lost these bytes, whether it returns others or an error.
+    /// Whether the data is lost on this disk: it returned wrong bytes or a media error.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             ReadError::OutOfRange { .. } => false,
@@ -242,15 +243,15 @@ impl ReadError {
     }
 }
 
-/// The start could not establish what the logs hold.
+/// Recovery could not determine the state of the logs.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// A file could not be used.
     #[error("cannot {operation} {}: {source}{}", .path.display(), remedy(source))]
     Io {
-        /// What was being done.
+        /// The operation.
         operation: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,
@@ -264,7 +265,7 @@ pub enum RecoveryError {
         /// "missing", or what is wrong with it.
         problem: String,
     },
-    /// Another version of the broker wrote the checkpoint. Nothing is wrong with the folder.
+    /// Another version of the broker wrote the checkpoint. Nothing is wrong with the directory.
     #[error("the checkpoint {} has format {found}, which this version of Corelog does not read; start the version that wrote it, or a newer one: nothing was lost", .path.display())]
     OtherFormat {
         /// The file.

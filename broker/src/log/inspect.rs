@@ -1,7 +1,6 @@
-//! The files of a log, for who does not run it: the operator's tools.
+//! Decoders of the log's files, for offline tools.
 //!
-//! Bytes in, what they say out; nothing here touches a disk. `broker/docs/on_disk_format.md` shows
-//! the formats.
+//! Nothing here does I/O. See `broker/docs/on_disk_format.md` for the formats.
 
 mod manifests;
 
@@ -29,31 +28,31 @@ pub use super::transactions::{
 pub use crate::runtime::BLOCK;
 pub use manifests::SegmentManifest;
 
-/// The folder of journals and checkpoints, inside the data directory.
+/// The directory of journals and checkpoints, inside the data directory.
 pub const JOURNAL_FOLDER: &str = paths::JOURNAL_FOLDER;
-/// The folder of the partitions' folders, inside the data directory.
+/// The parent of the partition directories, inside the data directory.
 pub const DATA_FOLDER: &str = paths::DATA_FOLDER;
 /// The checkpoint of all shards, inside [`JOURNAL_FOLDER`].
 pub const START_CHECKPOINT: &str = "start.checkpoint";
 
-/// What a `.checkpoint` file says.
+/// The contents of a `.checkpoint` file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The start that the file belongs to.
+    /// The generation (broker run) that wrote the file.
     pub generation: u64,
-    /// That start's random number.
+    /// The generation's salt.
     pub salt: u64,
     /// Every group up to this one is in the segments.
     pub covered_sequence: u64,
-    /// Every group up to this one was flushed.
+    /// Every group up to this one was fsynced.
     pub flushed_sequence: u64,
-    /// Where each partition stands.
+    /// The checkpointed state of each partition.
     pub partitions: BTreeMap<TopicPartition, PartitionPlace>,
     /// Partitions that are not opened, with the reason.
     pub suspects: Vec<Suspect>,
 }
 
-/// Where a partition stands.
+/// The checkpointed state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionPlace {
     /// Journal groups up to this one are in the segments.
@@ -62,44 +61,45 @@ pub struct PartitionPlace {
     pub segment_base: Offset,
     /// Bytes of the active segment.
     pub position: u64,
-    /// The log end.
+    /// The log end offset.
     pub next_offset: Offset,
-    /// The first offset held.
+    /// The log start offset.
     pub log_start: Offset,
-    /// CRC-32C of the last, begun block.
+    /// CRC-32C of the partial last block.
     pub block_crc: u32,
     /// Leader epochs and the offset each began at.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The idempotent producers that the log remembers.
+    /// The producer state.
     pub producers: RememberedProducers,
 }
 
 impl PartitionPlace {
-    /// Its lists of aborted transactions. They are kept with `producers`, as the open ones are.
+    /// Summaries of the transaction indexes. Like the open transactions, they are stored in
+    /// `producers`.
     pub fn transactions(&self) -> &Checkpointed {
         &self.producers.1
     }
 }
 
-/// What a log remembers of idempotent producers, in the bytes of a checkpoint.
+/// A log's producer state, encoded as in a checkpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RememberedProducers(Bytes, Checkpointed);
 
-/// One of them.
+/// The state of one idempotent producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RememberedProducer {
     /// Its id.
     pub id: ProducerId,
     /// Its epoch.
     pub epoch: ProducerEpoch,
-    /// When its last batch came, by the broker's clock.
+    /// When its last batch arrived, by the broker's clock.
     pub last_active_ms: i64,
-    /// First sequence, first offset and last offset of its last runs, the oldest first: batches that
-    /// follow each other in both are one.
+    /// First sequence, first offset and last offset of its latest runs, oldest first. A run is a
+    /// series of batches with consecutive sequences and offsets.
     pub runs: Vec<(Sequence, Offset, Offset)>,
 }
 
-/// What is remembered of the transactions of one of them.
+/// The transaction state of one producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducerTransactions {
@@ -110,13 +110,13 @@ pub struct ProducerTransactions {
 }
 
 impl RememberedProducers {
-    /// The same producers in a log with these lists of aborted transactions.
+    /// Replaces the transaction index summaries.
     #[must_use]
     pub fn with_transactions(self, transactions: Checkpointed) -> RememberedProducers {
         RememberedProducers(self.0, transactions)
     }
 
-    /// Of each producer in [`RememberedProducers::list`].
+    /// The transaction state of each producer in [`RememberedProducers::list`].
     pub fn transactions_by_producer(&self) -> BTreeMap<ProducerId, ProducerTransactions> {
         let producers = Producers::decode(&self.0, i64::MIN);
         let each = producers.iter().map(|producer| {
@@ -129,7 +129,7 @@ impl RememberedProducers {
         each.collect()
     }
 
-    /// All of them.
+    /// Decodes all producers.
     pub fn list(&self) -> Vec<RememberedProducer> {
         let producers = Producers::decode(&self.0, i64::MIN);
         let remembered = producers.iter().map(|producer| RememberedProducer {
@@ -146,7 +146,7 @@ impl RememberedProducers {
     }
 }
 
-/// Brings what a checkpoint remembers up to date with the log as it is.
+/// Rebuilds producer state from a checkpoint and the batches after it.
 #[derive(Debug)]
 pub struct ProducersOfLog {
     producers: Producers,
@@ -154,19 +154,19 @@ pub struct ProducersOfLog {
 }
 
 impl ProducersOfLog {
-    /// Begins with what the checkpoint says, as far as a log that ends at `end` reaches.
+    /// Starts from the checkpointed state, truncated to `end`.
     pub fn new(checkpointed: &RememberedProducers, end: Offset) -> ProducersOfLog {
         let mut producers = Producers::decode(&checkpointed.0, i64::MIN);
         producers.cut_back(end, BeforeCut::default());
         ProducersOfLog { producers, end }
     }
 
-    /// Takes note of the next batch behind those. A marker ends no transaction this way.
+    /// Applies the next batch. A control batch passed here does not end its transaction.
     pub fn note(&mut self, header: &BatchHeader, now_ms: i64) {
         self.note_with_marker(header, None, now_ms);
     }
 
-    /// Takes note of the next batch behind those, and of the marker that it holds.
+    /// Applies the next batch and its marker, if any.
     pub fn note_with_marker(
         &mut self,
         header: &BatchHeader,
@@ -176,7 +176,7 @@ impl ProducersOfLog {
         self.producers.note_on_disk(header, marker, now_ms);
     }
 
-    /// Of the producers that `others` knows, forgets what was known and takes its word.
+    /// Replaces the state of every producer that `others` contains.
     pub fn replace_by(&mut self, others: ProducersOfLog) {
         let before = BeforeCut {
             found: others.producers,
@@ -185,7 +185,7 @@ impl ProducersOfLog {
         self.producers.cut_back(self.end, before);
     }
 
-    /// What is remembered.
+    /// Encodes the resulting state.
     pub fn finish(&self) -> RememberedProducers {
         RememberedProducers(self.producers.encode_at(self.end), Checkpointed::default())
     }
@@ -226,9 +226,9 @@ impl Checkpoint {
 }
 
 impl Checkpoint {
-    /// The same checkpoint in which the partition is no suspect any more and stands at `place`.
-    /// Nothing of it is known to be committed then, and any closed segment may have lost a tombstone.
-    /// Reads a whole file and returns the new one; the error completes "the checkpoint is …".
+    /// Rewrites a checkpoint file so that partition `id` is no longer suspect and has the state
+    /// `place`. Its high watermark is reset to the log start offset, and any closed segment is
+    /// assumed to have lost tombstones. The error completes "the checkpoint is …".
     pub fn accept(
         bytes: &[u8],
         id: TopicPartition,
@@ -255,18 +255,19 @@ impl Checkpoint {
     }
 }
 
-/// What a checkpoint keeps of a partition for its replica.
+/// A partition's checkpointed replication offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicaMarks {
-    /// Everything below is committed.
+    /// All offsets below this one are committed.
     pub high_watermark: Offset,
-    /// The offset behind the last tombstone or marker that compaction dropped.
+    /// The offset after the last tombstone or marker that compaction dropped.
     pub dropped_tombstones_end: Offset,
 }
 
 impl ReplicaMarks {
-    /// Of each partition in a whole `.checkpoint` file; the error completes "the checkpoint is …".
+    /// Decodes every partition's offsets from a `.checkpoint` file. The error completes "the
+    /// checkpoint is …".
     pub fn decode(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, ReplicaMarks>, String> {
         let partitions = checkpoint::Checkpoint::decode(bytes)?.partitions;
         let marks = |start: &PartitionStart| ReplicaMarks {
@@ -292,12 +293,12 @@ impl JournalGroup {
         self.0.shard
     }
 
-    /// The start it belongs to.
+    /// The generation (broker run) that wrote it.
     pub fn generation(&self) -> u64 {
         self.0.generation
     }
 
-    /// That start's random number.
+    /// The generation's salt.
     pub fn salt(&self) -> u64 {
         self.0.salt
     }
@@ -307,12 +308,12 @@ impl JournalGroup {
         self.0.sequence
     }
 
-    /// Every group up to this one was flushed when this one was written.
+    /// Every group up to this one was fsynced when this one was written.
     pub fn flushed_sequence(&self) -> u64 {
         self.0.flushed_sequence
     }
 
-    /// Bytes of the body behind the header.
+    /// Bytes of the body after the header.
     pub fn body_length(&self) -> u32 {
         self.0.body_length
     }
@@ -333,8 +334,8 @@ impl JournalGroup {
         bytes.next_multiple_of(BLOCK as u64)
     }
 
-    /// The entries of the body, each with the bytes it carries. `None` stands for an entry that
-    /// does not parse, and is the last.
+    /// The body's entries with their payloads. A malformed entry yields `None` and ends the
+    /// iteration.
     pub fn entries<'a>(
         &self,
         body: &'a [u8],
@@ -345,23 +346,23 @@ impl JournalGroup {
         })
     }
 
-    /// For each of [`JournalGroup::entries`], whether its batches leave offsets out.
+    /// For each of [`JournalGroup::entries`], whether its batches have offset gaps.
     pub fn gaps<'a>(&self, body: &'a [u8]) -> impl Iterator<Item = bool> + use<'a> {
         let entries = format::Entries::new(&self.0, body);
         entries.map(|entry| entry.is_ok_and(|(header, _)| header.has_gaps))
     }
 }
 
-/// The header of a journal entry. Which fields mean something depends on the kind.
+/// The header of a journal entry. The kind determines which fields are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JournalEntry {
     /// "append", "extent" and so on.
     pub kind: &'static str,
-    /// Whose entry it is.
+    /// The entry's partition.
     pub topic_partition: TopicPartition,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The segment it is about.
+    /// The base offset of the entry's segment.
     pub segment_base: Offset,
     /// Byte position in that segment.
     pub position: u64,
@@ -369,7 +370,7 @@ pub struct JournalEntry {
     pub length: u32,
     /// The log end before it: its first offset, unless it has [gaps](JournalGroup::gaps).
     pub base_offset: Offset,
-    /// The log end with it.
+    /// The log end offset after it.
     pub next_offset: Offset,
     /// The log start when it was written.
     pub log_start: Offset,
@@ -394,10 +395,10 @@ impl From<format::EntryHeader> for JournalEntry {
     }
 }
 
-/// What a `.blocks` file says: generation, salt, and the blocks saved.
+/// The contents of a `.blocks` file: generation, salt and the saved blocks.
 pub type SavedBlocks = (u64, u64, BTreeMap<TopicPartition, Vec<u8>>);
 
-/// Reads a `.blocks` file; `None` when it is damaged.
+/// Reads a `.blocks` file; `None` when it is corrupt.
 pub fn saved_blocks(bytes: &[u8]) -> Option<SavedBlocks> {
     let (generation, blocks) = begun_blocks::read(bytes)?;
     Some((generation.number, generation.salt, blocks))
@@ -421,7 +422,7 @@ pub struct TimeEntry {
     pub relative_offset: u32,
 }
 
-/// The entries of an `.index` file, and how many bytes behind them are no whole entry.
+/// The entries of an `.index` file, and the number of trailing bytes.
 pub fn offset_entries(bytes: &[u8]) -> (impl Iterator<Item = OffsetEntry>, usize) {
     let (entries, rest) = bytes.as_chunks::<OFFSET_ENTRY_BYTES>();
     let entries = entries.iter().map(|&[a, b, c, d, e, f, g, h]| OffsetEntry {
@@ -431,7 +432,7 @@ pub fn offset_entries(bytes: &[u8]) -> (impl Iterator<Item = OffsetEntry>, usize
     (entries, rest.len())
 }
 
-/// The entries of a `.timeindex` file, and how many bytes behind them are no whole entry.
+/// The entries of a `.timeindex` file, and the number of trailing bytes.
 pub fn time_entries(bytes: &[u8]) -> (impl Iterator<Item = TimeEntry>, usize) {
     let (entries, rest) = bytes.as_chunks::<TIME_ENTRY_BYTES>();
     let entries = entries
@@ -443,8 +444,8 @@ pub fn time_entries(bytes: &[u8]) -> (impl Iterator<Item = TimeEntry>, usize) {
     (entries, rest.len())
 }
 
-/// The entries of a `.txnindex` file, and how many bytes behind them are no whole entry. `None` stands for one
-/// of an unknown version, or with a negative number.
+/// The entries of a `.txnindex` file, and the number of trailing bytes. An entry with an unknown
+/// version or a negative field yields `None`.
 pub fn aborted_entries(bytes: &[u8]) -> (impl Iterator<Item = Option<Aborted>>, usize) {
     let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
     (entries.iter().map(Aborted::decode), rest.len())
@@ -460,13 +461,13 @@ impl IndexBuilder {
         IndexBuilder(SegmentIndex::new(base_offset, interval_bytes))
     }
 
-    /// Takes note of the next batch. Positions stay below 2 GiB.
+    /// Adds the next batch. Positions must be below 2 GiB.
     pub fn observe(&mut self, position: u32, size: usize, last_offset: Offset, timestamp: i64) {
         self.0
             .observe(u64::from(position), size, last_offset, timestamp);
     }
 
-    /// The bytes of `.index` and `.timeindex`, of a segment that is closed.
+    /// The contents of `.index` and `.timeindex` for a closed segment.
     pub fn finish(mut self) -> (Vec<u8>, Vec<u8>) {
         self.0.close();
         (self.0.encode_offsets(), self.0.encode_times())

@@ -1,23 +1,23 @@
-//! One core's logs: the files of its partitions and the commit journal they share.
+//! A shard's storage engine: its partitions' logs and the commit journal that they share.
 //!
-//! A record's bytes are copied once into its partition's tail (`partition`), join the next group of
-//! the shard's commit journal (`journal`), and go to the partition's segment later in large whole
-//! blocks. A group is durable with one flush, whatever the number of partitions in it. Large appends skip
-//! the journal: their whole blocks go straight to the segment and the journal only records the extent. A
-//! checkpoint makes everything the journal held redundant and recycles its files (`checkpoint`); a start
+//! An append is copied once into its partition's in-memory tail (`partition`), joins the next group
+//! of the commit journal (`journal`), and is later written out to its segment in large aligned
+//! writes. One fsync makes a group durable, however many partitions it spans. Large appends bypass
+//! the journal: their whole blocks go directly to the segment, and the journal records only the
+//! extent. A checkpoint fsyncs the segments and recycles the journal (`checkpoint`). Startup
 //! replays what no checkpoint covers (`recovery`).
 //!
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
-//! aside, quarantine, shard_log, opening → recovery → compaction → checkpoint → journal → truncation → reading → partition
-//!     → producers → segments → transactions → resources
+//! aside, quarantine, shard_log, opening → recovery → compaction → checkpoint → journal
+//!     → truncation → reading → partition → producers → segments → transactions → resources
 //! ```
 //!
-//! Everything here lives on one core: `Rc`, `Cell` and `RefCell`, and no borrow is held across an
-//! `.await`. This module knows nothing of roles or clients. It reports per partition how far the log
-//! reaches at each durability level, and keeps the high watermark that it is told; what may be read or
-//! acknowledged is the partition's decision.
+//! All state belongs to one shard and uses `Rc`, `Cell` and `RefCell`; no borrow is held across an
+//! `.await`. The log does not know about leaders or clients. It reports each partition's end offset
+//! at every durability level and stores the high watermark. The replica decides what may be read or
+//! acknowledged.
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
@@ -87,7 +87,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// As the files of the journal's folder name it: the topic's id, and the partition.
+    /// As the files of the journal's directory name it: the topic's id, and the partition.
     pub(crate) fn put(self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self.topic_id.as_bytes());
         bytes.extend_from_slice(&self.partition.get().to_le_bytes());
@@ -108,19 +108,19 @@ impl std::fmt::Display for TopicPartition {
     }
 }
 
-/// One start of a data directory. Journals of earlier generations were replayed by the start that
-/// made this one, so their groups mean nothing any more.
+/// Identifies one broker run on a data directory. Journal groups of earlier generations have been
+/// replayed and are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Generation {
-    /// Counts starts, from 1.
+    /// Counts startups, from 1.
     pub(crate) number: u64,
-    /// Keeps bytes that clients chose from passing for journal groups. The upper half is random, and the
-    /// lower half says when the machine was started.
+    /// Prevents client data from being mistaken for journal groups. The upper half is random; the
+    /// lower half identifies the machine's boot.
     pub(crate) salt: u64,
 }
 
 impl Generation {
-    /// The one behind this, on a machine whose start `boot` tells.
+    /// The next generation. `boot` identifies the machine's current boot.
     fn next(self, boot: Option<u32>) -> Generation {
         let random = random_u64();
         Generation {
@@ -129,7 +129,7 @@ impl Generation {
         }
     }
 
-    /// The machine has run ever since it began.
+    /// Whether the machine has not rebooted since this generation began.
     fn is_since(self, boot: Option<u32>) -> bool {
         is_planted(Canary::AnyBootIsThisOne) || boot.is_some_and(|boot| self.salt as u32 == boot)
     }

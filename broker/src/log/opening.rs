@@ -1,5 +1,5 @@
-//! Opening the logs of partitions, and creating those of new ones. Of many at once: they share what each
-//! would wait for alone.
+//! Opens existing logs and creates new ones. Both work on many partitions at once, to share reads
+//! and fsyncs.
 
 mod lists;
 mod manifest;
@@ -32,34 +32,34 @@ use super::{LogConfig, LogError, ShardLog, TopicPartition};
 use crate::runtime::{AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, Storage};
 use unknown_transactions::{Learning, may_hold_foreign_transactions};
 
-/// New partitions whose folders share their syncs. What else of the shard's waits for its blocking thread
-/// waits no longer than for so many.
+/// New partitions that share their fsyncs. Bounds how long other work waits for the shard's
+/// blocking thread.
 const CREATED_TOGETHER: usize = 1000;
 
-/// What a partition is opened from.
+/// The prefetched contents of a partition directory, from which its log is opened.
 pub struct View {
     owner: PartRead,
     entries: io::Result<Vec<DirEntry>>,
-    /// The bytes of the block that the log ends in, unless it ends with one.
+    /// The log's partial last block, if any.
     begun: Option<PartRead>,
     /// Its `leader-epoch-checkpoint`, if a checkpoint or a journal knows the partition.
     epochs: Option<PartRead>,
 }
 
-/// A partition that nothing is known of.
+/// A partition that has no recovered state.
 pub struct NewPartition {
     pub id: TopicPartition,
-    /// The name of its folder below `data/`.
+    /// The name of its directory below `data/`.
     pub folder: String,
     pub config: LogConfig,
 }
 
-/// The logs that were created, and why others were not.
+/// The new log or the error, for each partition.
 pub type CreatedLogs = BTreeMap<TopicPartition, Result<Rc<PartitionLog>, Rc<LogError>>>;
 
 impl ShardLog {
-    /// Opens the log of a partition whose folder is `data/<folder>`. `start` is what recovery
-    /// found; without it the folder is new, or holds segments that another broker wrote.
+    /// Opens the log of a partition whose directory is `data/<folder>`. `start` is what recovery
+    /// found; without it the directory is new, or holds segments that another broker wrote.
     pub async fn open_partition(
         &self,
         id: TopicPartition,
@@ -72,7 +72,7 @@ impl ShardLog {
         self.open_viewed(id, folder, config, start, view).await
     }
 
-    /// Looks into the folders of partitions that are to be opened. Each comes with what recovery found.
+    /// Prefetches the directories of partitions to be opened, each given with its recovered state.
     pub async fn look_into(&self, folders: Vec<(String, Option<&PartitionStart>)>) -> Vec<View> {
         let folders: Vec<_> = folders
             .into_iter()
@@ -111,7 +111,7 @@ impl ShardLog {
             .collect()
     }
 
-    /// As [`ShardLog::open_partition`], from what [`ShardLog::look_into`] saw in the folder.
+    /// Like [`ShardLog::open_partition`], with a snapshot from [`ShardLog::look_into`].
     pub async fn open_viewed(
         &self,
         id: TopicPartition,
@@ -132,7 +132,7 @@ impl ShardLog {
         let lacks_manifest = start.as_ref().is_some_and(|it| it.manifest.is_none());
         let epochs = view.epochs.take();
         let (log, lists) = opening.open(start, view).await?;
-        // It is written without a sync, so a power cut may have left it empty or torn.
+        // The file is not fsynced, so a power loss may have left it empty or torn.
         if let Some(Ok((found, _))) = epochs
             && found != log.epochs_file().1
         {
@@ -155,21 +155,20 @@ impl ShardLog {
             .add_transactions(log.open_transactions());
         log.note_new_producers(log.known_producers());
         if is_new && log.log_end_offset() > Offset::ZERO {
-            // A journal that goes on behind what was adopted says nothing to a start that does not
-            // know of it.
+            // Recovery can replay appends to an adopted log only if a checkpoint covers that log.
             self.checkpoint_now().await?;
             folder::claim_if_free(&resources.storage, id, log.folder()).await?;
         } else if let Some(learning) = learning {
             learning.finish(self, &log).await?;
         } else if lists::are_misnamed(&log) {
-            // A replay would write to their files where the checkpoint says that they end.
+            // Recovery would append to the index files at their outdated checkpointed lengths.
             self.checkpoint_now().await?;
         }
         Ok(log)
     }
 
-    /// Creates the logs of new partitions, with their folders. Those whose folder is there already are
-    /// missing from the answer: [`ShardLog::open_partition`] finds out what it holds.
+    /// Creates the logs and directories of new partitions. A partition whose directory already
+    /// exists is omitted from the result; use [`ShardLog::open_partition`] for it.
     pub async fn create_partitions(&self, new: Vec<NewPartition>) -> CreatedLogs {
         let mut created = CreatedLogs::new();
         let mut new = new.into_iter().peekable();
@@ -179,7 +178,7 @@ impl ShardLog {
             match self.create_together(some).await {
                 Ok(logs) => created.extend(logs.into_iter().map(|log| (log.id(), Ok(log)))),
                 Err(error) => {
-                    // Also of those that came far enough: a sync that failed is not tried again.
+                    // Fail the whole set: a failed fsync must not be retried.
                     let error = Rc::new(error);
                     created.extend(ids.into_iter().map(|id| (id, Err(Rc::clone(&error)))));
                 }
@@ -261,8 +260,9 @@ impl ShardLog {
     }
 }
 
-/// The last run may have died between the claim of a new partition's folder and its sync. If a power cut took the
-/// claim later, what it leaves of the first appends would pass for a damaged log of another broker.
+/// Fsyncs the `partition.metadata` of new partitions, in case the previous run crashed before doing
+/// so. If a power loss removed the file later, torn first appends would look like another broker's
+/// corrupt log.
 async fn sync_new_claims(
     storage: &Storage,
     folders: &[(PathBuf, Option<&PartitionStart>)],
@@ -278,7 +278,7 @@ async fn sync_new_claims(
         return;
     }
     if let Err(error) = storage.sync_files(&claims).await {
-        // One of them was removed meanwhile. `NotFound` would say of all that they are nobody's.
+        // One file was removed concurrently. `NotFound` would mark every directory as unclaimed.
         let kind = match error.kind() {
             io::ErrorKind::NotFound => io::ErrorKind::Interrupted,
             _ => io::ErrorKind::Other,
@@ -289,21 +289,22 @@ async fn sync_new_claims(
     }
 }
 
-/// Where the block lies that the log ends in; none if the log ends with it.
+/// The location of the log's partial last block, or `None` if the log ends at a block boundary.
 fn begun_block(folder: &Path, start: &PartitionStart) -> Option<Part> {
     let begun = usize::try_from(start.position % BLOCK as u64).expect("less than a block");
     let path = folder.join(log_file_name(start.segment_base));
     (begun > 0).then(|| (path, start.position - begun as u64, begun))
 }
 
-/// What is left to do for the lists of aborted transactions of a log that was opened.
+/// The remaining work on the transaction indexes of a newly opened log.
 enum Lists {
     Known(lists::Doubtful),
-    /// The batches have to tell. The segments of these base offsets have a file of another broker's.
+    /// They must be rebuilt from the batches. Holds the base offsets of the segments that have
+    /// another broker's index file.
     Unknown(Vec<Offset>),
 }
 
-/// A partition whose log is being opened.
+/// Loads one partition's log from its directory.
 struct Opening<'a> {
     shard: &'a ShardLog,
     id: TopicPartition,
@@ -333,9 +334,9 @@ impl Opening<'_> {
         removed.map_err(LogError::io("remove", path))
     }
 
-    /// Creates the folder when there is none. Without a `start`, what the folder already holds is taken
-    /// over (see [`adoption`]); a folder that another broker wrote says whose it is only when a checkpoint
-    /// knows of it, see [`folder::claim_if_free`].
+    /// Opens the log, creating its directory if needed. Without `start`, existing segments are
+    /// adopted (see [`adoption`]). Another broker's directory is claimed only after a checkpoint
+    /// covers it; see [`folder::claim_if_free`].
     async fn open(
         self,
         start: Option<PartitionStart>,
@@ -354,7 +355,7 @@ impl Opening<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await?,
             entries => entries.map_err(LogError::io("list", &self.folder))?,
         };
-        // Nothing is known yet of where the closed segments of another broker's log end.
+        // The end of the closed segments is not yet known for another broker's log.
         let known_end = start.as_ref().map(|start| start.segment_base);
         let closed_end = known_end.unwrap_or(Offset::new(i64::MAX));
         let (id, folder, config) = (self.id, &self.folder, &self.config);
@@ -375,7 +376,8 @@ impl Opening<'_> {
             }
         };
         if !is_ours && !is_adopted {
-            // The active segment may be empty, and then nothing else would show that the folder has gone.
+            // With an empty active segment, no other check would notice that the directory was
+            // lost.
             let has_segments = entries.iter().any(|it| base_offset_of(&it.name).is_some());
             if !has_segments && start.log_start < start.segment_base {
                 let reason = format!("the segments of {} are missing", folder.display());
@@ -426,8 +428,9 @@ impl Opening<'_> {
         Ok((Rc::new(log), lists))
     }
 
-    /// `partition.metadata` has no checksum. Of a partition with records, it is damaged, and names no other
-    /// topic, where it has no id or one that differs in one character.
+    /// Detects a corrupt `partition.metadata`, which has no checksum. If the partition has records,
+    /// an id that is unparsable or differs in one character is corruption rather than another
+    /// topic.
     fn check_owner_is_intact(
         &self,
         owner: &str,
@@ -448,7 +451,7 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Takes over what the folder holds, of which no checkpoint and no journal speak.
+    /// Adopts segments that neither a checkpoint nor a journal mentions.
     async fn adopt(&self, is_ours: bool) -> Result<PartitionStart, LogError> {
         let origin = match is_ours {
             true => Origin::Unacknowledged,
@@ -459,8 +462,8 @@ impl Opening<'_> {
         Ok(adopted.await?.unwrap_or_else(PartitionStart::empty))
     }
 
-    /// The segments that the log consists of. Other files of this broker's go: they could pass for a
-    /// part of the log one day, and none goes of a log that is suspect. Gives `start` their manifest.
+    /// Loads the log's segments and sets the manifest of `start`. Unless the log is suspect,
+    /// removes orphaned files, which could later be mistaken for a part of it.
     async fn segments(
         &self,
         entries: Vec<DirEntry>,
@@ -497,7 +500,8 @@ impl Opening<'_> {
                 || (is_list && length == 0)
                 || (of_active && (start.position == 0 || of_closed_only));
             if is_orphan {
-                // It would pass for that of a segment that begins, or is closed, there one day.
+                // It would be attributed to a segment that is later created or closed at that
+                // offset.
                 needless.push(path);
             }
         }
@@ -516,14 +520,15 @@ impl Opening<'_> {
             self.remove(path).await?;
         }
         if !needless.is_empty() {
-            // A name that came back after a power cut would pass for a closed segment one day.
+            // A file that reappeared after a power loss could later be mistaken for a closed
+            // segment.
             let synced = self.storage().sync_dir(&self.folder).await;
             synced.map_err(LogError::io("sync", &self.folder))?;
         }
         Ok(segments)
     }
 
-    /// The segment of one file; none where the file is to go.
+    /// Loads one segment. Returns `None` if its file must be removed.
     async fn segment(
         &self,
         path: &Path,
@@ -542,11 +547,11 @@ impl Opening<'_> {
             let unused = was_never_used(self.storage(), path, length).await;
             let unused = unused.map_err(LogError::io("read", path))?;
             if unused && !is_first {
-                // The log goes on in the segment before.
+                // The log continued in the previous segment.
                 return Ok(None);
             }
             if unused && length > 0 {
-                // It says where the log starts, and holds nothing.
+                // Keep it as an empty file, because it marks the start of the log.
                 let emptied = empty(self.storage(), path).await;
                 emptied.map_err(LogError::io("truncate", path))?;
                 length = 0;
@@ -572,8 +577,8 @@ impl Opening<'_> {
         Ok(Some(segment))
     }
 
-    /// Brings the block that the log ends in back into memory: the next append goes on in it. `read` is
-    /// what the file holds of it, if that was read before.
+    /// Loads the log's partial last block into the tail, where the next append continues it. `read`
+    /// is the prefetched block, if any.
     async fn restore_tail(
         &self,
         active: &Rc<Segment>,

@@ -1,4 +1,4 @@
-//! The knobs of a shard's logs. Every size is in bytes.
+//! Settings of a shard's logs. All sizes are in bytes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,32 +8,32 @@ use corelog_protocol::Durability;
 use super::{FlushPace, LogError};
 use crate::config::TopicConfig;
 
-/// The smallest journal file: four groups, each with room for the largest append that does not
+/// The smallest journal file: four groups, each with space for the largest append that does not
 /// bypass the journal.
 const SMALLEST_JOURNAL_FILE: u64 = 1 << 20;
 
-/// Of the segment files that may be open, one in so many may be one that was removed and is emptied.
+/// Up to `open_files` divided by this many unlinked files may be held open for gradual truncation.
 pub(super) const EMPTIED_SHARE: usize = 4;
 /// Segment files opened at a time: with glommio, each takes a second descriptor for a moment.
 pub(super) const OPENED_AT_ONCE: usize = 8;
-/// What a log opens for a moment beside its segments: small files, folders to be synced, the output of
-/// a compaction.
+/// Descriptors held briefly: small files, directories being fsynced, and compaction output.
 const PASSING_FILES: usize = 8;
-/// The copy of the journal's newest group.
+/// The descriptor of the journal's early copy file.
 const EARLY_COPIES: usize = 1;
 
 /// The commit journal of one shard.
 #[derive(Debug, Clone)]
 pub struct JournalOptions {
-    /// Size of one journal file; a multiple of 4,096, at least 1 MiB. Default 32 MiB; the broker sets 64 MiB.
+    /// Size of one journal file; a multiple of 4,096, at least 1 MiB. Default 32 MiB; the broker
+    /// sets 64 MiB.
     pub file_bytes: u64,
-    /// Number of journal files, at least 2. Default 4. A checkpoint starts when half of them
-    /// are full; appends wait when all are, and before that while they are ahead of it.
+    /// Number of journal files, at least 2. Default 4. A checkpoint starts when half of them are
+    /// full. Appends are throttled to its progress, and wait when all files are full.
     pub files: usize,
-    /// Bytes that may bypass the journal before a checkpoint starts, and that may be written before a flush.
-    /// Default 4 GiB.
+    /// Bytes that may bypass the journal before a checkpoint starts, and that may be written before
+    /// an fsync. Default 4 GiB.
     pub checkpoint_bytes: u64,
-    /// What was written for so long is flushed, whatever the topics' durability. Default 30 s.
+    /// Written data is fsynced after this long, regardless of topic durability. Default 30 s.
     pub flush_age: Duration,
 }
 
@@ -48,10 +48,10 @@ impl Default for JournalOptions {
     }
 }
 
-/// What compaction may use of a shard.
+/// Per-shard resource limits of compaction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CompactionOptions {
-    /// Bytes of the key map; never more than a quarter of the shard's memory is taken. Default 64 MiB.
+    /// Size of the offset map, capped at a quarter of the shard's memory. Default 64 MiB.
     pub map_bytes: usize,
     /// How full the map may become, from 0 to 1. Default 0.9.
     pub map_load_factor: f64,
@@ -72,43 +72,40 @@ impl Default for CompactionOptions {
     }
 }
 
-/// What one shard's logs may use.
+/// Resource limits of one shard's logs.
 #[derive(Debug, Clone)]
 pub struct LogOptions {
     /// The commit journal.
     pub journal: JournalOptions,
-    /// A partition's bytes that are in memory and in the journal only, before they are written
-    /// out to its segment. Default 1 MiB.
+    /// A partition's tail is written out to its segment at this many dirty bytes. Default 1 MiB.
     pub write_out_bytes: u64,
     /// Bytes of one partition that stay in memory for readers after they were written out.
     /// Default 4 MiB.
     pub cache_bytes_per_partition: u64,
-    /// A partition's bytes in one group from which whole blocks bypass the journal, where no other
-    /// partition waits; in a crowd more. Default 48 KiB: a batch of 64 KiB has whole blocks
-    /// of somewhat less.
+    /// A partition's whole blocks bypass the journal if it has this many in one group. The
+    /// threshold rises when other partitions are queued. Default 48 KiB, so that the whole blocks
+    /// of a 64 KiB batch qualify.
     pub bypass_bytes: u64,
-    /// One direct read. Default 512 KiB.
+    /// Size of one direct read. Default 512 KiB.
     pub read_bytes: usize,
-    /// Memory that readers may hold together: tails, cache and buffers of direct reads, until their
-    /// sockets took it. At the bound reads wait. Default 64 MiB; the broker sets a quarter of
-    /// `shard.memory.bytes`.
+    /// Total memory that fetch responses may pin until they are sent: tail chunks and read buffers.
+    /// Reads wait at the limit. Default 64 MiB; the broker sets a quarter of `shard.memory.bytes`.
     pub lent_bytes: usize,
-    /// Indexes of closed segments in memory. At the bound, the one used the longest ago is forgotten
-    /// until it is needed again. Default 16 MiB.
+    /// Size of the LRU cache of closed segments' indexes. Default 16 MiB.
     pub index_bytes: usize,
-    /// Segment files open at a time, at least 4. Who needs one more waits until one is not in use. Default
-    /// 512; the broker sets a share of what its process may open.
+    /// The most segment files open at a time, at least 4. At the limit, opening another waits until
+    /// one is unused. Default 512; the broker sets a share of its descriptor limit.
     pub open_files: usize,
-    /// A file that goes is given back to the file system in steps of this many bytes. Default 1 MiB.
+    /// Deleted files are truncated in steps of this size. Default 1 MiB.
     pub removal_step_bytes: u64,
-    /// What compaction may use.
+    /// Resource limits of compaction.
     pub compaction: CompactionOptions,
-    /// The pace of the disk's flushes, for all shards that have it.
+    /// The background fsync policy, shared by all shards on the disk.
     pub pace: Arc<FlushPace>,
-    /// Idempotent producers that the shard's logs remember, each once for every partition it writes
-    /// to. At the bound those idle the longest are forgotten. Default 100,000, about 15 MB.
+    /// The most producer state entries on the shard, one per producer and partition. At the limit,
+    /// the longest idle are evicted. Default 100,000, about 15 MB.
     pub producers: usize,
-    /// A producer idle for longer is forgotten. Default 24 hours.
+    /// A producer's state expires after this idle time. Default 24 hours.
     pub producer_expiration: Duration,
 }
 
@@ -133,7 +130,7 @@ impl Default for LogOptions {
 }
 
 impl LogOptions {
-    /// The most file descriptors that a shard's log has with so many `open_files` and `journal.files`.
+    /// The most file descriptors that a shard's logs use with these limits.
     pub fn descriptors(open_files: usize, journal_files: usize) -> usize {
         let segments = open_files + open_files / EMPTIED_SHARE + OPENED_AT_ONCE;
         segments + journal_files + EARLY_COPIES + PASSING_FILES
@@ -168,50 +165,51 @@ impl LogOptions {
         Ok(())
     }
 
-    /// A partition that holds this much memory is written out even if little of it is dirty: a few
-    /// dirty bytes keep all the clean ones behind them.
+    /// A tail of this size is written out even if little of it is dirty, because a few dirty bytes
+    /// pin all later chunks.
     pub(crate) fn held_bytes(&self) -> u64 {
         self.cache_bytes_per_partition + self.write_out_bytes
     }
 }
 
-/// A topic's settings as far as its logs are concerned.
+/// The topic settings that apply to its logs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
-    /// What an append must reach before it counts.
+    /// The level that an append must reach before it is acknowledged.
     pub durability: Durability,
     /// A segment is closed before it grows beyond this.
     pub segment_bytes: u64,
     /// A segment is closed when its first record is this old.
     pub segment_age: Duration,
-    /// Up to so much earlier, drawn for each segment.
+    /// Maximum random reduction of `segment_age`, drawn per segment.
     pub segment_jitter: Duration,
-    /// How long the files of a segment that left the log stay.
+    /// The delay before a deleted segment's files are removed.
     pub file_delete_delay: Duration,
     /// One index entry for about this many bytes of log.
     pub index_interval_bytes: u64,
     /// A segment is closed before its index grows beyond this.
     pub segment_index_bytes: u64,
-    /// At `memory` and `written`: flush at the latest so long after an append. `None`: only when a
-    /// checkpoint does.
+    /// At `memory` and `written`: the maximum delay between an append and its fsync. With `None`,
+    /// only shard-wide fsyncs apply.
     pub flush_interval: Option<Duration>,
-    /// At `memory` and `written`: flush when so many bytes are not flushed.
+    /// At `memory` and `written`: fsync at this many unsynced bytes.
     pub flush_bytes: Option<u64>,
-    /// At `memory` and `written`: flush when so many records are not flushed.
+    /// At `memory` and `written`: fsync at this many unsynced records.
     pub flush_records: Option<u64>,
-    /// Of the records with one key only the newest stays.
+    /// Set if `cleanup.policy` includes `compact`.
     pub compaction: Option<CompactionConfig>,
 }
 
 /// A topic's settings for compaction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CompactionConfig {
-    /// `min.cleanable.dirty.ratio`: a log is compacted when more than this share of its closed bytes
-    /// was not compacted yet.
+    /// `min.cleanable.dirty.ratio`: a log is compacted when the dirty fraction of its cleanable
+    /// bytes exceeds this.
     pub min_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`: a record stays as it is for at least so long.
+    /// `min.compaction.lag.ms`: the minimum age of a record before it is compacted.
     pub min_lag: Duration,
-    /// `max.compaction.lag.ms`: a log is compacted, whatever its ratio, when a record is so old.
+    /// `max.compaction.lag.ms`: a dirty record of this age triggers compaction regardless of the
+    /// ratio.
     pub max_lag: Option<Duration>,
     /// `delete.retention.ms`: how long a tombstone stays after it was compacted.
     pub delete_retention: Duration,
@@ -276,7 +274,7 @@ fn compaction_of(topic: &TopicConfig) -> Option<CompactionConfig> {
     })
 }
 
-/// What `max.compaction.lag.ms` promises can only be kept for closed segments.
+/// Caps `segment.ms` at `max.compaction.lag.ms`, because only closed segments are compacted.
 fn segment_age_of(topic: &TopicConfig) -> Duration {
     let lag = topic.max_compaction_lag_ms;
     let lag = lag.filter(|_| topic.cleanup_policy.compact);

@@ -1,4 +1,4 @@
-//! Parts of the log that `benches/parts.rs` times alone. Nothing else calls them from here.
+//! Entry points for the microbenchmarks in `benches/parts.rs`. Not used otherwise.
 
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 
@@ -11,7 +11,7 @@ use super::{Generation, TopicPartition};
 pub struct Index(SegmentIndex);
 
 impl Index {
-    /// `interval_bytes`: an entry for the first batch behind so many.
+    /// `interval_bytes` is `index.interval.bytes`.
     pub fn new(batches: u32, batch_bytes: usize, records: u32, interval_bytes: u64) -> Self {
         let mut index = SegmentIndex::new(Offset::ZERO, interval_bytes);
         for batch in 0..batches {
@@ -29,7 +29,7 @@ impl Index {
     }
 }
 
-/// One group of the commit journal, formed again and again.
+/// Encodes journal groups repeatedly.
 pub struct JournalGroup<'a> {
     builder: GroupBuilder<&'a [u8]>,
     stamp: GroupStamp,

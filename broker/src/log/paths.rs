@@ -1,22 +1,22 @@
-//! Where things lie in a data directory.
+//! The layout of a data directory.
 
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::ShardId;
 
-/// The folder of all journals and checkpoints, inside the data directory.
+/// The directory of all journals and checkpoints, inside the data directory.
 pub(crate) const JOURNAL_FOLDER: &str = "journal";
-/// The folder of the partitions' folders, inside the data directory.
+/// The parent of the partition directories, inside the data directory.
 pub(crate) const DATA_FOLDER: &str = "data";
-/// The folder of replicas that were set aside, inside the data directory.
+/// The directory of quarantined replicas, inside the data directory.
 pub(super) const ASIDE_FOLDER: &str = "quarantine";
 
-/// What a shard keeps in the journal folder.
+/// A shard's file in the journal directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShardFile {
     /// One file of its commit journal, by its index: `shard-3-0.journal`.
     Journal(usize),
-    /// Where its partitions stand: `shard-3.checkpoint`.
+    /// Its checkpoint: `shard-3.checkpoint`.
     Checkpoint,
     /// Blocks that a checkpoint saved: `shard-3.blocks`.
     SavedBlocks,
@@ -41,7 +41,7 @@ impl ShardFile {
         Path::new(JOURNAL_FOLDER).join(self.name(shard))
     }
 
-    /// Whose file this is, and which; `None` when it is no shard's. The folder does not matter.
+    /// Parses the file name of `path`. Returns `None` if it is not a shard's file.
     pub fn of(path: &Path) -> Option<(ShardId, Self)> {
         let name = path.file_name()?.to_str()?;
         let (shard, extension) = name.strip_prefix("shard-")?.rsplit_once('.')?;

@@ -1,7 +1,8 @@
-//! The folder `quarantine`: copies of batches that are about to be cut, and what in it waits for an operator.
+//! Copies batches to `quarantine` before they are truncated, and lists the entries there that need
+//! an operator.
 //!
-//! A folder there is named `<partition>.<unix milliseconds>.<reason>`. The broker reads none of them again. It removes
-//! the damaged ones by itself (`aside`), and no others.
+//! Entries are named `<partition>.<unix milliseconds>.<reason>`. The broker never reads them, and
+//! removes only corrupt replicas automatically (`aside`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use super::segments::log_file_name;
 use super::{LogError, ReadError, ShardLog};
 use crate::runtime::unix_millis;
 
-/// Of one read, and so of one file of a copy, unless a single batch is larger.
+/// The size of one read, and so of one file of the copy, unless a single batch is larger.
 const FILE_BYTES: usize = 1 << 20;
 
 /// Why the end of a log was not copied.
@@ -30,10 +31,11 @@ pub(crate) enum CopyError {
 }
 
 impl PartitionLog {
-    /// Copies the batches from the one that holds `from` to the log end into a new folder in `quarantine`, as
-    /// segments, and returns its path in the data directory. The copy is durable then. Only between appends.
+    /// Durably copies the batches from the one containing `from` to the log end into a new
+    /// directory in `quarantine`, as segments. Returns its path within the data directory. No
+    /// append may be running.
     ///
-    /// After an error the folder is removed if that is possible. A crash may leave a part of the copy.
+    /// After an error the directory is removed if possible. A crash may leave a partial copy.
     pub(crate) async fn copy_to_quarantine(
         &self,
         from: Offset,
@@ -46,7 +48,7 @@ impl PartitionLog {
         let Err(error) = self.copy_into(&path, from).await else {
             return Ok(path);
         };
-        // What stays is a true part of the log, and is shown to the operator like a whole copy.
+        // If this fails, the partial copy is still valid data and is reported like a complete one.
         let _ = folder::remove_folder(&self.resources.storage, &path, None).await;
         Err(error)
     }
@@ -72,7 +74,7 @@ impl PartitionLog {
         while from.max(self.log_start_offset()) < end {
             // On a full disk retention may move the start meanwhile.
             from = from.max(self.log_start_offset());
-            // Held during the write, so that the readers' memory bounds how many partitions copy at a time.
+            // Held during the write, so that fetch memory limits how many partitions copy at once.
             let read = self.read(from, end, FILE_BYTES).await?;
             let bytes = read.to_bytes();
             let Some(Ok(first)) = split_batches(&bytes).next() else {
@@ -87,7 +89,8 @@ impl PartitionLog {
 }
 
 impl ShardLog {
-    /// The names of the folders in `quarantine` that may hold the last copy of records, of all shards, in order.
+    /// The sorted names of the quarantined directories, across all shards, that may hold the only
+    /// copy of records.
     pub(crate) async fn quarantined(&self) -> Result<Vec<String>, LogError> {
         let path = Path::new(ASIDE_FOLDER);
         let entries = match self.resources().storage.list(path).await {
@@ -99,13 +102,13 @@ impl ShardLog {
     }
 }
 
-/// The folder `quarantine` of a data directory.
+/// The `quarantine` directory within `data_dir`.
 pub(crate) fn quarantine_in(data_dir: &Path) -> PathBuf {
     data_dir.join(ASIDE_FOLDER)
 }
 
-/// It may hold the last copy of records. False for old metadata, and for what `corelog log repair` has put there:
-/// whoever ran that was told of it.
+/// Whether an entry may hold the only copy of records. False for old metadata, and for the output
+/// of `corelog log repair`, which has already told the operator.
 fn waits_for_an_operator(name: &str) -> bool {
     let reason = name.rsplit_once('.').map(|(_, reason)| reason);
     matches!(reason, Some("cut" | "diverged" | "elsewhere"))

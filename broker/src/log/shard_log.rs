@@ -1,4 +1,4 @@
-//! The logs of one shard: starting them, closing them, and what goes on behind them.
+//! `ShardLog`: starts and closes a shard's logs and their background tasks, and deletes partitions.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -19,16 +19,16 @@ use super::{Generation, LogError, LogFailure, LogOptions, Room, TopicPartition};
 use crate::metrics::HistogramSnapshot;
 use crate::runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
 
-/// How often a partition that leaves looks whether its checkpoint waits for room on the disk.
+/// How often a replica's removal checks whether its checkpoint is blocked on a full disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
 
-/// The logs of one shard. Cheap to clone; all clones are the same.
+/// The logs of one shard. Clones are cheap and share the same state.
 #[derive(Clone)]
 pub struct ShardLog {
     parts: Rc<Parts>,
 }
 
-/// The highest knows those below it, and none knows who is above.
+/// The layers, from highest to lowest. Each depends only on those below it.
 struct Parts {
     compaction: Compaction,
     checkpointer: Rc<Checkpointer>,
@@ -102,8 +102,8 @@ impl ShardLog {
         tasks.spawn(failure_mark::leave_at_failure(Rc::clone(resources)));
     }
 
-    /// Deletes a partition: durably recorded first, its files afterwards. Once a clean stop has begun,
-    /// that is left to the next start.
+    /// Deletes a partition: journals the deletion, then removes its files. During shutdown this is
+    /// left to the next startup.
     pub async fn delete_partition(&self, id: TopicPartition) -> Result<(), LogError> {
         let resources = self.resources();
         let Some(_under_way) = self.begin_deletion()? else {
@@ -115,14 +115,15 @@ impl ShardLog {
         log.mark_deleted();
         let has_room = || resources.disk_room.missing_for_checkpoint().is_none();
         resources.commits.record_deletion(id, has_room).await?;
-        // It may be waiting for memory, or for a cut, that only a checkpoint brings on.
+        // Wait before taking the checkpoint lock: the compaction may itself be waiting for a
+        // checkpoint, through memory or a truncation.
         log.compaction.ended().await;
-        // A checkpoint under way may still write to its files; the next one does not know it.
+        // A running checkpoint may still write to the log's files. Later ones will not.
         drop(resources.checkpoints.turn().await);
         folder::remove(&log).await
     }
 
-    /// Deletes the folder of a partition that could not be opened. Its topic id is recorded as
+    /// Deletes the directory of a partition that could not be opened. Its topic id is recorded as
     /// deleted, so nothing in the journals brings it back.
     pub async fn delete_unopened(&self, id: TopicPartition, folder: &str) -> Result<(), LogError> {
         let resources = self.resources();
@@ -133,9 +134,11 @@ impl ShardLog {
         folder::remove_unopened(&resources.storage, id, &path).await
     }
 
-    /// Removes a partition, opened or not, that leaves this broker while its topic lives on. It may come back
-    /// under the same id, so a checkpoint says that it is empty before its files go. Only a checkpoint that finds
-    /// no room is not waited for: the files are that room, and no append is taken until one is written.
+    /// Removes a replica, opened or not, that was reassigned away from this broker.
+    ///
+    /// It may return with the same id, so a checkpoint declares it empty before its files are
+    /// removed. If the disk is too full for that, the files are removed first to free space; no
+    /// append is accepted until the checkpoint is written.
     pub(crate) async fn give_up_partition(
         &self,
         id: TopicPartition,
@@ -153,7 +156,7 @@ impl ShardLog {
         }
     }
 
-    /// A clean stop waits until the result is dropped. `None` once one has begun.
+    /// Delays shutdown until the guard is dropped. Returns `None` if shutdown has begun.
     pub(super) fn begin_deletion(&self) -> Result<Option<impl Sized>, LogFailure> {
         if self.is_closing() {
             return Ok(None);
@@ -162,7 +165,7 @@ impl ShardLog {
         Ok(Some(self.parts.deletions.begin()))
     }
 
-    /// Has a checkpoint say that a partition is empty. Returns its log if it was open: nothing writes to that any more.
+    /// Checkpoints a partition as empty. If its log was open, returns it with no write in flight.
     pub(super) async fn declare_empty(
         &self,
         id: TopicPartition,
@@ -173,7 +176,7 @@ impl ShardLog {
         if let Some(log) = &log {
             log.mark_deleted();
         }
-        // It may hold bytes that go straight to the partition's segments.
+        // That group may have bypass writes to the partition's segments.
         resources.commits.flush_through(last_group).await?;
         self.checkpoint_if_room().await?;
         if let Some(log) = &log {
@@ -183,7 +186,8 @@ impl ShardLog {
         Ok(log)
     }
 
-    /// Waits for a checkpoint, unless the disk is too full for one: the caller may hold up the deletion that makes room.
+    /// Waits for a checkpoint, unless the disk is too full for one: the caller may be blocking the
+    /// deletion that frees space.
     pub(super) async fn checkpoint_if_room(&self) -> Result<(), LogFailure> {
         let resources = self.resources();
         let mut checkpoint = pin!(resources.checkpoints.anew());
@@ -196,8 +200,8 @@ impl ShardLog {
         }
     }
 
-    /// Compacts the log that needs it most, of those for which `readable` gives an offset: everything
-    /// below it is committed. `false` when no log needs it.
+    /// Compacts the dirtiest log that is due, or returns `false` if none is. `readable` returns the
+    /// offset below which a partition is committed, or `None` to skip it.
     ///
     /// # Errors
     /// The log directory has stopped.
@@ -213,7 +217,7 @@ impl ShardLog {
         self.resources().end.failure()
     }
 
-    /// How long the disk has been at the journal's oldest unfinished write or flush; zero without one.
+    /// The age of the journal's oldest write or fsync in flight, or zero.
     pub(crate) fn stalled_for(&self) -> Duration {
         self.parts.commit.stalled_for()
     }
@@ -225,13 +229,13 @@ impl ShardLog {
         end.failure().unwrap_or_else(LogFailure::closed)
     }
 
-    /// Lets one produce at a time be compressed anew.
+    /// Serializes recompression of produced batches.
     pub(crate) async fn rewrites(&self) -> Permit {
         self.resources().rewriting.acquire(1).await
     }
 
-    /// What one append may bring beyond what was received for it: more would wait for the memory that it holds
-    /// itself.
+    /// The limit for an append that grows after it is received. A larger one could wait for memory
+    /// that it holds itself.
     pub(crate) fn largest_append(&self) -> usize {
         self.resources().memory.tails.budget() / 4
     }
@@ -241,12 +245,12 @@ impl ShardLog {
         self.resources().memory.largest_batches()
     }
 
-    /// What readers hold keeps other readers waiting, or an append.
+    /// Whether memory pinned by fetches is blocking another fetch or an append.
     pub(crate) fn is_lent_memory_awaited(&self) -> bool {
         let Resources {
             lending, memory, ..
         } = &**self.resources();
-        // A loan of the whole bound may stand for more.
+        // A permit for the whole limit may represent a larger read.
         let held = match lending.lent() {
             lent if lent == lending.limit() => memory.reads.budget(),
             lent => lent,
@@ -254,25 +258,26 @@ impl ShardLog {
         lending.is_awaited() || memory.blocks_a_waiter(held + memory.compaction.in_share())
     }
 
-    /// While appends wait for memory, the disk or the journal: a number that changes when any of them gets on.
+    /// While appends are waiting for memory, the disk or the journal: a counter that changes
+    /// whenever they make progress.
     pub(crate) fn append_progress(&self) -> Option<u64> {
         let Resources {
             commits, progress, ..
         } = &**self.resources();
         let is_pending =
             progress.has_pending() || commits.has_work() || commits.formed() > commits.placed();
-        // A checkpoint that they wait for may take long, and still get on.
+        // A slow checkpoint that is still writing counts as progress.
         let stats = self.resources().stats();
         is_pending.then(|| commits.placed() + stats.segment_bytes + stats.checkpoints)
     }
 
-    /// What readers hold of this shard's memory.
+    /// The shard's fetch memory limit.
     pub fn lending(&self) -> &Lending {
         &self.resources().lending
     }
 
-    /// Room for bytes that were copied for a reader. `None` once the log directory has stopped, or if the reader
-    /// does not wait: then its loan alone bounds the copy.
+    /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
+    /// reader does not wait; then only its fetch permit bounds the copy.
     pub(crate) async fn charge(&self, bytes: usize, room: Room) -> Option<Charge> {
         let memory = &self.resources().memory;
         match room {
@@ -281,8 +286,8 @@ impl ShardLog {
         }
     }
 
-    /// Has checkpoints list the closed segments from now on, in a format that brokers below
-    /// feature level 3 do not read.
+    /// Enables segment manifests in checkpoints. Brokers below feature level 3 cannot read that
+    /// format.
     pub(crate) fn keep_manifests(&self) {
         let checkpoints = &self.resources().checkpoints;
         if !checkpoints.keep_manifests.replace(true) && self.logs().len() > 0 {
@@ -307,7 +312,7 @@ impl ShardLog {
         &self.parts.logs
     }
 
-    /// Counters since the start.
+    /// Counters since startup.
     pub fn stats(&self) -> LogStats {
         let Parts {
             compaction,
@@ -346,48 +351,48 @@ impl ShardLog {
         self.resources().flush_times.snapshot()
     }
 
-    /// The file that there is no room for, while appends are refused for that.
+    /// The file that could not be allocated, while appends are rejected for a full disk.
     pub fn short_of_room_for(&self) -> Option<PathBuf> {
         self.resources().disk_room.missing_for()
     }
 
-    /// Appends refused since the start because the disk was full.
+    /// Appends rejected since startup because the disk was full.
     pub fn refused_for_room(&self) -> u64 {
         self.resources().disk_room.refused()
     }
 
-    /// A small file would find room, or a segment that begins.
+    /// Whether there is space for a small file or a new segment.
     pub(crate) async fn has_room(&self) -> bool {
         self.resources().disk_room.has_some().await
     }
 
-    /// Appends are refused for lack of room, or would be.
+    /// Whether appends are, or would be, rejected for a full disk.
     pub(crate) async fn is_disk_full(&self) -> bool {
         self.short_of_room_for().is_some() || !self.has_room().await
     }
 
-    /// What the file system has left, if it says so.
+    /// The file system's free space, if it can be determined.
     pub fn free_space(&self) -> Option<FreeSpace> {
         self.resources().storage.free_space().ok()
     }
 
-    /// Says that a clean stop has begun. From here on nothing waits for more than a few seconds for room
-    /// on a full disk: neither what must have ended before [`ShardLog::close`], nor that itself.
+    /// Starts a clean shutdown. From now on, waits for disk space time out after a few seconds,
+    /// both in [`ShardLog::close`] and in operations that must finish before it.
     pub fn begin_close(&self) {
         self.resources().end.begin_close();
     }
 
-    /// A clean stop has begun.
+    /// A clean shutdown has begun.
     pub fn is_closing(&self) -> bool {
         self.resources().end.is_closing()
     }
 
-    /// A clean stop: everything is flushed, written out, cut to its exact length and covered by a
-    /// checkpoint, so that the next start has nothing to replay. Appends must have ended. When this
-    /// returns nothing is under way any more.
+    /// Shuts down cleanly: writes out, trims, fsyncs and checkpoints all logs, so that the next
+    /// startup has nothing to replay. Appends must have finished. All background tasks have ended
+    /// when this returns.
     ///
-    /// A disk without room for the checkpoint is no error: then the next start replays the journal. Nor is
-    /// a second call.
+    /// If the disk is too full for the checkpoint, this still succeeds, and the next startup
+    /// replays the journal. A second call also succeeds.
     pub async fn close(&self) -> Result<(), LogError> {
         let resources = self.resources();
         if resources.end.has_come() && resources.end.failure().is_none() {
@@ -411,7 +416,7 @@ impl ShardLog {
     }
 }
 
-/// Creates the journal files behind the first while the shard already works.
+/// Prepares the remaining journal files in the background.
 async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
     for index in 1..resources.options.journal.files {
         if resources.end.has_come() {
@@ -425,7 +430,7 @@ async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
     }
 }
 
-/// Tasks, and whoever waits for a mark of a log, learn that there is nothing more to wait for.
+/// Wakes all tasks and waiters once the logs have stopped.
 async fn wake_all_at_the_end(parts: Rc<Parts>) {
     parts.resources.end.comes().await;
     parts.resources.wake_all();

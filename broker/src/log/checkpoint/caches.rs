@@ -1,7 +1,7 @@
-//! The small files that checkpoints write beside the segments: indexes, leader epochs, checksums.
+//! The sidecar files that checkpoints write: indexes, leader epochs and checksums.
 //!
-//! Indexes and leader epochs are caches, and there may be thousands: none is synced, and an index without
-//! an entry is not written.
+//! Indexes and leader epochs can be rebuilt and there may be thousands, so they are not fsynced,
+//! and empty indexes are not written.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -51,18 +51,18 @@ pub(super) async fn write_checksums(storage: &Storage, closed: &[Rc<Segment>]) {
     }
 }
 
-/// The index files of a segment; none when it was cut back or left its log meanwhile.
+/// A segment's index files, or `None` if it was truncated or retired concurrently.
 async fn index_files(storage: &Storage, segment: &Segment) -> Option<Vec<(PathBuf, Vec<u8>)>> {
     let interval = segment.index.borrow().interval_bytes();
     if !segment.is_sealed() && segment.size() <= interval {
         return Some(Vec::new());
     }
-    // What an earlier run appended, or what was forgotten, belongs to it as well.
+    // Include entries from earlier runs and entries that were evicted.
     segment.load_index(storage).await;
     segment.has_whole_index().then(|| segment.index_files())
 }
 
-/// Of a full disk the checkpoint tells.
+/// Logs a failed write, except for a full disk, which the checkpoint itself reports.
 fn is_written(beside: &Path, written: io::Result<()>) -> bool {
     if let Err(error) = &written
         && error.kind() != io::ErrorKind::StorageFull

@@ -1,8 +1,8 @@
-//! What a checkpoint file says.
+//! The checkpoint file format, described in `broker/docs/journal.md`.
 //!
-//! `journal/start.checkpoint` holds the partitions of all shards as the last start found them and
-//! names the generation; `journal/shard-<n>.checkpoint` overlays the partitions of one shard. Both
-//! have the same bytes, shown in `broker/docs/journal.md`.
+//! `journal/start.checkpoint` holds the generation and every partition's state after the last
+//! recovery. `journal/shard-<n>.checkpoint` has the same format and overrides it for one shard's
+//! partitions.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,34 +20,35 @@ use crate::log::{Generation, TopicPartition};
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
 pub(crate) const FORMAT_VERSION: u16 = 6;
-/// The oldest that is read.
+/// The oldest readable version.
 const OLDEST_FORMAT: u16 = 3;
-/// The first that speaks of transactions, and the first with high watermarks and dropped tombstones.
+/// Version 4 added transactions; version 5 added high watermarks and dropped tombstones.
 const WITH_TRANSACTIONS: u16 = 4;
 const WITH_HIGH_WATERMARKS: u16 = 5;
-/// The first that lists closed segments. The one before is written until the cluster's feature level allows it.
+/// Version 6 added segment manifests. Version 5 is written until the cluster's feature level allows
+/// it.
 const WITH_MANIFESTS: u16 = 6;
-/// magic, version, reserved, CRC of what follows, generation, salt, covered sequence, flushed
+/// magic, version, reserved, CRC of what follows, generation, salt, covered sequence, fsynced
 /// sequence, count of partitions, count of suspects
 pub(crate) const HEADER_BYTES: usize = 52;
-/// A suspect's reason is cut to this many bytes.
+/// The reason for a suspect partition is truncated to this many bytes.
 pub(crate) const LARGEST_REASON: usize = 1000;
-/// A checkpoint file beyond this is not read. One for all shards, at the bound of the producers they
-/// remember, has 15 MB for each of them by default, and 151 MB at most.
+/// Larger checkpoint files are rejected. At the producer limit, `start.checkpoint` takes 15 MB per
+/// shard by default and 151 MB at most.
 pub(crate) const LARGEST_CHECKPOINT: u64 = 64 << 30;
 
-/// The checkpoint that a start writes for all shards.
+/// The path of the checkpoint that recovery writes for all shards.
 pub(crate) fn start_checkpoint_path() -> PathBuf {
     Path::new(JOURNAL_FOLDER).join("start.checkpoint")
 }
 
-/// The format and generation of a checkpoint that another version of the broker wrote: in every format they
-/// stand in the same place.
+/// The version and generation of a checkpoint in an unsupported format. Both have the same position
+/// in every version.
 pub(crate) fn other_format(bytes: &[u8]) -> Option<(u16, Generation)> {
     header(bytes).filter(|(format, _)| !is_read(*format))
 }
 
-/// The format and generation that a checkpoint names, whether or not its CRC is right.
+/// The version and generation in a checkpoint's header. Does not verify the CRC.
 pub(crate) fn header(bytes: &[u8]) -> Option<(u16, Generation)> {
     let mut fields = FieldReader::new(bytes);
     let is_checkpoint = fields.array() == Some(MAGIC);
@@ -61,8 +62,8 @@ pub(crate) fn header(bytes: &[u8]) -> Option<(u16, Generation)> {
     is_checkpoint.then_some((format, generation))
 }
 
-/// The bytes are a whole checkpoint of a format that is written, but for the number of the format, which the CRC
-/// leaves out.
+/// Whether the bytes are a valid version 5 or 6 checkpoint apart from the version field, which the
+/// CRC does not cover.
 pub(crate) fn has_wrong_format_number(bytes: &[u8]) -> bool {
     [WITH_HIGH_WATERMARKS, WITH_MANIFESTS].iter().any(|format| {
         let rest = bytes.get(6..).unwrap_or_default();
@@ -80,19 +81,18 @@ pub(crate) fn has_high_watermarks(bytes: &[u8]) -> bool {
     fields.array() == Some(MAGIC) && fields.u16() >= Some(WITH_HIGH_WATERMARKS)
 }
 
-/// What a checkpoint file says.
+/// The contents of a checkpoint file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) generation: Generation,
-    /// Every group up to this one is in the segments; its place in the journal may have been used
-    /// again.
+    /// Every group up to this one is in the segments; its journal space may have been reused.
     pub(crate) covered_sequence: u64,
-    /// The journal is known to be flushed up to this group.
+    /// The journal is known to be fsynced up to this group.
     pub(crate) flushed_sequence: u64,
     pub(crate) partitions: BTreeMap<TopicPartition, PartitionStart>,
-    /// Partitions that no start may open any more, with the reason; in `start.checkpoint` only.
+    /// Partitions that must not be opened, with the reason. Only in `start.checkpoint`.
     pub(crate) suspects: BTreeMap<TopicPartition, String>,
-    /// Its format has manifests.
+    /// Whether the format version includes manifests.
     pub(crate) has_manifests: bool,
 }
 

@@ -1,8 +1,9 @@
-//! Checkpoints: one file per shard that says, for every partition, what its segments hold, so that
-//! the journal may forget it.
+//! Checkpoints: one file per shard that records how much of each partition is durable in its
+//! segments, so that the journal can be recycled.
 //!
-//! Order: segment data, segment and folder syncs, lists of aborted transactions, checkpoint file, recycling. A partition's own
-//! position is recorded, not one mark for all: whoever is ahead stays ahead.
+//! The order is: write segment data, fsync segments and directories, write transaction indexes,
+//! replace the checkpoint file, recycle the journal. Each partition has its own position, which may
+//! be ahead of the sequence that the checkpoint covers as a whole.
 
 mod caches;
 pub(crate) mod format;
@@ -28,12 +29,12 @@ use format::Checkpoint;
 
 /// Partitions written out and synced at a time.
 const CONCURRENCY: usize = 8;
-/// How far a checkpoint gets on by writing out a log, and by what is left to do for it afterwards.
+/// Progress steps, for the append throttle, of writing out a log and of finalizing it.
 const STEPS_TO_WRITE: usize = 3;
 const STEPS_TO_SETTLE: usize = 1;
-/// The most that the index of an idle partition's last segment takes of memory.
+/// An idle partition's active index is evicted if it takes more memory than this.
 const IDLE_INDEX_BYTES: usize = 32 << 10;
-/// Indexes of idle partitions that one checkpoint writes to their files.
+/// The most idle indexes that one checkpoint writes and evicts.
 const FORGOTTEN_AT_ONCE: usize = 64;
 
 /// Writes the checkpoints of a shard.
@@ -44,20 +45,20 @@ pub(crate) struct Checkpointer {
     journal: Rc<JournalFiles>,
 }
 
-/// Why there is no new checkpoint.
+/// Why a checkpoint failed.
 #[derive(Debug, thiserror::Error)]
 enum CheckpointError {
-    /// The logs have ended.
+    /// The shard's logs have failed or were closed.
     #[error(transparent)]
     Ended(#[from] LogFailure),
-    /// The file system has no room for its file. Nothing is lost: the last checkpoint counts, and
-    /// the journal keeps what came after it.
+    /// The disk is full. Nothing is lost: the previous checkpoint stays valid, and the journal
+    /// keeps everything after it.
     #[error("no space left for {}: {source}", .path.display())]
     NoSpace { path: PathBuf, source: io::Error },
 }
 
 impl CheckpointError {
-    /// Of writing one of a checkpoint's own files.
+    /// Classifies an error from writing one of the checkpoint's own files.
     fn of_write(path: PathBuf) -> impl FnOnce(io::Error) -> CheckpointError {
         move |source| match source.kind() {
             io::ErrorKind::StorageFull => CheckpointError::NoSpace { path, source },
@@ -66,13 +67,13 @@ impl CheckpointError {
     }
 }
 
-/// What a checkpoint brings to the segments.
+/// Which logs a checkpoint writes out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
-    /// The logs that changed since the last one.
+    /// Logs that changed since the last checkpoint.
     Changes,
-    /// Whatever a start, or another broker, would have to make up for: the active segments get their
-    /// length and their indexes too.
+    /// Also trims the active segments and writes their indexes, so that neither recovery nor
+    /// another broker has anything to redo.
     Everything,
 }
 
@@ -85,7 +86,7 @@ impl Scope {
     }
 }
 
-/// A log whose bytes are in its segments, and what of those has to be synced.
+/// A log that was written out, and its segments that need an fsync.
 struct Written {
     log: Rc<PartitionLog>,
     standing: Standing,
@@ -100,7 +101,7 @@ impl Written {
         self.closed.iter().chain(&self.active).cloned()
     }
 
-    /// Those that are to have their exact length.
+    /// The segments to trim to their exact length.
     fn finished(&self) -> impl Iterator<Item = Rc<Segment>> {
         let active = self.active.iter();
         let active = active.filter(|_| self.scope == Scope::Everything);
@@ -123,7 +124,8 @@ impl Checkpointer {
         })
     }
 
-    /// Makes every group formed so far redundant and frees its files. By whoever has the turn.
+    /// Writes a checkpoint that covers every group placed so far, and recycles their journal files.
+    /// The caller holds the checkpoint lock.
     async fn write(&self, scope: Scope) -> Result<(), CheckpointError> {
         let resources = &*self.resources;
         let (commits, checkpoints) = (&resources.commits, &resources.checkpoints);
@@ -135,7 +137,7 @@ impl Checkpointer {
             .into_iter()
             .partition(|log| scope.includes(log));
         self.save_begun_blocks(&included).await?;
-        // The last ones are done together, at its end.
+        // The last `CONCURRENCY` logs complete together at the end, so they do not count.
         let paced = included.len().saturating_sub(CONCURRENCY);
         let steps = paced * (STEPS_TO_WRITE + STEPS_TO_SETTLE);
         let pacing = self.journal.pace(steps);
@@ -145,8 +147,8 @@ impl Checkpointer {
             .inspect_ok(|_| pacing.step(STEPS_TO_WRITE))
             .try_collect()
             .await?;
-        // A segment that is cut to its length tells a start that the journal, or a checkpoint, speaks of
-        // it: see `recovery::left_out`.
+        // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
+        // checkpoint mentions it. See `recovery::omitted`.
         commits.flush_placed().await?;
         let finished = written.iter().flat_map(Written::finished);
         self.cut_to_length(finished.collect()).await?;
@@ -158,7 +160,7 @@ impl Checkpointer {
         let ends = ends.map(|it| (&*it.log, it.standing.start.next_offset));
         file_lists(&ends.collect::<Vec<_>>()).await?;
         if scope == Scope::Everything {
-            // A copy of the last block of each log: what was written there last may turn out damaged.
+            // Back up each log's last block, in case the final write to it turns out corrupt.
             let logs: Vec<_> = written.iter().map(|it| Rc::clone(&it.log)).collect();
             self.save_begun_blocks(&logs).await?;
         }
@@ -189,8 +191,8 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// What the file says: where the logs stand that were written out, and of the others what the last
-    /// checkpoint said, with the high watermarks of now.
+    /// Builds the checkpoint: new state for the logs that were written out, the previous state for
+    /// the others, and current high watermarks for all.
     fn describe(&self, covered: u64, settled: &[(Rc<PartitionLog>, Standing)]) -> Checkpoint {
         let logs = self.logs.all();
         let known = logs
@@ -198,12 +200,12 @@ impl Checkpointer {
             .map(|log| (log.id(), log.state().checkpointed().clone()));
         let mut partitions: BTreeMap<_, _> = known.collect();
         for (log, standing) in settled {
-            // A partition deleted meanwhile has no place in the checkpoint.
+            // Skip partitions that were deleted in the meantime.
             if let Some(known) = partitions.get_mut(&log.id()) {
                 known.clone_from(&standing.start);
             }
         }
-        // It moves without a change to the log, and never beyond what the segments hold.
+        // The high watermark also moves in unchanged logs. Cap it at what the segments hold.
         for log in &logs {
             if let Some(start) = partitions.get_mut(&log.id()) {
                 start.high_watermark = log.high_watermark().min(start.next_offset);
@@ -221,8 +223,8 @@ impl Checkpointer {
         }
     }
 
-    /// Takes from partitions that got no append since the checkpoint before what an idle one does not
-    /// need: a long index of the segment it would append to. Its files were closed by then.
+    /// Evicts large active-segment indexes of partitions with no append since the previous
+    /// checkpoint, which already closed their files.
     async fn forget_idle_indexes(&self, logs: Vec<Rc<PartitionLog>>) {
         let long = logs
             .into_iter()
@@ -232,7 +234,7 @@ impl Checkpointer {
             .take(FORGOTTEN_AT_ONCE);
         for segment in long {
             let size = segment.size();
-            // An append that came meanwhile is not in the file yet.
+            // Keep the index if a concurrent append made the file stale.
             let is_written = caches::write_index(&self.resources.storage, &segment).await;
             if is_written && segment.size() == size {
                 segment.forget_index();
@@ -240,7 +242,7 @@ impl Checkpointer {
         }
     }
 
-    /// Saves the begun blocks that the write-outs of this checkpoint will write again.
+    /// Backs up the partial blocks that this checkpoint's write-outs will overwrite.
     async fn save_begun_blocks(&self, logs: &[Rc<PartitionLog>]) -> Result<(), CheckpointError> {
         let resources = &self.resources;
         let blocks: BegunBlocks = logs
@@ -263,7 +265,7 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// What was allocated beyond the bytes of these segments goes back.
+    /// Releases the preallocated space of these segments.
     async fn cut_to_length(&self, mut segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
         segments.retain(|segment| segment.has_surplus());
@@ -277,7 +279,7 @@ impl Checkpointer {
             .await
     }
 
-    /// Makes what was written to these segments durable, and their names.
+    /// Fsyncs these segments and their directory entries.
     async fn sync(&self, segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
         let together = Segment::sync_together(&segments, storage).await;
@@ -292,10 +294,11 @@ impl Checkpointer {
             .await
     }
 
-    /// Writes what belongs beside the segments that are finished, and takes from an idle log what it does
-    /// not need.
+    /// Writes the sidecar files of finished segments. If the log is idle, releases its memory and
+    /// closes its files.
     async fn settle(&self, written: Written) -> (Rc<PartitionLog>, Standing) {
-        // An active segment that is being cut back waits for the checkpoint that waits for this.
+        // A truncation blocks index loading while it waits for a checkpoint, so loading that
+        // segment's index here would deadlock.
         let is_ready = |it: &Rc<Segment>| {
             it.is_sealed() || (it.was_appended_to() && !it.is_kept_from_loading())
         };
@@ -318,7 +321,7 @@ impl Checkpointer {
     }
 }
 
-/// Brings one log's bytes to its segments.
+/// Writes a log's tail to its segments.
 async fn write_out(log: Rc<PartitionLog>, scope: Scope) -> Result<Written, LogFailure> {
     let standing = log.write_out(Reach::Everything).await?;
     let base = standing.start.segment_base;

@@ -1,4 +1,4 @@
-//! When checkpoints are written, and what becomes of one that finds the disk full.
+//! Checkpoint scheduling, and retries on a full disk.
 
 use std::io;
 use std::path::Path;
@@ -13,13 +13,13 @@ use crate::log::LogFailure;
 use crate::log::canary::{Canary, is_planted};
 use crate::runtime::sleep;
 
-/// How long a checkpoint waits for room on the disk before it tries again.
+/// Retry backoff on a full disk.
 const RETRY: Duration = Duration::from_secs(1);
-/// The same for the last one, for which somebody waits.
+/// Retry backoff for the final checkpoint, which shutdown waits for.
 const LAST_RETRY: Duration = Duration::from_millis(200);
 
 impl Checkpointer {
-    /// Writes a checkpoint whenever one is asked for, until the logs end.
+    /// Writes a checkpoint whenever one is requested, until the logs stop.
     pub(crate) async fn write_when_due(self: Rc<Self>) {
         let resources = &self.resources;
         let (checkpoints, end) = (&resources.checkpoints, &resources.end);
@@ -30,7 +30,7 @@ impl Checkpointer {
             }
             let turn = checkpoints.turn().await;
             if checkpoints.last_is_written() && !is_planted(Canary::CheckpointBehindTheLast) {
-                return; // while this waited
+                return; // it happened while this task waited for the lock
             }
             let written = self.write(Scope::Changes).await;
             drop(turn);
@@ -56,16 +56,16 @@ impl Checkpointer {
         }
     }
 
-    /// The checkpoint of a clean stop: nothing is left to replay and every segment has its exact
-    /// length. None follows it. On a disk that stays full the logs end without.
+    /// Writes the final checkpoint of a clean shutdown, which leaves nothing to replay and trims
+    /// every segment. If the disk stays full, the logs stop without it.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn write_last(&self) -> Result<(), LogFailure> {
         let resources = &self.resources;
         loop {
             resources.check()?;
-            // Where the journal is full, this waits for the checkpoints of the background.
+            // If the journal is full, this waits for a background checkpoint.
             resources.commits.flush_all().await?;
             let turn = resources.checkpoints.turn().await;
             let written = self.write(Scope::Everything).await;
@@ -88,10 +88,10 @@ impl Checkpointer {
         }
     }
 
-    /// Ends a clean stop that finds no room for its last checkpoint. The journal stays as it is.
+    /// Shuts down without the final checkpoint because the disk is full. The journal is kept.
     async fn give_up(&self, path: &Path, error: &io::Error) {
         let resources = &self.resources;
-        // What has its place in the journal needs no more room. Nobody is left to be told of a failure.
+        // Groups that are already placed need no more space. No caller is left to handle a failure.
         let _ended = resources.commits.flush_placed().await;
         if resources.end.has_come() {
             return;

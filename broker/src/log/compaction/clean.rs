@@ -1,4 +1,4 @@
-//! One compaction of one log: the shell around [`Round`].
+//! Runs one compaction of one log: the I/O around [`Round`].
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -23,28 +23,28 @@ use crate::log::producers::Run;
 use crate::log::segments::{FirstCrc, Segment};
 use crate::runtime::{Charge, unix_millis, yield_now};
 
-/// Bytes of records gone over before the other tasks of the core run.
+/// Bytes of records processed before yielding to the shard's other tasks.
 const TURN_BYTES: usize = 64 << 10;
-/// A smaller map is waited for.
+/// The offset map is not shrunk below this size; compaction waits for the memory instead.
 const SMALLEST_MAP: usize = 256 << 10;
-/// Sources of one segment, all open at a time.
+/// The most source segments merged into one. All are open at the same time.
 const LARGEST_GROUP: usize = 64;
 
-/// What is compacted, and by which rules.
+/// The inputs of one compaction.
 pub(super) struct Job<'a> {
     pub(super) compaction: &'a Compaction,
     pub(super) log: &'a PartitionLog,
     pub(super) config: CompactionConfig,
-    /// The closed segments that may be compacted, from the first of the log on.
+    /// The cleanable segments, starting with the log's first.
     pub(super) segments: Vec<Rc<Segment>>,
     pub(super) closed: Vec<ClosedSegment>,
     pub(super) first_dirty: Offset,
-    /// How often the log had been cut back when this was planned.
+    /// The log's truncation count when the job was planned.
     pub(super) cuts: u64,
 }
 
 impl Job<'_> {
-    /// Compacts from the first dirty offset on, as far as the key map reaches.
+    /// Compacts up to where the offset map, built from the first dirty offset, is full.
     pub(super) async fn run(self) -> Result<(), Stop> {
         let end = self.closed.last().map_or(self.first_dirty, |last| last.end);
         let (map, _charge) = self.take_map(end).await?;
@@ -78,7 +78,7 @@ impl Job<'_> {
         self.remember(&round).await
     }
 
-    /// Where the producers stand that the log remembers.
+    /// The last batch of each producer in the log's producer state.
     fn last_batches(&self, end: Offset) -> LastBatches {
         let mut last_batches = LastBatches::default();
         for producer in self.log.state().producers().iter() {
@@ -88,8 +88,8 @@ impl Job<'_> {
         last_batches
     }
 
-    /// Tells the round which transactions of a segment were aborted. Their markers may be anywhere
-    /// behind it, in the active segment too.
+    /// Gives the round the aborted transactions that overlap a segment. Their markers may be in any
+    /// later segment, including the active one.
     async fn find_aborted(&self, round: &mut Round, closed: &ClosedSegment) -> Result<(), Stop> {
         let aborted = self.log.aborted_within(closed.base, closed.end).await;
         let aborted = aborted.map_err(Stop::no_list)?;
@@ -98,9 +98,9 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Ends the round where the clean part holds a transaction that was passed over when it was
-    /// compacted: its records are not superseded yet, and would outlive their tombstones. The next
-    /// round takes the whole log for dirty.
+    /// Aborts the round if the clean section holds a transaction that an earlier compaction
+    /// skipped: its superseded records would outlive their tombstones. The next round treats the
+    /// whole log as dirty.
     async fn check_clean_part(&self, round: &Round, batch: &BatchView<'_>) -> Result<(), Stop> {
         let is_first = batch.is_transactional() && !round.met_transactions();
         if !is_first || batch.base_offset() >= self.first_dirty {
@@ -117,8 +117,8 @@ impl Job<'_> {
         Err(Stop::Ended)
     }
 
-    /// A map with room for every offset there is, or as much as the configuration and the memory
-    /// allow.
+    /// Allocates an offset map for all dirty offsets, limited by the configuration and by free
+    /// memory.
     async fn take_map(&self, end: Offset) -> Result<(KeyMap, Charge), Stop> {
         let memory = &self.compaction.resources.memory;
         let options = &self.compaction.resources.options.compaction;
@@ -126,7 +126,7 @@ impl Job<'_> {
         let wanted = KeyMap::bytes_for(offsets, options.map_load_factor);
         let allowed = options.map_bytes.min(memory.compaction.budget() / 4);
         let mut bytes = usize::try_from(wanted).unwrap_or(usize::MAX).min(allowed);
-        // What is not there now is not waited for: a smaller map only takes more rounds.
+        // Prefer a smaller map to waiting for memory: it only costs more rounds.
         let charge = loop {
             match memory.compaction.charge(bytes) {
                 Ok(charge) => break charge,
@@ -154,7 +154,8 @@ impl Job<'_> {
                 continue;
             }
             self.find_aborted(round, closed).await?;
-            // From its start: a damaged index could hide keys, whose tombstones would go before them.
+            // Read from the start: a corrupt index could hide keys, which would then outlive their
+            // tombstones.
             let mut source = Source::open(self.compaction, segment).await?;
             let mut follows = closed.base;
             while let Some(run) = source.next().await? {
@@ -181,7 +182,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// The second pass over neighbours that become one segment.
+    /// The second pass: merges a group of adjacent segments into one.
     async fn rewrite(
         &self,
         round: &mut Round,
@@ -210,7 +211,7 @@ impl Job<'_> {
         match finished.await {
             Ok(Some(cleaned)) => {
                 let swapped = swap(self.compaction, self.log, sources, cleaned).await;
-                // Nobody else could meanwhile.
+                // Segment deletion was blocked during the swap.
                 self.log.retire_below_log_start();
                 swapped
             }
@@ -228,7 +229,7 @@ impl Job<'_> {
         turn: &mut Turn,
     ) -> Result<(), Stop> {
         let (sources, closed) = (&self.segments[group.clone()], &self.closed[group]);
-        // Empty ones may follow, in a folder that was taken over.
+        // An imported log may have empty segments at the end of the group.
         let last = sources.iter().rposition(|source| source.size() > 0);
         if sources.len() > 1 {
             output.begin().await?;
@@ -277,7 +278,8 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// The first batch of `bytes`, checked, and the rest. `follows` is where the batch before it ends, and moves on.
+    /// Parses and verifies the first batch of `bytes`, and returns it with the remaining bytes.
+    /// `follows` is the end offset of the previous batch, and is advanced.
     fn read_batch<'b>(
         &self,
         segment: &Segment,
@@ -295,15 +297,15 @@ impl Job<'_> {
         {
             let found = batch.header().crc.get();
             known.check(found).map_err(damaged)?;
-            // After a crash in the last compaction, only the file tells which of the two it has.
+            // After a crash during a swap, only the file shows which of the two CRCs applies.
             segment.first_crc.set(Some(FirstCrc::of(found)));
         }
         *follows = batch.next_offset();
         Ok((batch, rest))
     }
 
-    /// Checks that a segment whose batches end at `end` is followed by the one at `next`: what replaces it
-    /// would hide a gap.
+    /// Checks that a segment ending at offset `end` may be followed by the one at `next`. Merging
+    /// them would hide missing offsets.
     fn check_end(&self, segment: &Segment, end: Offset, next: Offset) -> Result<(), Stop> {
         let checked = match end > next {
             true => Err(format!("it ends at offset {end}, within the next segment")),
@@ -317,7 +319,7 @@ impl Job<'_> {
         Stop::uncleanable(segment.path(), position, reason)
     }
 
-    /// Accounts for what was read, and ends when the log does.
+    /// Accounts for bytes read and throttles. Fails if the compaction must be aborted.
     async fn step(&self, bytes: usize) -> Result<(), Stop> {
         let compaction = self.compaction;
         let resources = &compaction.resources;
@@ -348,7 +350,7 @@ impl Job<'_> {
     }
 }
 
-/// Lets the other tasks run every so often.
+/// Yields to other tasks after every `YIELD_BYTES`.
 #[derive(Default)]
 struct Turn {
     bytes: usize,

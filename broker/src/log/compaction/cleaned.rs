@@ -1,5 +1,5 @@
-//! What becomes a segment: the batches that stay, their index, and the `.cleaned` file, which is begun
-//! only with the first batch that does not stay as it is.
+//! The output of a compaction: the retained batches, their index and the `.cleaned` file. The file
+//! is only created once the output differs from its source.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::log::partition::PartitionLog;
 use crate::log::segments::{Checksums, LARGEST_SEGMENT, Segment, SegmentIndex, base_offset_of};
 use crate::runtime::{AlignedBuffer, BLOCK, File, OpenMode, Storage, Task, spawn};
 
-/// Space is asked for in steps: a write that changes the size of a file costs three times as much.
+/// Space is preallocated in steps, because a write that extends a file costs three times as much.
 const ALLOCATION_STEP: u64 = 16 << 20;
 
 /// A finished `.cleaned` file, synced and of exact length.
@@ -28,13 +28,13 @@ pub(super) struct Cleaned {
     pub(super) checksums: Checksums,
 }
 
-/// What becomes a segment. Until something of the first source changes there is no file.
+/// A cleaned segment under construction. It has no file while it is identical to its first source.
 pub(super) struct Output<'a> {
     compaction: &'a Compaction,
     log: &'a PartitionLog,
     first: &'a Segment,
     path: PathBuf,
-    /// The most that it may come to.
+    /// Upper bound of the output size.
     largest: u64,
     position: u64,
     first_crc: Option<u32>,
@@ -69,7 +69,8 @@ impl<'a> Output<'a> {
         &self.compaction.resources.storage
     }
 
-    /// Something differs from here on: the file is begun, with what the first source has so far.
+    /// Creates the file at the first difference, and copies the unchanged prefix of the first
+    /// source.
     pub(super) async fn begin(&mut self) -> Result<(), Stop> {
         if self.file.is_some() {
             return Ok(());
@@ -99,7 +100,7 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// The next batch, as it is to be.
+    /// Appends a retained batch.
     pub(super) async fn push(&mut self, batch: &BatchView<'_>) -> Result<(), Stop> {
         let size = batch.size_in_bytes();
         if self.position + size as u64 > LARGEST_SEGMENT {
@@ -118,12 +119,12 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// The CRC of the first batch that stays.
+    /// The CRC of the first retained batch.
     pub(super) fn first_crc(&self) -> Option<u32> {
         self.first_crc
     }
 
-    /// The finished file; `None` when the source stays as it is.
+    /// Completes the file. Returns `None` if the source is unchanged.
     pub(super) async fn finish(&mut self) -> Result<Option<Cleaned>, Stop> {
         let Some(file) = &mut self.file else {
             return Ok(None);
@@ -139,7 +140,7 @@ impl<'a> Output<'a> {
         }))
     }
 
-    /// Removes what was written; returns why it ended.
+    /// Removes the partial output and returns the error to report.
     pub(super) async fn abandon(mut self, stop: Stop) -> Stop {
         let Some(file) = self.file.take() else {
             return stop;
@@ -149,9 +150,10 @@ impl<'a> Output<'a> {
     }
 }
 
-/// Removes a `.cleaned` file that came to nothing because of `stop`, and returns why it ended. Where it
-/// cannot be removed, the log is not compacted any more: a start takes what has `.swap` behind its
-/// name for incomplete while there is a `.cleaned` of a lower offset.
+/// Removes a `.cleaned` file that was abandoned because of `stop`, and returns the error to report.
+///
+/// If removal fails, the log becomes uncleanable: startup discards a `.swap` file as incomplete
+/// while a `.cleaned` file with a lower offset exists.
 pub(super) async fn remove(storage: &Storage, path: &Path, stop: Stop) -> Stop {
     match storage.remove_file(path).await {
         Ok(()) => stop,
@@ -170,7 +172,7 @@ fn cleaned_path(log: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Writes a file front to back in whole blocks, one write under way while the next is gathered.
+/// A double-buffered sequential writer of whole blocks.
 struct Writer<'a> {
     compaction: &'a Compaction,
     log: &'a PartitionLog,
@@ -178,7 +180,7 @@ struct Writer<'a> {
     file: Rc<File>,
     largest: u64,
     allocated: u64,
-    /// Where the gathered bytes belong.
+    /// File position of the buffered bytes.
     position: u64,
     gathered: usize,
     buffer: AlignedBuffer,
@@ -230,7 +232,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Sends off what was gathered, and waits for the write before.
+    /// Waits for the previous write, then submits the buffered bytes.
     async fn start_write(&mut self) -> Result<(), Stop> {
         self.end_write().await?;
         let end = self.position + self.buffer.len() as u64;
@@ -254,7 +256,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// To gather in while the other one is written.
+    /// The buffer to fill while the other one is written.
     async fn next_buffer(&mut self) -> Result<AlignedBuffer, Stop> {
         let bytes = self.compaction.step_bytes();
         match self.spare.take() {
@@ -281,7 +283,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes the rest, cuts the file to `size` and syncs it.
+    /// Writes the remainder, truncates the file to `size` and fsyncs it.
     async fn finish(&mut self, size: u64) -> Result<(), Stop> {
         assert_eq!(self.position + self.gathered as u64, size);
         if self.gathered > 0 {
@@ -301,7 +303,7 @@ impl<'a> Writer<'a> {
     }
 
     async fn abandon(mut self) {
-        // Its error is one of a file that nobody wants any more.
+        // The file is being discarded, so the error does not matter.
         let _ = self.end_write().await;
         self.close().await;
     }

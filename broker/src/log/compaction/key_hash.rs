@@ -74,8 +74,8 @@ impl HashKey {
 mod tests {
     use super::*;
 
-    /// The first vectors of the reference implementation (`vectors.h`, `vectors_sip128`): the key is
-    /// 00 01 .. 0f, the input 00 01 .. of growing length.
+    /// The first vectors of the reference implementation (`vectors.h`, `vectors_sip128`): the key
+    /// is 00 01 .. 0f, the input 00 01 .. of growing length.
     #[test]
     fn the_reference_vectors_come_out() {
         let key = HashKey(

@@ -1,9 +1,8 @@
-//! The newest offset of every key in the part of a log that is being compacted.
+//! Maps each key in the dirty section to its latest offset, like Kafka's `SkimpyOffsetMap`.
 //!
-//! A table of fixed size with open addressing. It holds a 128-bit keyed hash of a key in its place,
-//! 24 bytes a key whatever the key's length. Two keys with one hash would count as one, and the older
-//! one's record would be lost: with a secret that is drawn at every start and 2^32 keys in a map the
-//! chance is below 2^-64, and nobody can look for such keys.
+//! A fixed-size open-addressing table that stores a 128-bit keyed hash instead of the key: 24 bytes
+//! per entry. A hash collision would lose the older key's record. With 2^32 keys the probability is
+//! below 2^-64, and collisions cannot be crafted because the hash key is drawn at every startup.
 
 use corelog_protocol::Offset;
 
@@ -14,7 +13,7 @@ pub(super) const SLOT_BYTES: usize = size_of::<Slot>();
 
 type Slot = [u64; 3];
 
-/// The map has no room for another key.
+/// The map cannot take another key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Full;
 
@@ -26,10 +25,10 @@ pub(super) struct KeyMap {
 }
 
 impl KeyMap {
-    /// A map that takes at most `bytes`, and as many keys as fill `load_factor` of it; at least one.
+    /// Creates a map of at most `bytes` that is full at `load_factor`. It holds at least one key.
     pub(super) fn new(bytes: usize, load_factor: f64, key: HashKey) -> KeyMap {
         let slots = (bytes / SLOT_BYTES).max(2);
-        // A lookup ends at an empty slot, so there always is one.
+        // Always keep one slot empty, so that probing terminates.
         let limit = (slots as f64 * load_factor) as usize;
         KeyMap {
             key,
@@ -39,13 +38,13 @@ impl KeyMap {
         }
     }
 
-    /// Bytes for a map that has room for `keys` keys.
+    /// The size of a map for `keys` keys.
     pub(super) fn bytes_for(keys: u64, load_factor: f64) -> u64 {
         let slots = (keys as f64 / load_factor).ceil() as u64;
         slots.saturating_add(2).saturating_mul(SLOT_BYTES as u64)
     }
 
-    /// Notes that `key` has a record at `offset`, behind all that were noted before.
+    /// Records that `key` occurs at `offset`. Called in offset order.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) -> Result<(), Full> {
         let hash = self.key.hash(key);
         let at = self.find(hash);
@@ -61,14 +60,14 @@ impl KeyMap {
         Ok(())
     }
 
-    /// The newest offset noted for `key`.
+    /// The latest offset recorded for `key`.
     pub(super) fn newest(&self, key: &[u8]) -> Option<Offset> {
         let slot = &self.slots[self.find(self.key.hash(key))];
         let offset = slot[2].checked_sub(1)?;
         Some(Offset::new(offset.cast_signed()))
     }
 
-    /// How full it is, of what it may take.
+    /// Entries as a percentage of the map's limit.
     pub(super) fn fill_percent(&self) -> u64 {
         (self.used * 100 / self.limit) as u64
     }

@@ -1,22 +1,22 @@
-//! Which batches say where their producer stands, so that their headers stay.
+//! Tracks each producer's last batch, whose header compaction must retain.
 //!
-//! Whoever builds a log's producers from its batches needs the epoch and the last sequence of each.
-//! The last batch of records says both. In an epoch without records, which a marker began, that
-//! marker says all there is. Of a producer that the log has forgotten nothing needs to stay.
+//! Rebuilding producer state from the log needs each producer's epoch and last sequence. Its last
+//! data batch has both. If a marker bumped the epoch and no data followed, that marker is retained
+//! instead. Nothing is retained for expired producers.
 
 use std::collections::HashMap;
 
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, ProducerEpoch, ProducerId};
 
-/// For each producer that the log remembers: its epoch, and the offset from which its batches of that
-/// epoch stay.
+/// For each known producer: its epoch, and the offset from which its batches of that epoch are
+/// retained.
 #[derive(Default)]
 pub(super) struct LastBatches(HashMap<ProducerId, (ProducerEpoch, Offset)>);
 
 impl LastBatches {
-    /// Takes a remembered producer, with the offset of its last record in its epoch. A record at
-    /// `end` or behind may still be cut off, and does not count.
+    /// Adds a producer with the offset of its last record in its epoch. A record at or after `end`
+    /// may still be truncated, and is ignored.
     pub(super) fn remember(
         &mut self,
         (id, epoch): (ProducerId, ProducerEpoch),
@@ -27,7 +27,7 @@ impl LastBatches {
         self.0.insert(id, (epoch, from.unwrap_or(Offset::ZERO)));
     }
 
-    /// A batch of the dirty section goes by: the earlier ones of its producer are not the last.
+    /// Observes a batch of the dirty section, which supersedes its producer's earlier batches.
     pub(super) fn note(&mut self, batch: &BatchView<'_>) {
         if let Some((epoch, from)) = batch.producer_id().and_then(|id| self.0.get_mut(&id))
             && batch.producer_epoch() == Some(*epoch)
@@ -37,7 +37,7 @@ impl LastBatches {
         }
     }
 
-    /// Whether the header of this batch or marker has to stay.
+    /// Whether the header of this batch or marker must be retained.
     pub(super) fn includes(&self, batch: &BatchView<'_>) -> bool {
         let remembered = batch.producer_id().and_then(|id| self.0.get(&id));
         remembered.is_some_and(|&(epoch, from)| {

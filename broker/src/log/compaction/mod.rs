@@ -1,22 +1,22 @@
-//! Compaction: of the records with one key only the newest stays (`cleanup.policy=compact`).
+//! Log compaction (`cleanup.policy=compact`): retains only the latest record of each key.
 //!
-//! One log of a shard is compacted at a time, the dirtiest first. `plan` decides which and what
-//! becomes one segment, `rewrite` which records stay; both are plain code. `source`, `cleaned` and
-//! `swap` move the bytes, `clean` puts it together. `broker/docs/compaction.md` tells the rules and
-//! the order on disk.
+//! A shard compacts one log at a time, dirtiest first. `plan` selects the log and groups its
+//! segments, and `rewrite` selects the records; neither does I/O. `source`, `cleaned` and `swap` do
+//! the I/O, driven by `clean`. See `broker/docs/compaction.md` for the rules and the order of disk
+//! operations.
 //!
-//! - Only closed segments are touched that lie wholly below the last checkpoint that was *written*:
-//!   they have their exact length, are synced, and no replay reads them. And below the offset that
-//!   the caller gives, the high watermark and the first transaction that is not decided: the last stable offset.
-//! - A segment that was rewritten has no list of aborted transactions. A round goes from the first
-//!   segment upwards, so the records that the lists of its sources spoke of are gone by then.
-//! - Memory comes from the shard's pool: the key map, two steps to read, two to write, and room for
-//!   one batch decompressed. Each is bounded by a part of the pool, however small that is.
-//! - A batch that cannot be read stops the compaction of its log, once and for all, and nothing else.
-//! - A full disk ends a compaction; it is tried again. Every other failed write stops the log
+//! - Only closed segments below the last *durable* checkpoint are compacted: they are trimmed and
+//!   fsynced, and recovery does not replay into them. They must also be below the caller's limit,
+//!   the high watermark and the last stable offset.
+//! - A cleaned segment has no transaction index. A round proceeds in offset order, so the aborted
+//!   records that its sources' indexes referred to are already gone.
+//! - Memory comes from the shard's pool: the offset map, two read buffers, two write buffers and
+//!   one decompressed batch. Each is limited to a fraction of the pool, however small that is.
+//! - An unreadable batch makes its log uncleanable until restart. Other logs are unaffected.
+//! - A full disk aborts a compaction, which is retried. Any other write error fails the log
 //!   directory.
 //!
-//! This module knows nothing of leaders; when there is work is asked by the shard.
+//! This module does not know about leadership. The shard decides when to look for work.
 
 mod clean;
 mod cleaned;
@@ -52,16 +52,16 @@ use plan::{ClosedSegment, Dirtiness, is_too_young};
 use stop::Stop;
 pub(crate) use swap::finish_interrupted;
 
-/// The compactions of a shard.
+/// A shard's log cleaner.
 pub(crate) struct Compaction {
     resources: Rc<Resources>,
     shard_segments: Rc<Segments>,
     logs: Rc<OpenLogs>,
-    /// Held by the one under way.
+    /// Held by the running compaction.
     only_one: Semaphore,
-    /// Nothing new is begun, and what is under way ends at its next step.
+    /// No compaction starts, and the running one aborts at its next step.
     stopped: Cell<bool>,
-    /// Keys the hashes of the key maps.
+    /// The hash key of the offset maps.
     key: HashKey,
     pace: Pace,
     map_fill_percent: Cell<u64>,
@@ -87,27 +87,27 @@ impl Compaction {
         }
     }
 
-    /// Has the compaction under way end, and waits until it has.
+    /// Aborts the running compaction and waits for it.
     pub(crate) async fn stop(&self) {
         self.stopped.set(true);
         drop(self.only_one.acquire(1).await);
     }
 
-    /// How full the last key map became.
+    /// How full the last offset map became.
     pub(crate) fn map_fill_percent(&self) -> u64 {
         self.map_fill_percent.get()
     }
 
-    /// The dirty share of the dirtiest log, when last looked.
+    /// The highest dirty ratio at the last scan.
     pub(crate) fn dirtiest_percent(&self) -> u64 {
         self.dirtiest_percent.get()
     }
 }
 
-/// For its parts.
+/// Helpers for the submodules.
 impl Compaction {
-    /// The most bytes of one read or write: what is configured, and little of a small memory, because six
-    /// of them are held at times.
+    /// The maximum size of one read or write. Capped at 1/32 of the budget, because up to six
+    /// buffers are held at once.
     fn io_bytes(&self) -> usize {
         let affordable = self.resources.memory.compaction.budget() / 32;
         let bytes = self.resources.options.compaction.io_bytes.min(affordable);
@@ -119,7 +119,7 @@ impl Compaction {
         self.pace.step(self.io_bytes(), self.appended())
     }
 
-    /// Waits for as long as is due behind so many bytes read or written, or until `is_over`.
+    /// Throttles after `bytes` of I/O. Returns early once `is_over` is true.
     async fn spend(&self, bytes: u64, is_over: impl Fn() -> bool) {
         self.pace.spend(bytes, self.appended(), is_over).await;
     }
@@ -130,7 +130,7 @@ impl Compaction {
         stats.journal_bytes + stats.bypass_bytes
     }
 
-    /// Whether the one of this log is to end.
+    /// Whether the compaction of `log` must be aborted.
     fn is_over(&self, log: &PartitionLog) -> bool {
         let end = &self.resources.end;
         self.stopped.get() || end.is_closing() || end.has_come() || log.state().is_deleted()
@@ -146,13 +146,13 @@ struct Candidate {
     first_dirty: Offset,
     cuts: u64,
     dirtiness: Dirtiness,
-    /// Segments follow that a checkpoint would let be compacted.
+    /// A checkpoint would make more segments cleanable.
     waits_for_checkpoint: bool,
 }
 
 impl Compaction {
-    /// Compacts the log that needs it most, of those for which `readable` gives an offset: everything
-    /// below it is committed. `false` when no log needs it.
+    /// Compacts the dirtiest log that is due, or returns `false` if none is. `readable` returns the
+    /// offset below which a partition is committed, or `None` to skip it.
     ///
     /// # Errors
     /// The log directory has stopped.
@@ -184,7 +184,7 @@ impl Compaction {
             cuts: candidate.cuts,
         };
         let ended = match job.run().await {
-            // What was read across a cut may be anything.
+            // Bytes read during a truncation are not evidence of corruption.
             Err(Stop::Damaged(_)) if log.state().cuts() != candidate.cuts => Err(Stop::Ended),
             ended => ended,
         };
@@ -262,7 +262,7 @@ impl Compaction {
     ) -> Option<Candidate> {
         let checkpoints = &self.resources.checkpoints;
         let logs: Vec<_> = {
-            // While no checkpoint is under way, what a log says of its last one was written.
+            // With the checkpoint lock held, each log's checkpointed state is durable.
             let _written = checkpoints.turn().await;
             let logs = self.logs.all().into_iter().filter_map(|log| {
                 let checkpointed = log.state().checkpointed().segment_base;
@@ -297,7 +297,7 @@ impl Compaction {
         best
     }
 
-    /// The closed segments of a log that may be compacted, if it is to be at all.
+    /// Finds a log's cleanable segments. Returns `None` if the log must not be compacted.
     async fn examine(
         &self,
         log: Rc<PartitionLog>,
@@ -352,7 +352,7 @@ impl Compaction {
                 .count();
             while let Some(segment) = candidate.segments.get(old_enough) {
                 let largest = self.shard_segments.indexes.largest_timestamp(segment);
-                // The smallest there is when it cannot be read, so that the compaction says why.
+                // Treat an unreadable segment as old, so that the compaction reports the error.
                 let largest = largest.await.unwrap_or(i64::MIN);
                 if is_too_young(&candidate.config, largest, now) {
                     break;
@@ -366,7 +366,7 @@ impl Compaction {
         Some(candidate)
     }
 
-    /// The timestamp of the first batch of the dirty section, where `max.compaction.lag.ms` asks for it.
+    /// The timestamp of the first dirty batch, if `max.compaction.lag.ms` is set.
     async fn oldest_dirty(&self, candidate: &Candidate) -> Option<i64> {
         candidate.config.max_lag?;
         let dirty = |it: &ClosedSegment| it.end > candidate.first_dirty && it.bytes > 0;
@@ -376,7 +376,7 @@ impl Compaction {
     }
 }
 
-/// Bytes that the offset index of a segment may have at most.
+/// Upper bound of the size of a segment's offset index.
 fn largest_index(segment_bytes: u64, interval_bytes: u64) -> u64 {
     const ENTRY_BYTES: u64 = 8;
     let interval = interval_bytes.max(BATCH_HEADER_BYTES as u64);

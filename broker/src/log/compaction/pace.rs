@@ -1,5 +1,5 @@
-//! How compaction shares the disk: a bound on the bytes that it reads and writes in a second, and small
-//! steps with pauses between while records are appended.
+//! Throttles background I/O: a limit in bytes per second, plus small steps with pauses while the
+//! shard is appending.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -7,42 +7,41 @@ use std::time::Duration;
 use crate::log::resources::AppendRate;
 use crate::runtime::{Instant, now, sleep, sleep_until};
 
-/// A debt smaller than this is not slept off at once: timers are coarser than that.
+/// Shorter delays accumulate, because timers are coarser than this.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(2);
 
-/// A longer sleep is cut into slices: whoever is to end looks up in between.
+/// Longer sleeps are split, to check for cancellation in between.
 const LONGEST_SLEEP: Duration = Duration::from_millis(20);
 
-/// Bytes of a read or write while records are appended: their sync waits for what the disk does
-/// already.
+/// The I/O size while the shard is appending: an append's fsync queues behind I/O in flight.
 const SMALL_STEP: usize = 64 << 10;
 
-/// Behind a small step. Measured: with both, the p99 of a durable append is less than twice that
-/// without a compaction; with 512 KiB and no pause it is five times.
+/// The pause after a small step. With both, the measured p99 of a durable append is less than twice
+/// that without compaction; with 512 KiB steps and no pause it is five times.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// However much is appended, this many times as much is read and written: all of it twice and once,
-/// and as much again of what was compacted before.
+/// Pauses never slow I/O below this multiple of the append rate. New data is read twice and written
+/// once, and the clean section costs as much again.
 const TIMES_APPENDED: f64 = 6.0;
 
-/// So long after the last append nobody is taken to append.
+/// The shard counts as appending for this long after an append.
 const APPEND_GAP: Duration = Duration::from_millis(50);
 
-/// Spends time for bytes.
+/// A rate limiter for background I/O.
 pub(crate) struct Pace {
     bytes_per_second: Option<u64>,
-    /// When everything spent so far has been paid for.
+    /// When the bytes so far will be within the rate limit.
     paid_at: Cell<Option<Instant>>,
     appends: Cell<Appends>,
     rate: AppendRate,
     last_spent_at: Cell<Option<Instant>>,
 }
 
-/// What was appended to the logs of the shard, by all that is known.
+/// The last observed total of the shard's appended bytes.
 #[derive(Default, Clone, Copy)]
 struct Appends {
     bytes: u64,
-    /// When it last was more than before.
+    /// When the total last grew.
     at: Option<Instant>,
 }
 
@@ -57,7 +56,8 @@ impl Pace {
         }
     }
 
-    /// Bytes of the next read or write, at most `largest`; `appended` is all that was so far.
+    /// The size of the next read or write, at most `largest`. `appended` is the shard's total of
+    /// appended bytes.
     pub(crate) fn step(&self, largest: usize, appended: u64) -> usize {
         match self.gives_way(appended) {
             true => largest.min(SMALL_STEP),
@@ -77,8 +77,8 @@ impl Pace {
         appends.at.is_some_and(|at| now() - at < APPEND_GAP)
     }
 
-    /// Waits until `bytes` more are within the bound, or `is_over`. Time in which nothing was spent is
-    /// not saved.
+    /// Waits until `bytes` more are within the rate limit, or until `is_over`. Idle time earns no
+    /// credit.
     pub(crate) async fn spend(&self, bytes: u64, appended: u64, is_over: impl Fn() -> bool) {
         if self.gives_way(appended) {
             sleep(self.pause_behind(bytes, appended)).await;
@@ -98,8 +98,8 @@ impl Pace {
         }
     }
 
-    /// [`PAUSE`] for a small step and its part for less; shorter where that would be slower than
-    /// [`TIMES_APPENDED`].
+    /// [`PAUSE`] for a full small step and proportionally less for a shorter one, reduced as needed
+    /// to sustain [`APPEND_RATE_FACTOR`].
     fn pause_behind(&self, bytes: u64, appended: u64) -> Duration {
         let pause = PAUSE.mul_f64((bytes as f64 / SMALL_STEP as f64).min(1.0));
         let allowed = self.rate.time_for(bytes, TIMES_APPENDED, appended);

@@ -1,6 +1,6 @@
-//! What to compact: which logs are due, which segments are read, which become one.
+//! Compaction planning: which logs are due, and which segments are merged.
 //!
-//! Plain decisions; Kafka's rules (`LogCleanerManager`, `Cleaner.groupSegmentsBySize`).
+//! No I/O. Follows Kafka's `LogCleanerManager` and `Cleaner.groupSegmentsBySize`.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use corelog_protocol::Offset;
 
 use crate::log::options::CompactionConfig;
 
-/// A closed segment, as far as plans are concerned.
+/// What planning needs to know about a closed segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClosedSegment {
     pub(super) base: Offset,
@@ -19,7 +19,7 @@ pub(super) struct ClosedSegment {
     pub(super) index_bytes: u64,
 }
 
-/// How much of a log was compacted, and how much could be.
+/// The clean and the cleanable bytes of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Dirtiness {
     pub(super) clean_bytes: u64,
@@ -27,7 +27,7 @@ pub(super) struct Dirtiness {
 }
 
 impl Dirtiness {
-    /// Of the segments that may be compacted; a segment that is compacted in part is dirty.
+    /// Sums the cleanable `segments`. A partly compacted segment counts as dirty.
     pub(super) fn of(segments: &[ClosedSegment], first_dirty: Offset) -> Dirtiness {
         let bytes = |clean: bool| {
             segments
@@ -42,7 +42,7 @@ impl Dirtiness {
         }
     }
 
-    /// The dirty share, from 0 to 1.
+    /// The dirty ratio, from 0 to 1.
     pub(super) fn ratio(self) -> f64 {
         let all = self.clean_bytes + self.dirty_bytes;
         if all == 0 {
@@ -51,8 +51,8 @@ impl Dirtiness {
         self.dirty_bytes as f64 / all as f64
     }
 
-    /// Whether the log is compacted now. `oldest_dirty` is the timestamp of the first batch that was
-    /// not compacted; batches without one do not make a log due.
+    /// Whether the log is due for compaction. `oldest_dirty` is the timestamp of the first dirty
+    /// batch; a batch without a timestamp never exceeds the maximum lag.
     pub(super) fn is_due(
         self,
         config: &CompactionConfig,
@@ -70,7 +70,7 @@ impl Dirtiness {
     }
 }
 
-/// Whether a segment is still kept as it is by `min.compaction.lag.ms`; so are those behind it.
+/// Whether `min.compaction.lag.ms` still protects a segment, and with it all later ones.
 pub(super) fn is_too_young(config: &CompactionConfig, largest_timestamp: i64, now: i64) -> bool {
     !config.min_lag.is_zero() && largest_timestamp > before(now, config.min_lag)
 }
@@ -79,18 +79,18 @@ fn before(now: i64, lag: Duration) -> i64 {
     now.saturating_sub(i64::try_from(lag.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// What one segment may become.
+/// Limits for one merged segment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GroupLimits {
     /// `segment.bytes`
     pub(super) bytes: u64,
     /// `segment.index.bytes`
     pub(super) index_bytes: u64,
-    /// Files that are open at a time.
+    /// The most source files open at a time.
     pub(super) segments: usize,
 }
 
-/// Neighbours that become one segment each, in order: as many as fit if nothing is removed.
+/// Groups adjacent segments, so that each group fits one segment even if no record is removed.
 pub(super) fn groups(segments: &[ClosedSegment], limits: GroupLimits) -> Vec<Range<usize>> {
     let mut groups = Vec::new();
     let mut start = 0;

@@ -1,22 +1,21 @@
-//! Which records of a batch stay. No I/O: batches in, bytes out, time passed in.
+//! Decides which records compaction retains. No I/O; the caller passes in the time.
 //!
-//! A round has two passes. The first notes the newest offset of every key in the dirty section
-//! ([`Round::note`]); the second goes over all closed segments from the first on and leaves out what
-//! is superseded ([`Round::rewrite`]).
+//! A round has two passes. [`Round::note`] records the latest offset of every key in the dirty
+//! section. [`Round::rewrite`] then filters all closed segments, starting with the first.
 //!
-//! - A record goes when its key has a newer one in the map. One without a key, written before the
-//!   topic was compacted, stays: nothing says that it was superseded.
-//! - A tombstone that is the newest of its key stays until its batch's delete horizon; a batch gets
-//!   its horizon when it is compacted for the first time (KIP-534). Its older values are gone by
-//!   then: they have lower offsets, and segments are replaced in order.
-//! - Records of a committed transaction are like any others. Those of an aborted one supersede
-//!   nothing and go, also behind the end of the round: the new segment has no list that would hide
-//!   them.
-//! - A marker is never compared by key. It stays while a batch of its transaction is left, and from
-//!   then on until its delete horizon, for readers who have that batch already.
-//! - The last batch or marker of a producer stays, empty if need be (`last_batches`). So does the last
-//!   batch of what becomes a segment, so that a segment always ends where its sources ended, and the first
-//!   batch of a leader epoch, so that a copy of the log finds the epoch where it began.
+//! - A record is removed if the offset map has a later offset for its key. A record without a key,
+//!   written before compaction was enabled, is retained.
+//! - A tombstone that is the latest record of its key is retained until its batch's delete horizon,
+//!   which the first compaction sets (KIP-534). Older values are gone by then, because segments are
+//!   replaced in offset order.
+//! - Committed transactional records are treated like any others. Aborted records supersede nothing
+//!   and are always removed, even past the end of the round: the new segment has no transaction
+//!   index to filter them.
+//! - A marker is never compared by key. It is retained while a batch of its transaction remains,
+//!   and then until its delete horizon, for consumers that have already read that batch.
+//! - Three kinds of batch are retained, empty if necessary: a producer's last batch or marker
+//!   (`last_batches`); the last batch of an output segment, so that it ends where its sources did;
+//!   and the first batch of a leader epoch, so that followers derive the same epoch start offset.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -29,14 +28,14 @@ use super::last_batches::LastBatches;
 use super::transactions::Transactions;
 use crate::log::canary::{Canary, is_planted};
 
-/// What became of a batch.
+/// The result of filtering a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It stays byte for byte; nothing was written.
+    /// Retained byte for byte; nothing was written.
     Unchanged,
-    /// What is left of it was written.
+    /// The filtered batch was written to the output buffer.
     Rewritten,
-    /// Nothing is left of it.
+    /// Removed entirely.
     Gone,
 }
 
@@ -44,7 +43,7 @@ pub(super) enum Outcome {
 pub(super) struct Round {
     map: KeyMap,
     first_dirty: Offset,
-    /// Every record of the dirty section below is in the map.
+    /// The map covers the dirty section below this offset.
     end: Offset,
     now: Timestamp,
     delete_retention: Duration,
@@ -86,18 +85,18 @@ impl Round {
         self.end
     }
 
-    /// Whether the second pass came by a batch of a transaction.
+    /// Whether the second pass has seen a transactional batch.
     pub(super) fn met_transactions(&self) -> bool {
         self.met_transactions
     }
 
-    /// The offset behind the last tombstone or marker that the second pass left out for its age.
+    /// The offset after the last expired tombstone or marker that the second pass removed.
     pub(super) fn dropped_tombstones_end(&self) -> Offset {
         self.dropped_tombstones_end
     }
 
-    /// Before a segment is read, in either pass: the aborted transactions that overlap it, each from
-    /// its first offset to its marker.
+    /// Sets the aborted transactions that overlap the next segment, each from its first offset to
+    /// its marker. Called before each segment in both passes.
     pub(super) fn expect_aborted(
         &mut self,
         aborted: impl Iterator<Item = (ProducerId, RangeInclusive<Offset>)>,
@@ -105,13 +104,13 @@ impl Round {
         self.transactions.expect(aborted);
     }
 
-    /// Gives back the memory kept from one batch for the next.
+    /// Frees the buffers that are reused between batches.
     pub(super) fn release_scratch(&mut self) {
         self.filter.shrink();
     }
 
-    /// First pass: notes the keys of a batch, which decompresses to at most `limit` bytes. `false` when
-    /// the map is full: the round ends there.
+    /// First pass: adds a batch's keys to the map, decompressing at most `limit` bytes. Returns
+    /// `false` if the map is full, which ends the round there.
     pub(super) fn note(
         &mut self,
         batch: &BatchView<'_>,
@@ -141,14 +140,14 @@ impl Round {
         Ok(full_at.is_none())
     }
 
-    /// The dirty section ends at `end`, behind the last batch noted.
+    /// Records that the map covers the whole dirty section, which ends at `end`.
     pub(super) fn noted_all(&mut self, end: Offset) {
         self.end = end;
     }
 
-    /// Second pass: appends what is left of a batch to `out`, unless all of it is. `is_boundary` says
-    /// that it is the last one of what becomes a segment, or the first of an epoch. With an error `out`
-    /// is as it was, or is not to be used.
+    /// Second pass: appends the filtered batch to `out`, unless it is unchanged. `is_boundary`
+    /// marks the last batch of an output segment or the first of a leader epoch. After an error,
+    /// `out` must not be used.
     pub(super) fn rewrite(
         &mut self,
         batch: &BatchView<'_>,
@@ -189,7 +188,7 @@ impl Round {
             return Ok(without_records(batch, must_stay, out));
         }
         if EndMarker::of(batch).is_none() {
-            // Another broker's control record, of which nothing is known.
+            // An unknown control record, written by another broker implementation.
             return Ok(Outcome::Unchanged);
         }
         match batch.delete_horizon() {
@@ -253,7 +252,7 @@ impl Round {
     }
 }
 
-/// What becomes of a batch of which no record stays.
+/// Handles a batch with no retained records: drops it, or keeps its header if `must_stay`.
 fn without_records(batch: &BatchView<'_>, must_stay: bool, out: &mut Vec<u8>) -> Outcome {
     if !must_stay {
         return Outcome::Gone;

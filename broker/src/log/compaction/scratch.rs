@@ -1,7 +1,7 @@
-//! Memory for one batch at a time: what comes out of it decompressed, and what is left of it.
+//! Memory accounting for decompressing and filtering one batch at a time.
 //!
-//! How much comes out is known only when it is out. So a little is taken, and more for a batch that
-//! needs more; when the batches read together are done, what is above a little is given back.
+//! The decompressed size is not known in advance. The charge starts small, grows for a batch that
+//! needs more, and shrinks again after each read.
 
 use corelog_protocol::record::{BatchView, CompressionError, FilterError, ReadBatchError};
 
@@ -10,18 +10,18 @@ use super::stop::Stop;
 use crate::log::resources::Memory;
 use crate::runtime::Charge;
 
-/// What one batch may hold once it is decompressed, and no more than an eighth of the memory; what is
-/// more makes its log uncleanable.
+/// The limit for a decompressed batch, further capped at an eighth of the memory budget. A larger
+/// batch makes its log uncleanable.
 pub(super) const LARGEST_DECOMPRESSED: usize = 64 << 20;
-/// Kept from one batch for the next.
+/// The limit that is kept between reads.
 const KEPT: usize = 1 << 20;
-/// A batch that does not fit is tried again with so many times as much.
+/// Growth factor of the limit when a batch does not fit.
 const GROWTH: usize = 4;
 
-/// Room for a batch, decompressed, and for what is left of it.
+/// Memory for a decompressed batch and its filtered copy.
 pub(super) struct Scratch<'a> {
     memory: &'a Memory,
-    /// Bytes that a batch may come to. Twice as many are held.
+    /// The current decompression limit. Twice as much is charged.
     allowed: usize,
     charge: Option<Charge>,
 }
@@ -37,8 +37,8 @@ impl<'a> Scratch<'a> {
         Ok(scratch)
     }
 
-    /// Does what `run` does with a batch and as much memory as that takes; `run` is told the limit,
-    /// and is asked again when it meets it.
+    /// Calls `run` with the decompression limit, and retries with a larger one while the batch
+    /// exceeds it.
     pub(super) async fn with<T>(
         &mut self,
         round: &mut Round,
@@ -63,7 +63,7 @@ impl<'a> Scratch<'a> {
         }
     }
 
-    /// Gives back what one large batch took; `true` if there was any.
+    /// Releases the extra memory that a large batch needed. Returns whether there was any.
     pub(super) fn settle(&mut self, round: &mut Round) -> bool {
         if self.allowed <= KEPT {
             return false;
@@ -76,7 +76,7 @@ impl<'a> Scratch<'a> {
         true
     }
 
-    /// What is held is given up first: nobody waits for memory while holding much.
+    /// Releases the current charge first: waiting for memory while holding it could deadlock.
     async fn grow(&mut self, allowed: usize) -> Result<(), Stop> {
         self.charge = None;
         let charge = self.memory.charge_compaction(2 * allowed).await;
@@ -86,7 +86,7 @@ impl<'a> Scratch<'a> {
     }
 }
 
-/// The most that a batch may come to.
+/// The maximum decompression limit.
 fn largest(memory: &Memory) -> usize {
     LARGEST_DECOMPRESSED.min(memory.compaction.budget() / 8)
 }

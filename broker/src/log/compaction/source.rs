@@ -1,5 +1,4 @@
-//! Reading a closed segment from one end to the other, whole batches at a time, the next ones already
-//! on their way.
+//! Sequential reading of a closed segment in whole batches, with read-ahead.
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 
@@ -8,23 +7,23 @@ use super::stop::Stop;
 use crate::log::segments::{FileInUse, Segment};
 use crate::runtime::{Charge, ReadBuffer, Task, is_media_error, spawn};
 
-/// Whole batches that lie behind each other.
+/// Consecutive whole batches.
 pub(super) struct Run {
     pub(super) position: u64,
     pub(super) bytes: ReadBuffer,
 }
 
-/// The batches of one segment.
+/// Reads the batches of one segment.
 pub(super) struct Source<'a> {
     compaction: &'a Compaction,
     segment: &'a Segment,
     file: FileInUse,
     position: u64,
-    /// The next bytes, on their way, and how many.
+    /// The read-ahead in flight, and its length.
     ahead: Option<(Task<std::io::Result<ReadBuffer>>, usize)>,
-    /// Room for what is read and for what is read ahead.
+    /// Memory for the current read and the read-ahead.
     _charge: Charge,
-    /// Room for a batch that is larger than a step.
+    /// Memory for a batch that is larger than one read.
     large: Option<Charge>,
 }
 
@@ -100,7 +99,7 @@ impl<'a> Source<'a> {
         Ok(buffer)
     }
 
-    /// The size of a batch that does not fit a step.
+    /// The size of a batch that does not fit one read.
     fn first_size(&self, buffer: &[u8], left: u64) -> Result<usize, Stop> {
         let size = batch_size(buffer).ok_or_else(|| self.damaged("not a record batch"))?;
         if size as u64 > left {
@@ -125,7 +124,7 @@ impl<'a> Source<'a> {
         self.ahead = Some((task, step));
     }
 
-    /// Bytes of the next read, of so many that are left.
+    /// The size of the next read when `left` bytes remain.
     fn step(&self, left: u64) -> usize {
         self.compaction
             .step_bytes()
@@ -141,7 +140,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// The size that the first bytes of a batch claim.
+/// The batch size according to its length field.
 fn batch_size(bytes: &[u8]) -> Option<usize> {
     let length: [u8; 4] = bytes.get(8..BATCH_PREFIX_BYTES)?.try_into().ok()?;
     let size = usize::try_from(i32::from_be_bytes(length)).ok()? + BATCH_PREFIX_BYTES;

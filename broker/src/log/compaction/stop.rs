@@ -1,4 +1,4 @@
-//! Why a compaction ended before its end.
+//! Why a compaction was aborted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,18 @@ use crate::log::{LogFailure, ReadError};
 
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// The shard stops, the log directory has stopped, or the partition was deleted or cut.
+    /// The shard is shutting down, the log directory has failed, or the log was deleted or
+    /// truncated.
     Ended,
-    /// The log holds what cannot be read. It is not tried again until the broker is restarted.
+    /// The log cannot be read. It is not retried until the broker restarts.
     Uncleanable {
         path: PathBuf,
         position: u64,
         reason: String,
     },
-    /// The same, because the bytes are not what was written. The replica is told.
+    /// Like `Uncleanable`, but caused by corruption, which is reported to the replica.
     Damaged(ReadError),
-    /// There is no room for the new segment. It is tried again later.
+    /// The disk has no space for the cleaned segment. Retried later.
     DiskFull(PathBuf),
     /// A write, sync or rename failed.
     Failed(LogFailure),
@@ -41,7 +42,8 @@ impl Stop {
         })
     }
 
-    /// A segment's file does not open. One that left the log meanwhile is no longer to be compacted.
+    /// Classifies a failure to open a segment. It is harmless if the segment was retired
+    /// concurrently.
     pub(super) fn not_opened(segment: &Segment, error: &io::Error) -> Stop {
         match segment.is_retired() {
             true => Stop::Ended,
@@ -49,12 +51,12 @@ impl Stop {
         }
     }
 
-    /// A list of aborted transactions is wrong and cannot be made anew. Without it aborted records would
-    /// pass for committed ones.
+    /// Classifies a failure to rebuild a transaction index. Without the index, aborted records
+    /// would be treated as committed.
     pub(super) fn no_list(error: ReadError) -> Stop {
         let needed = "a list of aborted transactions has to be made from it";
         match error {
-            // The log's start has moved meanwhile.
+            // The log start offset advanced concurrently.
             ReadError::OutOfRange { .. } => Stop::Ended,
             ReadError::Corrupt {
                 path,
@@ -67,7 +69,7 @@ impl Stop {
         }
     }
 
-    /// Of an operation that changes the disk.
+    /// Classifies the error of an operation that modifies the disk.
     pub(super) fn failed(operation: &'static str, path: &Path, error: &io::Error) -> Stop {
         if error.kind() == io::ErrorKind::StorageFull {
             return Stop::DiskFull(path.to_owned());
@@ -77,7 +79,7 @@ impl Stop {
 }
 
 impl From<LogFailure> for Stop {
-    /// The log directory has stopped and has said why.
+    /// The log directory has already failed and logged the reason.
     fn from(_: LogFailure) -> Stop {
         Stop::Ended
     }

@@ -1,21 +1,19 @@
-//! Putting a cleaned segment in the place of its sources, so that a crash at any point leaves either
-//! them or it.
+//! Crash-safe replacement of source segments by their cleaned segment.
 //!
-//! 1. `<base>.log.cleaned` is written, cut to its length and synced.
-//! 2. It is renamed to `<base>.log.swap`, and the folder is synced. From here on the new one counts.
-//! 3. The logs of the sources but the first are removed, and the indexes, checksums and lists of
-//!    aborted transactions of all. The folder is synced, so that none of them comes back beside the
-//!    new log: an entry whose marker is gone would hide its producer's next transaction.
-//! 4. `.log.swap` takes the name of the first source's log. The folder is synced.
-//! 5. The new indexes and checksums are written; a log is right without.
+//! 1. `<base>.log.cleaned` is written, trimmed and fsynced.
+//! 2. It is renamed to `<base>.log.swap` and the directory is fsynced. This is the commit point.
+//! 3. The sidecar files of all sources, and the logs of all but the first, are removed. The
+//!    directory is fsynced so that none reappears: a transaction index entry whose marker is gone
+//!    would hide its producer's next transaction.
+//! 4. `.log.swap` is renamed over the first source's log, and the directory is fsynced.
+//! 5. The new indexes and checksums are written. The log is correct without them.
 //!
-//! A start removes what ends in `.cleaned` and goes on from the sync of step 2 with what ends in `.swap`. A
-//! cleaned segment ends at the same offset as its last source, so its own last offset tells which
-//! segments it replaces. Kafka's names and Kafka's order (`LogSegments`, `UnifiedLog.replaceSegments`).
+//! Startup removes `.cleaned` files and resumes `.swap` files at the fsync of step 2. A cleaned
+//! segment ends at the same offset as its last source, which identifies the segments that it
+//! replaces. Names and order are Kafka's (`LogSegments`, `UnifiedLog.replaceSegments`).
 //!
-//! Readers go on meanwhile: the sources' files are held open until the new segment has taken their
-//! place in memory, which happens in one step with the end of the last rename. Who needs the file of a
-//! list waits for that.
+//! Reads continue during the swap: the source files stay open until the in-memory segment list is
+//! updated, immediately after the last rename. Only reads that need a transaction index file wait.
 
 use std::cell::Cell;
 use std::io;
@@ -35,12 +33,12 @@ use crate::log::segments::{
 use crate::log::{LogConfig, LogError, LogFailure, TopicPartition, transactions};
 use crate::runtime::{BLOCK, DirEntry, OpenMode, Storage};
 
-/// Put behind a name that a crash may leave half done.
+/// Suffix of a file that may be incomplete after a crash.
 const CLEANED: &str = ".cleaned";
-/// Put behind the name of a log that replaces others.
+/// Suffix of a complete segment that replaces others.
 const SWAP: &str = ".swap";
 
-/// Set while the files of a log are being exchanged; cleared whatever happens.
+/// Sets the log's `swapping` flag and clears it on drop.
 struct Exchanging<'a>(&'a Cell<bool>);
 
 impl<'a> Exchanging<'a> {
@@ -56,7 +54,7 @@ impl Drop for Exchanging<'_> {
     }
 }
 
-/// Replaces neighbouring segments by what was cleaned from them.
+/// Replaces adjacent segments by their cleaned segment.
 pub(super) async fn swap(
     compaction: &Compaction,
     log: &PartitionLog,
@@ -78,7 +76,7 @@ pub(super) async fn swap(
         }
     }
     let _only_one = log.rearranging.acquire(1).await;
-    // Who needs a list of the sources waits until they are replaced, and none is written meanwhile.
+    // Block reads and writes of the sources' transaction indexes until they are replaced.
     let _lists = log.hold_lists().await;
     let _exchanging = Exchanging::begin(&log.compaction.exchanging);
     if !log.state().still_has(sources) {
@@ -87,7 +85,7 @@ pub(super) async fn swap(
     let first = &sources[0];
     let swap = swap_path(first.path());
     if let Err(error) = storage.rename(&cleaned.path, &swap).await {
-        // Nothing was exchanged yet: a full disk costs no more than this run.
+        // Nothing was replaced yet, so a full disk only aborts this compaction.
         let stop = Stop::failed("rename", folder, &error);
         return Err(cleaned::remove(storage, &cleaned.path, stop).await);
     }
@@ -106,7 +104,7 @@ pub(super) async fn swap(
     let synced = storage.sync_dir(folder).await;
     synced.map_err(|error| failed("sync", error))?;
     for source in sources {
-        // Who reads it goes on, and its space goes when they end.
+        // If a reader still has the file open, its space is freed when the reader finishes.
         let Some(file) = source.take_file() else {
             continue;
         };
@@ -149,7 +147,7 @@ fn replace_segments(
     segment
 }
 
-/// Removes the logs of the sources but the first, and what lies beside any of them, durably.
+/// Durably removes the sidecar files of all sources, and the logs of all but the first.
 async fn remove_sources(
     storage: &Storage,
     folder: &Path,
@@ -179,8 +177,8 @@ fn swap_path(log: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Removes or completes what a crash left of a compaction in a partition's folder; `false` if that was
-/// nothing. Its closed segments lie below `closed_end`.
+/// Rolls back or completes a compaction that a crash interrupted. Returns `false` if there was
+/// none. The log's closed segments end at `closed_end`.
 pub(crate) async fn finish_interrupted(
     storage: &Storage,
     id: TopicPartition,
@@ -193,8 +191,8 @@ pub(crate) async fn finish_interrupted(
     if !entries.iter().any(|entry| is_left(&entry)) {
         return Ok(false);
     }
-    // Kafka also splits a segment in this way, and has then renamed some of the parts at most: as
-    // long as there is a cleaned one, swaps from there on are not complete.
+    // Kafka also splits segments this way, and may have renamed only some of the parts. So `.swap`
+    // files at or after the first `.cleaned` file are incomplete.
     let first_cleaned = entries
         .iter()
         .filter_map(|entry| base_of(&entry.name, CLEANED))
@@ -204,7 +202,7 @@ pub(crate) async fn finish_interrupted(
         let swap = base_of(&entry.name, SWAP);
         match swap.filter(|base| first_cleaned.is_none_or(|cleaned| *base < cleaned)) {
             Some(base) => swaps.push((base, entry.len)),
-            // Half-written logs, and indexes, which are made anew.
+            // Incomplete logs, and indexes, which can be rebuilt.
             None => {
                 let path = folder.join(&entry.name);
                 let removed = storage.remove_if_there(&path).await;
@@ -227,7 +225,7 @@ pub(crate) async fn finish_interrupted(
     Ok(true)
 }
 
-/// Goes on where a crash stopped the exchange.
+/// Completes an interrupted swap.
 async fn complete(
     storage: &Storage,
     id: TopicPartition,
@@ -276,7 +274,8 @@ async fn complete(
         .filter_map(|entry| base_offset_of(&entry.name))
         .filter(|other| *other > base && *other < walked.next_offset);
     let sources = std::iter::once(base).chain(replaced);
-    // The process may have died in step 2. A power cut could then take the new name and keep the removals.
+    // The process may have died before the fsync of step 2. A power loss could then undo the rename
+    // but keep the removals.
     let synced = storage.sync_dir(folder).await;
     synced.map_err(LogError::io("sync", folder))?;
     let removed = remove_sources(storage, folder, sources).await;

@@ -1,7 +1,8 @@
-//! What a round knows of transactions: which were aborted, and which have a batch left.
+//! A compaction round's transaction state: which transactions were aborted, and which still have a
+//! retained batch.
 //!
-//! Every transaction with a batch below the last stable offset has ended, so one that is not among
-//! the aborted ones was committed.
+//! Every transaction with a batch below the last stable offset is complete, so one that was not
+//! aborted was committed.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -9,18 +10,18 @@ use std::ops::RangeInclusive;
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, ProducerId};
 
-/// The transactions of the segment that is being read, and those that reach into it.
+/// The transactions that overlap the segment being read.
 #[derive(Default)]
 pub(super) struct Transactions {
     /// Producer, first offset and offset of the marker; sorted.
     aborted: Vec<(ProducerId, Offset, Offset)>,
-    /// Producers of which a batch has stayed since their last marker, in any segment of the round:
-    /// no more than had a transaction open at one time.
+    /// Producers with a retained batch since their last marker, in any segment of the round.
+    /// Bounded by the number of concurrently open transactions.
     with_batch_left: HashSet<ProducerId>,
 }
 
 impl Transactions {
-    /// The aborted transactions that overlap the batches to come, wherever their markers are.
+    /// Sets the aborted transactions that overlap the next batches, wherever their markers are.
     pub(super) fn expect(
         &mut self,
         aborted: impl Iterator<Item = (ProducerId, RangeInclusive<Offset>)>,
@@ -36,7 +37,8 @@ impl Transactions {
             return false;
         };
         let offset = batch.last_offset();
-        // The transactions of one producer do not overlap: only the last one begun can hold it.
+        // A producer's transactions do not overlap, so only the latest to start can contain the
+        // batch.
         let begun = self
             .aborted
             .partition_point(|&(id, first, _)| (id, first) <= (producer, offset));
@@ -44,19 +46,19 @@ impl Transactions {
         last_begun.is_some_and(|&(id, _, marker)| id == producer && offset < marker)
     }
 
-    /// A batch stays, if only as a header: without its marker it would open a transaction for whoever
-    /// reads the log back.
+    /// Records that a batch is retained, even if empty. Its marker must then be retained too, or a
+    /// replay would see an open transaction.
     pub(super) fn batch_stays(&mut self, batch: &BatchView<'_>) {
         self.with_batch_left.extend(producer_of(batch));
     }
 
-    /// Whether a batch is left of the transaction that this marker ends.
+    /// Whether the transaction that `marker` ends has a retained batch.
     pub(super) fn has_batch_left(&self, marker: &BatchView<'_>) -> bool {
         let producer = marker.producer_id();
         producer.is_some_and(|producer| self.with_batch_left.contains(&producer))
     }
 
-    /// The marker has gone by: the producer's next batch belongs to another transaction.
+    /// Ends the transaction: the producer's next batch belongs to a new one.
     pub(super) fn end(&mut self, marker: &BatchView<'_>) {
         if let Some(producer) = marker.producer_id() {
             self.with_batch_left.remove(&producer);

@@ -1,4 +1,4 @@
-//! What must be durable before a cleaned segment replaces its sources.
+//! State that must be checkpointed before a cleaned segment replaces its sources.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use crate::log::partition::PartitionLog;
 use crate::log::segments::{FirstCrc, Segment};
 use crate::runtime::timeout;
 
-/// How often the wait for the checkpoint looks whether it is to end.
+/// How often a wait for a checkpoint checks for cancellation.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Compaction {
-    /// Waits for a checkpoint that says that tombstones below `end` may be gone, unless the last one does.
+    /// Ensures that a durable checkpoint records that tombstones below `end` may be gone.
     ///
-    /// A follower that was away still has the value that the tombstone deleted. It is copied anew if it ends
-    /// below the last one dropped, so no crash may take that offset and leave the segment without its tombstone.
+    /// A follower whose log ends below that offset may still hold a deleted value and must be
+    /// replicated from scratch. So the offset must be durable before the tombstone is removed.
     pub(super) async fn announce_dropped(
         &self,
         log: &PartitionLog,
@@ -33,7 +33,8 @@ impl Compaction {
         self.checkpoint(log).await
     }
 
-    /// Waits for a checkpoint by which `first` may also begin with a batch of the `cleaned` CRC, if that is news.
+    /// If compaction changes the CRC of the first batch of `first`, waits for a checkpoint that
+    /// accepts both the old CRC and `cleaned`.
     pub(super) async fn announce_first_crc(
         &self,
         log: &PartitionLog,

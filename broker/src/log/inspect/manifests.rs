@@ -1,4 +1,4 @@
-//! The manifests of a checkpoint, for the operator's tools.
+//! A checkpoint's segment manifests, for offline tools.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,26 @@ use crate::log::checkpoint::format::Checkpoint;
 
 /// The closed segments that a checkpoint lists for one partition.
 ///
-/// Those that end at or below the log start may be gone. Compaction may have replaced neighbours since, by
-/// one segment with the name of the first, whose last batch ends where the last one did.
+/// Segments that end at or below the log start offset may have been deleted. Compaction may since
+/// have merged adjacent ones into a segment with the name of the first and the end offset of the
+/// last.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SegmentManifest {
     /// The base offset and the bytes of each, oldest first.
     pub segments: Vec<(Offset, u64)>,
-    /// No gap in the log's offsets ends behind this one, unless compaction has made it since.
+    /// All offset gaps end at or below this offset, except those from a later compaction.
     pub gaps_end: Offset,
-    /// No gap before the base offset of a segment ends behind this one.
+    /// All offset gaps between segments end at or below this offset.
     pub segment_gaps_end: Offset,
-    /// By base offset, the CRC of each segment's first batch, where that is known. The active segment is among them.
-    /// The two differ if compaction was about to replace the segment, and the file may have either.
+    /// By base offset, the CRC of each segment's first batch, where that is known. The active
+    /// segment is among them. The two differ if compaction was about to replace the segment, and
+    /// the file may have either.
     pub first_crcs: BTreeMap<Offset, [u32; 2]>,
 }
 
 impl SegmentManifest {
-    /// Of each partition that has one in a whole `.checkpoint` file; the error completes "the checkpoint is …".
+    /// Decodes all manifests of a `.checkpoint` file. The error completes "the checkpoint is …".
     pub fn decode(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, SegmentManifest>, String> {
         let partitions = Checkpoint::decode(bytes)?.partitions.into_iter();
         let manifests = partitions.filter_map(|(id, start)| {
@@ -47,9 +49,9 @@ impl SegmentManifest {
         Ok(manifests.collect())
     }
 
-    /// Has the next start take a partition's closed segments as it finds them, with their gaps. Any of them may
-    /// have lost a tombstone then. Reads a whole file of any format and returns the new one; the error completes
-    /// "the checkpoint is …".
+    /// Rewrites a checkpoint file of any version so that the next startup accepts a partition's
+    /// closed segments as they are, gaps included. Any of them is assumed to have lost tombstones.
+    /// The error completes "the checkpoint is …".
     pub fn reset(bytes: &[u8], id: TopicPartition) -> Result<Vec<u8>, String> {
         let mut checkpoint = Checkpoint::decode(bytes)?;
         if let Some(start) = checkpoint.partitions.get_mut(&id) {

@@ -1,11 +1,10 @@
-//! Saved begun blocks: old bytes of blocks that are about to be rewritten where the journal has no
-//! room to carry them, or is itself being replayed.
+//! Backups of partial blocks, which protect against torn writes when the journal cannot: it may be
+//! full, or is being replayed.
 //!
-//! A checkpointed block that was begun lies in its segment only. Writing it again with more bytes
-//! behind the old ones could, if the power fails meanwhile, take the old ones along. So they are
-//! saved in a small file first, synced: `journal/shard-<n>.blocks` by a checkpoint of a shard,
-//! `journal/start.blocks` by a replay. A file means something only in the generation it was
-//! written in, and a block only if its bytes have the checksum that the checkpoint names.
+//! After a checkpoint, a log's partial last block exists only in its segment. A power loss while
+//! the block is rewritten with more data could destroy the old bytes. So they are first fsynced to
+//! a small file: `journal/shard-<n>.blocks` by a checkpoint, `journal/start.blocks` by recovery. A
+//! file is valid only for its generation, and a block only if it matches the checkpoint's CRC.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,12 +22,12 @@ const LARGEST_FILE: u64 = 1 << 30;
 
 pub(crate) type BegunBlocks = BTreeMap<TopicPartition, Vec<u8>>;
 
-/// Where a replay saves blocks.
+/// The file in which recovery saves blocks.
 pub(crate) fn path() -> PathBuf {
     Path::new(JOURNAL_FOLDER).join("start.blocks")
 }
 
-/// Reads a file of saved blocks; none when there is no file, or it is of another generation.
+/// Reads saved blocks. Returns none if the file is missing or from another generation.
 pub(crate) async fn load(
     storage: &Storage,
     path: &Path,
@@ -58,8 +57,8 @@ pub(crate) fn encode(generation: Generation, blocks: &BegunBlocks) -> Vec<u8> {
     bytes
 }
 
-/// The blocks saved by a start that replayed the same generation; none when the file is anything
-/// else, since it is replaced as a whole and then synced.
+/// Returns no blocks unless the file is intact and from `generation`. It is replaced atomically, so
+/// a crash cannot leave a needed file torn.
 fn decode(bytes: &[u8], generation: Generation) -> BegunBlocks {
     match read(bytes) {
         Some((found, blocks)) if found == generation => blocks,

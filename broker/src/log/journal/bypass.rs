@@ -1,10 +1,9 @@
-//! What one group of the journal takes of a log: which batches, and which of their bytes the journal
-//! carries and which go straight to the segment.
+//! Selects the batches of a log that go into a journal group, and which of their bytes bypass the
+//! journal and are written directly to the segment.
 //!
-//! A whole chunk may go straight. Its first block may begin with bytes of earlier groups, which the
-//! journal holds: writing the chunk is the first that the segment sees of that block. Where the
-//! segment already holds a part of it, or a write-out may be padding it at this moment, the journal
-//! carries the chunk instead.
+//! Only full chunks bypass. A chunk's first block may start with bytes that earlier groups
+//! journaled, provided that the block has never been written to the segment. If the segment already
+//! holds part of it, or a write-out may be padding it, the chunk goes through the journal.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -20,10 +19,10 @@ use crate::log::partition::{Chunk, LARGE_APPEND, LARGEST_CHUNK, LogState, Mark, 
 use crate::log::segments::Segment;
 use crate::runtime::BLOCK;
 
-/// Where many partitions wait, one must bring this much to be worth a write of its own.
+/// The bypass threshold grows with the number of queued logs, up to this.
 const BYPASS_IN_A_CROWD: u64 = 1 << 20;
 
-/// Takes what no group has yet of a log into `group`, as much as fits. `false` if something is left.
+/// Adds as much of a log's pending data to `group` as fits. Returns `false` if some remains.
 pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> bool {
     let mut borrowed = log.state_mut();
     let state = &mut *borrowed;
@@ -60,7 +59,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     takes_all
 }
 
-/// Records that the log goes on in `segment`, if it does not already.
+/// Adds a roll entry, unless `segment` is already the journal's current segment for this log.
 fn push_roll(id: TopicPartition, mark: &mut Mark, segment: &Rc<Segment>, group: &mut FormingGroup) {
     if Rc::ptr_eq(mark.segment(), segment) {
         return;
@@ -76,8 +75,8 @@ fn push_roll(id: TopicPartition, mark: &mut Mark, segment: &Rc<Segment>, group: 
     group.builder.push(roll, None);
 }
 
-/// Records what changed of the log beside its bytes, once they are all recorded. `false` when
-/// nothing did.
+/// Adds entries for a pending roll or log start offset change, after all of the log's data. Returns
+/// whether there were any.
 fn push_moves(
     id: TopicPartition,
     state: &LogState,
@@ -106,29 +105,29 @@ fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
         .map_or(LeaderEpoch::ZERO, |last| epochs[last].0)
 }
 
-/// The bytes from which one log of so many in line bypasses the journal: a write and a sync of its own
-/// must be worth more than its place in the common ones.
+/// The bypass threshold. It scales with the queue length, because a separate write and fsync must
+/// pay off against sharing the journal's.
 fn bypass_bytes(alone: u64, logs_in_line: usize) -> u64 {
     alone
         .saturating_mul(logs_in_line as u64)
         .min(BYPASS_IN_A_CROWD.max(alone))
 }
 
-/// What one pass of a group takes of one segment of one log.
+/// Consecutive batches of one segment that go into a group.
 struct Share {
     segment: Rc<Segment>,
-    /// The log end before it and behind it.
+    /// The log end offset before and after the batches.
     base_offset: Offset,
     next_offset: Offset,
     has_gaps: bool,
-    /// The cursor behind the last batch.
+    /// The cursor after the last batch.
     end: u64,
-    /// Whole chunks go straight to the segment.
+    /// Whole chunks go directly to the segment.
     bypasses: bool,
 }
 
-/// A chunk that a group beginning at cursor `at` may write straight to its segment: it fills its
-/// memory, and all but a part of its first block is new.
+/// Whether a group that starts at cursor `at` may write `chunk` directly to its segment: the chunk
+/// is full, and at most a part of its first block was journaled before.
 fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
     let has_only_new = chunk.start >= at;
     let has_one_begun_block = chunk.start + BLOCK as u64 > at;
@@ -138,7 +137,7 @@ fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
         && (has_only_new || has_one_begun_block && first_block_is_unwritten)
 }
 
-/// Where the part of a bypassing chunk begins that the journal does not carry.
+/// The cursor at which a bypassing chunk's extent starts. The journal carries the bytes before it.
 fn bypass_start(chunk: &Chunk, at: u64) -> u64 {
     if chunk.start >= at {
         chunk.start
@@ -147,7 +146,7 @@ fn bypass_start(chunk: &Chunk, at: u64) -> u64 {
     }
 }
 
-/// Chooses how many whole batches, at least one, go into a group that may carry `room` more bytes.
+/// Selects whole batches, at least one, for a group with `room` bytes of inline capacity left.
 fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Share {
     let tail = state.tail();
     let first = tail
@@ -155,7 +154,7 @@ fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Shar
         .expect("there are bytes behind the cursor");
     let segment = tail.chunks[first].segment.clone();
     let from = tail.batches.partition_point(|batch| batch.start < at);
-    // The index behind the last batch, and the bytes that would bypass.
+    // The index after the last batch, and the bytes that would bypass.
     let choose = |bypassing: bool| {
         let mut chunks = tail
             .chunks
@@ -201,8 +200,8 @@ fn next_share(state: &LogState, at: u64, room: usize, bypass_bytes: u64) -> Shar
     }
 }
 
-/// Describes the bytes from the mark to the share's end, which lie in one segment: whole chunks as extents
-/// when the share bypasses, the rest carried by the journal.
+/// Adds entries for the bytes from `mark` to the end of the slice, all in one segment: extents for
+/// chunks that bypass the journal, inline appends for the rest.
 fn push_entries(
     log: &Rc<PartitionLog>,
     state: &LogState,

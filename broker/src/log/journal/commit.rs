@@ -1,10 +1,10 @@
-//! Group commit: the appends of all partitions that arrive while a group is written form the next
-//! one; one flush makes every written group durable.
+//! Group commit. Appends to any partition that arrive while a group is being written form the next
+//! group, and one fsync makes all written groups durable.
 //!
-//! Two tasks. One forms groups and starts their writes, several at a time when there is much to
-//! write. The other flushes: a flush covers exactly the groups whose writes, and the writes of all
-//! groups before them, had ended when it was submitted. A log's marks advance in the order of the
-//! groups, so an acknowledged offset implies all lower ones.
+//! One task forms groups and starts their writes, several at a time under load. A second task
+//! fsyncs. An fsync covers exactly the contiguous prefix of groups whose writes had completed when
+//! it was submitted. A log's positions advance in group order, so an acknowledged offset implies
+//! all lower ones.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -26,25 +26,25 @@ use crate::log::partition::OpenLogs;
 use crate::log::resources::{Flush, Resources};
 use crate::runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
 
-/// Groups being written at a time, but for those that were copied early.
+/// The most concurrent group writes. Groups with an early copy may exceed it.
 const GROUPS_IN_FLIGHT: usize = 4;
-/// While a group is written the next one starts only with this much, or if it can be copied early: else it
-/// is better to wait and put more into one write.
+/// While a write is in flight, the next group starts only with this many bytes queued or if it can
+/// be copied early. Otherwise it waits, to batch more.
 const EAGER_BYTES: usize = 256 << 10;
-/// So much is flushed when the writes pause for so long.
+/// With this many bytes unsynced, fsync as soon as the disk has been idle for `IDLE_DELAY`.
 const WORTH_A_PAUSE: u64 = 64 << 20;
 const PAUSE: Duration = Duration::from_millis(200);
-/// How often a shard looks whether the others' flushes have ended.
+/// How often a blocked shard checks whether other shards' fsyncs have completed.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
-/// While the disk takes its time with several groups, another that can be copied early begins this often.
+/// The minimum interval between early-copied groups once `GROUPS_IN_FLIGHT` is reached.
 const BETWEEN_COPIES: Duration = Duration::from_micros(500);
 
-/// A group between its forming and its flush.
+/// A group that was formed and is not yet fsynced.
 struct Group {
     sequence: u64,
     /// When its write began.
     began: Instant,
-    /// It survives the death of the process: it is in the page cache, or was written.
+    /// The group survives a process crash: it was written, or has an early copy in the page cache.
     is_safe: bool,
     is_written: bool,
     is_waited_for: bool,
@@ -56,29 +56,29 @@ struct Group {
 enum Next {
     Now,
     In(Duration),
-    /// When something has changed.
+    /// After the next notification.
     Later,
 }
 
-/// Serves the line of [`Commits`](crate::log::resources::Commits).
+/// Drains the [`CommitQueue`](crate::log::resources::CommitQueue) into the journal.
 pub(crate) struct Commit {
     resources: Rc<Resources>,
     logs: Rc<OpenLogs>,
     files: Rc<JournalFiles>,
-    /// Those that are not flushed, in order and without a gap.
+    /// The unsynced groups, with consecutive sequences.
     groups: RefCell<VecDeque<Group>>,
-    /// Those of them that want a flush.
+    /// The sequences of the groups that require an fsync.
     wanting_flush: RefCell<VecDeque<u64>>,
     early_copies: EarlyCopies,
-    /// How many are being written.
+    /// The number of group writes in flight.
     writing: Cell<usize>,
     last_began: Cell<Option<Instant>>,
-    /// When the flush under way did.
+    /// When the running fsync started.
     flush_began: Cell<Option<Instant>>,
-    /// The last that is safe, as all before it, and the last that was written.
+    /// The last sequence up to which all groups are safe, and up to which all are written.
     safe: Cell<u64>,
     written: Cell<u64>,
-    /// Somebody looks whether the writes pause.
+    /// Whether an `fsync_when_idle` task is running.
     awaits_pause: Cell<bool>,
 }
 
@@ -104,7 +104,7 @@ impl Commit {
         })
     }
 
-    /// The age of the oldest write or flush that has not ended; zero without one.
+    /// The age of the oldest write or fsync in flight, or zero.
     pub(crate) fn stalled_for(&self) -> Duration {
         let groups = self.groups.borrow();
         let unwritten = behind(&groups, self.written.get()).next();
@@ -113,7 +113,7 @@ impl Commit {
         oldest.map_or(Duration::ZERO, |began| now() - began)
     }
 
-    /// Forms groups and starts their writes, until the logs end.
+    /// Forms groups and starts their writes, until the logs stop.
     pub(crate) async fn form_groups(self: Rc<Self>) {
         let resources = &self.resources;
         let (commits, end) = (&resources.commits, &resources.end);
@@ -131,8 +131,8 @@ impl Commit {
                     continue;
                 }
             }
-            // Before the group is formed: a checkpoint, which alone makes room, waits for chunks that
-            // are on their way to a segment.
+            // Wait for journal space before forming the group. Only a checkpoint frees space, and
+            // it would wait for the group's bypassing chunks.
             if !self.files.has_room(resources.memory.journal.budget()) {
                 resources.checkpoints.ask();
                 self.files.room().await;
@@ -184,7 +184,7 @@ impl Commit {
         }
     }
 
-    /// What the disk may have in its cache only has a bound in bytes and in time.
+    /// Accounts for a write. Data in the disk's volatile cache is bounded by both size and age.
     fn note_written(self: &Rc<Self>, bytes: u64, wants_flush: bool) {
         let resources = &self.resources;
         resources.options.pace.wrote(bytes, now());
@@ -201,10 +201,10 @@ impl Commit {
         }
     }
 
-    /// Flushes once nothing was written or read for a moment.
+    /// Requests an fsync once the disk has been idle for `IDLE_DELAY`.
     async fn flush_in_pause(&self) {
         let resources = &self.resources;
-        // A disk that takes its time with a write is busy, and a flush would keep it from the next.
+        // A slow write in flight means that the disk is busy; an fsync would delay the next one.
         while self.writing.get() > 0 || !resources.options.pace.pauses(PAUSE, now()) {
             select(pin!(sleep(PAUSE)), pin!(resources.end.comes())).await;
             if resources.end.has_come() {
@@ -234,7 +234,7 @@ impl Commit {
             };
         }
         if is_held_back {
-            // Another shard's flush ends without a word.
+            // Poll: another shard's fsync completes without notifying this one.
             return Next::In(LOOK_AGAIN);
         }
         match writing < GROUPS_IN_FLIGHT && bytes >= EAGER_BYTES {
@@ -243,7 +243,7 @@ impl Commit {
         }
     }
 
-    /// Returns the group's builder, to be used again.
+    /// Starts the group's write, and returns its builder for reuse.
     fn begin_write(
         self: &Rc<Self>,
         group: FormingGroup,
@@ -254,7 +254,8 @@ impl Commit {
         let files = Unflushed::new(&slot.journal, segments);
         let is_copied = group.wants_write
             && group.bypassing.is_empty()
-            // Where a file begins, an older group may stand whose length would hide the next ones.
+            // The start of a recycled file may hold an older group whose length would make recovery
+            // skip the next ones.
             && slot.position > 0
             && self.early_copies.take(&buffer, self.resources.shard);
         if group.wants_flush {
@@ -289,7 +290,7 @@ impl Commit {
         buffer: AlignedBuffer,
         bypassing: Vec<BypassingChunk>,
     ) {
-        // Each tells of its failure at once, and all are waited for: their memory is in use.
+        // Report a failure immediately, but wait for all writes, because their buffers are in use.
         let journal_write = async {
             if let (Err(error), _) = slot.journal.file.write_at(buffer, slot.position).await {
                 let failure = LogFailure::new("write", &slot.journal.path, &error);
@@ -331,7 +332,8 @@ impl Commit {
         Ok(())
     }
 
-    /// Writes end in any order; marks follow the unbroken prefix.
+    /// Marks a group as written. Writes complete in any order; positions advance only over the
+    /// contiguous prefix.
     fn written(&self, sequence: u64) {
         {
             let mut groups = self.groups.borrow_mut();
@@ -356,7 +358,8 @@ impl Commit {
         }
     }
 
-    /// Flushes written groups when a topic, a checkpoint or a timer wants it, until the logs end.
+    /// Fsyncs written groups when a topic, a checkpoint or a timer requires it, until the logs
+    /// stop.
     pub(crate) async fn flush_groups(self: Rc<Self>) {
         let resources = &self.resources;
         let (commits, end) = (&resources.commits, &resources.end);
@@ -401,7 +404,7 @@ impl Commit {
                 member.log.group_flushed(&member.mark);
             }
             commits.is_flushed(written);
-            // Now a checkpoint has little to flush. Later it might end a burst.
+            // A checkpoint is cheap right after an fsync. Later, it might interrupt a burst.
             resources
                 .checkpoints
                 .note_bypassed(0, self.most_unflushed() / 2);
@@ -423,7 +426,7 @@ impl Commit {
         self.resources.options.journal.checkpoint_bytes
     }
 
-    /// The disk is alone with a flush.
+    /// Whether writes are blocked so that a slow fsync can finish.
     fn is_held_back(&self) -> bool {
         self.resources.options.pace.holds_writes_back(now())
     }
@@ -436,7 +439,7 @@ impl Commit {
         pace.begin_flush(self.most_unflushed(), is_waited_for, now())
     }
 
-    /// Makes durable what the groups up to this one wrote.
+    /// Fsyncs all files written by the groups up to `written`.
     async fn sync_through(&self, written: u64) -> Result<(), LogFailure> {
         let mut files = Unflushed::default();
         for group in self.groups.borrow().iter() {
@@ -453,7 +456,7 @@ fn index_of(groups: &VecDeque<Group>, sequence: u64) -> Option<usize> {
     usize::try_from(index).ok()
 }
 
-/// The groups behind one.
+/// The groups after `sequence`.
 fn behind(groups: &VecDeque<Group>, sequence: u64) -> impl Iterator<Item = &Group> {
     let next = index_of(groups, sequence + 1).unwrap_or(0);
     groups.range(next.min(groups.len())..)

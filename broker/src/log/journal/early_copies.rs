@@ -1,9 +1,9 @@
-//! Copies of the newest groups in the page cache, so that nobody who wants records to survive the death of
-//! the process waits for the disk.
+//! Page cache copies of the newest groups, so that `written` durability does not wait for the disk.
 //!
-//! A small group is copied before it is written, and counts as written from then on. A start finds it in
-//! either place: the copies stand in a journal file like the others. Its first place is taken anew when no
-//! group is on its way to the journal, so what it held is there; until then copies follow each other.
+//! A small group is copied before its direct write and counts as written from then on. The copies
+//! are in an ordinary journal file, so recovery finds the group in either place. Copies are
+//! appended until no journal write is in flight; then they are all redundant, and the file is
+//! reused from its start.
 
 use std::cell::Cell;
 use std::io;
@@ -14,16 +14,17 @@ use corelog_protocol::ShardId;
 use crate::log::ShardFile;
 use crate::runtime::{BLOCK, CachedFile, Instant, Storage, now};
 
-/// Larger groups have less to win, and copying them takes longer.
+/// Larger groups gain less and take longer to copy.
 const LARGEST_GROUP: usize = 16 << 10;
 const FILE_BYTES: usize = 256 << 10;
-/// Some file systems let a copy wait for what they write themselves, and nothing else runs meanwhile.
+/// A copy that takes this long is slow. Some file systems block it behind their own writes, which
+/// stalls the shard.
 const SLOW: Duration = Duration::from_millis(1);
-/// A slow one is followed by a rest of so many times its length.
+/// After a slow copy, copying is suspended for this multiple of its duration.
 const REST: u32 = 100;
 
 pub(super) struct EarlyCopies {
-    /// `None` where there is no room for it.
+    /// `None` if the file could not be created, for example on a full disk.
     file: Option<CachedFile>,
     end: Cell<usize>,
     rests_until: Cell<Option<Instant>>,
@@ -47,7 +48,7 @@ impl EarlyCopies {
         }
     }
 
-    /// A group of so many bytes may be copied now.
+    /// Whether a group of this size can be copied now.
     pub(super) fn have_room(&self, bytes: usize) -> bool {
         bytes <= LARGEST_GROUP
             && self.end.get() + bytes <= FILE_BYTES
@@ -56,12 +57,12 @@ impl EarlyCopies {
             && self.rests_until.get().is_none_or(|until| until <= now())
     }
 
-    /// No group is on its way to the journal.
+    /// Reuses the file from its start. No journal write may be in flight.
     pub(super) fn begin_anew(&self) {
         self.end.set(0);
     }
 
-    /// Copies an encoded group, if there is room for it.
+    /// Copies an encoded group if possible. Returns whether it did.
     pub(super) fn take(&self, group: &[u8], shard: ShardId) -> bool {
         let Some(file) = self.file.as_ref().filter(|_| self.have_room(group.len())) else {
             return false;

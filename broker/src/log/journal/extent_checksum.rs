@@ -1,8 +1,8 @@
-//! The checksum of an extent, made of those that its batches carry.
+//! Computes an extent's CRC from the CRCs of its batches, without reading their bytes again.
 //!
-//! A large batch was checksummed when it came. CRCs of two parts give that of both, and that of both and of
-//! the second part gives that of the first. So only what is left of a batch at the extent's ends is read
-//! once more, and the 21 bytes that a batch's own CRC leaves out.
+//! The CRC of a concatenation can be derived from the CRCs of its parts, and that of one part from
+//! the whole and the other part. So for a large batch only the bytes outside the extent are read,
+//! plus the 21 header bytes that its own CRC does not cover.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use crc32c::crc32c_append;
 
 use crate::log::partition::Tail;
 
-/// Of a batch that lies inside by less than this, the bytes are read.
+/// A batch with fewer bytes inside the extent is checksummed directly.
 const WORTH_IT: u64 = 64 << 10;
 
 /// The CRC-32C of these bytes of a tail.
@@ -29,7 +29,7 @@ pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
         }
         let covered = batch.start..batch.end();
         let covered = covered.start + CRC_COVERS_FROM as u64..covered.end;
-        // The part of it that lies in the extent.
+        // The part of the batch's CRC range that is inside the extent.
         let (from, to) = (at.max(covered.start), covered.end.min(extent.end));
         let outside = from - covered.start + (covered.end - to);
         if to.saturating_sub(from) >= WORTH_IT && outside < WORTH_IT / 2 {
@@ -50,7 +50,7 @@ fn length(range: Range<u64>) -> usize {
     usize::try_from(range.end - range.start).expect("inside a batch")
 }
 
-/// What the batch says of the bytes from here on.
+/// The CRC field of the batch whose checksummed range starts at cursor `covered`.
 fn batch_checksum(tail: &Tail, covered: u64) -> u32 {
     let bytes = tail.slices(covered - 4, covered);
     let bytes = bytes.flat_map(|slice| slice.to_vec());

@@ -1,9 +1,9 @@
-//! The journal's files: preallocated, filled with zeros once, written from front to back, and
-//! recycled when a checkpoint covers what they hold. They never grow: a sync of a file whose size
-//! or blocks change is five times slower than one that overwrites.
+//! The journal's files: preallocated, zero-filled once, written sequentially, and recycled once a
+//! checkpoint covers them. They never grow, because an fsync after a size or extent change is five
+//! times slower than one after an overwrite.
 //!
-//! Their room on the disk is taken before the shard works, so that a disk which fills up later is
-//! nothing to them; the zeros are written while it does.
+//! Their space is allocated before the shard serves requests, so a full disk cannot affect them
+//! later. Zero-filling continues in the background.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,25 +20,25 @@ use crate::runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage,
 
 /// One write while filling a new file with zeros.
 const FILL_BYTES: usize = 1 << 20;
-/// With fewer there is none to write to while another is recycled.
+/// One file must be writable while another is recycled.
 const LEAST_FILES: usize = 2;
-/// Another shard may be about to make its files smaller: then there is room a moment later.
+/// Allocation is retried on a full disk, because another shard may be about to shrink its files.
 const TRIES: usize = 100;
 const BETWEEN_TRIES: Duration = Duration::from_millis(100);
 
-/// Where a group goes.
+/// The location assigned to a group.
 pub(crate) struct JournalSlot {
     pub(crate) journal: Rc<OpenJournal>,
     pub(crate) position: u64,
-    /// The group opened another file than the one before it: the last one is full.
+    /// The previous file was full, so this group starts a new one.
     pub(crate) file_changed: bool,
 }
 
-/// A file that takes groups.
+/// An open journal file.
 pub(crate) struct OpenJournal {
     pub(crate) file: File,
     pub(crate) path: PathBuf,
-    /// A flush of this device is as good as a sync of the file.
+    /// A cache flush of this device is equivalent to an fsync of the file.
     pub(crate) is_saved_by: Option<Device>,
 }
 
@@ -48,7 +48,7 @@ struct JournalFile {
     last_sequence: Option<u64>,
 }
 
-/// A file that has its room on the disk.
+/// A file whose space is allocated.
 struct Prepared {
     file: File,
     path: PathBuf,
@@ -67,11 +67,11 @@ pub(crate) struct JournalFiles {
     pace: Pace,
 }
 
-/// Held by a checkpoint: appends fill the journal no faster than it gets on.
+/// Held by a running checkpoint. Throttles appends to the checkpoint's progress.
 pub(crate) struct Pacing<'a>(&'a JournalFiles);
 
 impl Pacing<'_> {
-    /// The checkpoint got on by so many steps.
+    /// Reports checkpoint progress.
     pub(crate) fn step(&self, steps: usize) {
         self.0.pace.step(steps);
         self.0.room.notify_waiters();
@@ -86,8 +86,8 @@ impl Drop for Pacing<'_> {
 }
 
 impl JournalFiles {
-    /// Takes the room of all files and opens the first; [`JournalFiles::prepare`] adds the others while
-    /// the shard already works.
+    /// Allocates all files and prepares the first. [`JournalFiles::prepare`] adds the others in the
+    /// background.
     pub(crate) async fn open(
         storage: &Storage,
         pool: &BufferPool,
@@ -109,7 +109,7 @@ impl JournalFiles {
         Ok(files)
     }
 
-    /// Takes the room of as many files as there is room for.
+    /// Allocates as many of the configured files as fit on the disk.
     async fn take_room(
         &self,
         storage: &Storage,
@@ -156,8 +156,9 @@ impl JournalFiles {
         synced.map_err(LogError::io("sync", folder))
     }
 
-    /// Adds the file with this index, if there was room for it, and fills it with zeros if it is new. An
-    /// old file of the right size is taken as it is: its groups belong to an earlier generation.
+    /// Adds file `index` to the ring if it was allocated, and zero-fills it if it is new. An
+    /// existing file of the right size is reused as it is: its groups belong to an earlier
+    /// generation.
     pub(crate) async fn prepare(&self, pool: &BufferPool, index: usize) -> Result<(), LogFailure> {
         let prepared = self.prepared.borrow_mut().remove(&index);
         let Some(Prepared {
@@ -172,7 +173,7 @@ impl JournalFiles {
             let filled = fill_with_zeros(&file, pool, self.file_bytes).await;
             filled.map_err(|error| LogFailure::new("write", &path, &error))?;
         }
-        // The last run may have ended between an old file's zeros and their sync.
+        // The previous run may have crashed between zero-filling the file and its fsync.
         if !is_filled || file.flushes().is_some() {
             let synced = file.sync_data().await;
             synced.map_err(|error| LogFailure::new("sync", &path, &error))?;
@@ -189,7 +190,7 @@ impl JournalFiles {
         Ok(())
     }
 
-    /// Whether a group of at most `length` bytes, or the longest that a file takes, has a place.
+    /// Whether there is space for a group of `length` bytes, capped at the file size.
     pub(crate) fn has_room(&self, length: usize) -> bool {
         let length = (length as u64).min(self.file_bytes);
         let files = self.files.borrow();
@@ -198,13 +199,13 @@ impl JournalFiles {
                 .any(|index| index != self.active.get() && files[index].last_sequence.is_none())
     }
 
-    /// A checkpoint of so many steps begins.
+    /// Starts throttling appends for a checkpoint of `steps` steps.
     pub(crate) fn pace(&self, steps: usize) -> Pacing<'_> {
         self.pace.begin(self.free_bytes(), steps);
         Pacing(self)
     }
 
-    /// Appends are ahead of the checkpoint that makes room for them.
+    /// Whether appends must wait for the running checkpoint to make progress.
     pub(crate) fn is_ahead(&self) -> bool {
         self.free_bytes() < self.pace.reserve()
     }
@@ -215,8 +216,7 @@ impl JournalFiles {
         (others - full) * self.file_bytes + self.file_bytes - self.position.get()
     }
 
-    /// The place of the next group, or `None` while every file holds groups that no checkpoint
-    /// covers.
+    /// Assigns the next group its location. Returns `None` if no file is free.
     pub(crate) fn place(&self, length: usize, sequence: u64) -> Option<JournalSlot> {
         let length = length as u64;
         assert!(length <= self.file_bytes, "a group fits an empty file");
@@ -254,18 +254,18 @@ impl JournalFiles {
         self.room.notify_waiters();
     }
 
-    /// Wakes whoever waits for room, to look whether the log has stopped.
+    /// Wakes the tasks that wait for space, so that they notice that the logs have stopped.
     pub(crate) fn wake(&self) {
         self.room.notify_waiters();
     }
 
-    /// Resolves when a file may have become free, or a checkpoint got on.
+    /// Resolves when a file may have become free, or a checkpoint has made progress.
     pub(crate) async fn room(&self) {
         self.room.notified().await;
     }
 
-    /// Half of the files are full. A checkpoint costs the less the more it covers, and appends need the
-    /// other half while it is written.
+    /// Whether half of the files are full, which triggers a checkpoint. Larger checkpoints are more
+    /// efficient, but appends need the other half in the meantime.
     pub(crate) fn is_half_used(&self) -> bool {
         self.files_in_use() > self.files.borrow().len() / 2
     }
@@ -280,8 +280,8 @@ impl JournalFiles {
     }
 }
 
-/// Opens a file of this size, creating it or giving it another when it is not. What a copy of the
-/// folder left as holes gets its room and is filled again.
+/// Opens a file of `bytes` bytes, creating or resizing it as needed. A sparse file, as left by
+/// copying the directory, is allocated and zero-filled again.
 async fn open_with_room(storage: &Storage, path: &Path, bytes: u64) -> io::Result<Prepared> {
     let file = storage.open(path, OpenMode::CreateOrOpen).await?;
     let found = file.len().await?;
@@ -289,13 +289,13 @@ async fn open_with_room(storage: &Storage, path: &Path, bytes: u64) -> io::Resul
     let sized = match is_filled {
         true if found == bytes => Ok(()),
         true => file.truncate(bytes).await,
-        // Its length says how far the zeros have come, should the process end before they are written.
+        // Keep the file length: after a crash, it shows how far zero-filling got.
         false => file.hold_space(bytes).await,
     };
     if let Err(error) = sized {
         file.close().await?;
         if found == 0 {
-            // Part of it may be there, and others could do with that.
+            // Release a partial allocation, which other shards may need.
             storage.remove_file(path).await?;
         }
         return Err(error);

@@ -1,9 +1,8 @@
-//! The bytes of the commit journal: group headers and entry headers, both little-endian.
+//! The commit journal's format: little-endian group and entry headers.
 //!
-//! A group is what one write and one flush make durable: a 64-byte header, then entries, each a
-//! 80-byte header and the bytes it carries, padded to a whole block. `broker/docs/journal.md`
-//! shows the layout. A reader trusts a header only when its own checksum, the journal's salt and
-//! the generation agree, and a body only when its checksum does.
+//! A group is the unit of writing: a 64-byte header followed by entries, padded to a whole block.
+//! Each entry is an 80-byte header and its payload. See `broker/docs/journal.md`. A header is valid
+//! only if its CRC, salt and generation match, and a body only if its CRC does.
 
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use crc32c::{crc32c, crc32c_append};
@@ -23,14 +22,14 @@ const _: () = {
     assert!(ENTRY_HEADER_BYTES == 80);
 };
 
-/// The flag of an entry whose batches leave offsets out.
+/// Flag of an entry whose batches have offset gaps.
 const HAS_GAPS: u8 = 1;
 
-/// The entry checksum covers everything before it.
+/// The entry CRC covers the header bytes before this position.
 const ENTRY_CRC_TO: usize = 76;
 
-/// What the checksum of every entry of a group begins with, so that entries which an older group
-/// left behind in the same block are never taken for this one's.
+/// The initial CRC value of a group's entries. It invalidates stale entries that an older group
+/// left in the same block.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EntrySeal(u32);
 
@@ -64,7 +63,7 @@ struct GroupHeaderBytes {
 }
 
 impl GroupHeaderBytes {
-    /// Over the whole header, with the field of the checksum itself as zero.
+    /// The CRC of the whole header, with the CRC field zeroed.
     fn checksum(&self) -> u32 {
         let without = GroupHeaderBytes {
             header_crc: U32::new(0),
@@ -93,7 +92,7 @@ struct EntryHeaderBytes {
     header_crc: U32,
 }
 
-/// Where every field stands, for the test of `broker/docs/on_disk_format.md`.
+/// The position of every field, for the test of `broker/docs/on_disk_format.md`.
 #[cfg(test)]
 pub(crate) fn field_positions() -> Vec<(&'static str, usize)> {
     use std::mem::offset_of;
@@ -155,18 +154,17 @@ pub(crate) fn field_positions() -> Vec<(&'static str, usize)> {
 pub(crate) struct GroupHeader {
     /// The shard that wrote the journal.
     pub(crate) shard: u16,
-    /// Which start of the data directory wrote it.
+    /// The generation that wrote the group.
     pub(crate) generation: u64,
     /// Dense, from 1, within a generation and shard.
     pub(crate) sequence: u64,
-    /// Every group up to this one had been flushed when this one was formed.
+    /// Every group up to this one had been fsynced when this one was formed.
     pub(crate) flushed_sequence: u64,
-    /// Every group up to this one had been written then. Zero from a broker that did not say it.
+    /// Every group up to this one had been written by then. Zero if the writer predates the field.
     pub(crate) written_sequence: u64,
-    /// Drawn anew for every generation and shard, so that no client can forge a group inside its
-    /// own records.
+    /// Random for each generation, so that a client cannot forge a group inside its records.
     pub(crate) salt: u64,
-    /// Bytes of entries behind the header, without the padding.
+    /// Bytes of entries after the header, without the padding.
     pub(crate) body_length: u32,
     /// Entries in the body.
     pub(crate) entry_count: u32,
@@ -175,7 +173,7 @@ pub(crate) struct GroupHeader {
 }
 
 impl GroupHeader {
-    /// What the checksums of the group's entries begin with.
+    /// The initial CRC value of the group's entries.
     pub(crate) fn entry_seal(&self) -> EntrySeal {
         EntrySeal::new(self.generation, self.salt, self.sequence)
     }
@@ -226,9 +224,9 @@ impl GroupHeader {
 pub(crate) enum EntryKind {
     /// Bytes appended to a segment, carried by the entry.
     Append = 1,
-    /// Bytes appended to a segment that were written straight to it; the entry carries their CRC.
+    /// Bytes appended to a segment that were written directly to it; the entry carries their CRC.
     Extent = 2,
-    /// Bytes a segment already holds, carried so that their block may be rewritten.
+    /// A backup of bytes already in a segment, so that their block can be rewritten safely.
     Block = 3,
     /// The log start moved up.
     LogStart = 5,
@@ -268,7 +266,7 @@ impl EntryKind {
     }
 }
 
-/// A decoded entry header. Which fields mean something depends on `kind`.
+/// A decoded entry header. `kind` determines which fields are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EntryHeader {
     pub(crate) kind: EntryKind,
@@ -280,21 +278,21 @@ pub(crate) struct EntryHeader {
     pub(crate) position: u64,
     /// Bytes at `position` that the entry describes.
     pub(crate) length: u32,
-    /// Offsets are left out before or between the batches of the append that these bytes belong to.
+    /// There are offset gaps before or between the batches of this append.
     pub(crate) has_gaps: bool,
     /// The log end before that append: its first offset, unless it has gaps.
     pub(crate) base_offset: Offset,
     /// The log end after that append.
     pub(crate) next_offset: Offset,
-    /// The log start, as of this entry. Every append names it, so that a lost entry does not take it
-    /// back.
+    /// The log start offset as of this entry. Every append repeats it, so that losing one entry
+    /// does not move it back.
     pub(crate) log_start: Offset,
     /// CRC-32C of the described bytes of an extent; zero where the group's checksum covers them.
     pub(crate) data_crc: u32,
 }
 
 impl EntryHeader {
-    /// An entry of which only what its kind means is set.
+    /// An entry with all other fields zeroed.
     pub(crate) fn of(kind: EntryKind, topic_partition: TopicPartition) -> EntryHeader {
         EntryHeader {
             kind,
@@ -365,8 +363,8 @@ impl EntryHeader {
     }
 }
 
-/// Walks the entries of a group's body. The body's checksum need not be right: every header has one
-/// of its own.
+/// Iterates over a group's entries. Also works on a corrupt body, because each entry header has its
+/// own CRC.
 pub(crate) struct Entries<'a> {
     rest: &'a [u8],
     left: u32,
@@ -383,7 +381,7 @@ impl<'a> Entries<'a> {
     }
 }
 
-/// The entries do not follow each other to the body's end.
+/// The entries do not exactly fill the body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the entries of a journal group do not fill its body")]
 pub(crate) struct MalformedBody;

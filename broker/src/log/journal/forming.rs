@@ -1,4 +1,4 @@
-//! A group of the journal while it is formed.
+//! Forms a journal group from the commit queue.
 
 use std::rc::Rc;
 
@@ -10,18 +10,18 @@ use crate::log::resources::{Commits, Note};
 use crate::log::segments::Segment;
 use crate::runtime::BufferSlice;
 
-/// A group takes no further log beyond this, bypassing bytes included.
+/// A group is full at this size, including bypassing bytes.
 pub(super) const GROUP_BYTES: usize = 4 << 20;
-/// A group takes no further entry beyond this in the journal itself, or a quarter of a file.
+/// A group is also full at this many inline bytes, or at a quarter of a journal file.
 const GROUP_INLINE_BYTES: usize = 768 << 10;
 
-/// A log with something in a group, and what the groups up to this one say of it.
+/// A log with entries in a group, and its position after that group.
 pub(super) struct Member {
     pub(super) log: Rc<PartitionLog>,
     pub(super) mark: Mark,
 }
 
-/// A whole chunk that goes straight to its segment.
+/// A whole chunk that goes directly to its segment.
 pub(super) struct BypassingChunk {
     pub(super) log: Rc<PartitionLog>,
     pub(super) segment: Rc<Segment>,
@@ -37,18 +37,18 @@ pub(super) struct FormingGroup {
     pub(super) bypassing: Vec<BypassingChunk>,
     pub(super) members: Vec<Member>,
     pub(super) wants_flush: bool,
-    /// It has records of a topic that acknowledges what is flushed, or of a transaction.
+    /// The group has transactional records, or records of a topic with `sync` durability.
     pub(super) is_waited_for: bool,
-    /// It has records of a topic that acknowledges what is written.
+    /// The group has records of a topic with `written` durability.
     pub(super) wants_write: bool,
     pub(super) bytes: usize,
-    /// When it was begun.
+    /// The queue length when the group was started.
     pub(super) logs_in_line: usize,
     inline_limit: usize,
 }
 
 impl FormingGroup {
-    /// Takes the notes and those in line, as far as there is room. `builder` is an empty one.
+    /// Drains control entries and queued logs until the group is full. `builder` must be empty.
     pub(super) fn form(
         commits: &Commits,
         logs: &OpenLogs,
@@ -76,11 +76,11 @@ impl FormingGroup {
         while !group.is_full()
             && let Some(id) = commits.first_in_line()
         {
-            // One that is gone was deleted meanwhile.
+            // The log may have been deleted while it was queued.
             if let Some(log) = logs.get(id)
                 && !take_from(&log, &mut group)
             {
-                // Behind the others: one busy log must not fill every group.
+                // Requeue at the back, so that one busy log cannot fill every group.
                 commits.enter_again(id);
             }
         }
@@ -110,7 +110,7 @@ impl FormingGroup {
         self.wants_flush = true;
     }
 
-    /// Bytes the journal may still carry in this group.
+    /// The remaining capacity for inline bytes.
     pub(super) fn room_inline(&self) -> usize {
         self.inline_limit.saturating_sub(self.builder.body_length())
     }

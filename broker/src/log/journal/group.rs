@@ -9,7 +9,7 @@ use super::format::{ENTRY_HEADER_BYTES, EntryHeader, EntrySeal, GROUP_HEADER_BYT
 use crate::log::Generation;
 use crate::runtime::BLOCK;
 
-/// What a group's header says beside its body.
+/// The group header fields that do not depend on the body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GroupStamp {
     pub(crate) shard: u16,
@@ -19,7 +19,7 @@ pub(crate) struct GroupStamp {
     pub(crate) written_sequence: u64,
 }
 
-/// The entries of the next group. Reused from group to group: its memory stays.
+/// Collects the entries of the next group. Reused to avoid allocations.
 pub(crate) struct GroupBuilder<D> {
     entries: Vec<(EntryHeader, usize)>,
     pieces: Vec<D>,

@@ -1,5 +1,5 @@
-//! The commit journal: what its files' bytes mean, how groups of appends get into them, and how they are
-//! read back.
+//! The commit journal, a write-ahead log shared by a shard's partitions: its format, group commit,
+//! and scanning for recovery.
 
 pub(crate) mod begun_blocks;
 mod bypass;

@@ -1,12 +1,13 @@
-//! How fast appends may fill the journal while a checkpoint makes room in it.
+//! Throttles appends while a checkpoint is running.
 //!
-//! Files become free only at the end of a checkpoint. Appends at full speed would fill what is left long
-//! before, and then all stand still until it ends: a second and more with a thousand partitions. So they
-//! get a quarter of the room at once, and the rest as the checkpoint gets on.
+//! Journal files are freed only when the checkpoint completes. Unthrottled appends would fill the
+//! journal early and then stall, for a second or more with a thousand partitions. So a quarter of
+//! the free space is available immediately, and the rest in proportion to the checkpoint's
+//! progress.
 
 use std::cell::Cell;
 
-/// The checkpoint under way, if there is one.
+/// Tracks the progress of the running checkpoint, if any.
 #[derive(Default)]
 pub(super) struct Pace {
     checkpoint: Cell<Option<Progress>>,
@@ -14,14 +15,14 @@ pub(super) struct Pace {
 
 #[derive(Clone, Copy)]
 struct Progress {
-    /// Bytes of the journal that were free when it began.
+    /// Free journal bytes when the checkpoint started.
     room: u64,
     steps: u64,
     done: u64,
 }
 
 impl Pace {
-    /// A checkpoint of so many steps begins.
+    /// Starts a checkpoint of `steps` steps.
     pub(super) fn begin(&self, room: u64, steps: usize) {
         self.checkpoint.set(Some(Progress {
             room,
@@ -30,7 +31,7 @@ impl Pace {
         }));
     }
 
-    /// It is done with so many more.
+    /// Records `steps` more completed steps.
     pub(super) fn step(&self, steps: usize) {
         let progress = self.checkpoint.get().map(|progress| Progress {
             done: progress.done + steps as u64,
@@ -43,7 +44,7 @@ impl Pace {
         self.checkpoint.set(None);
     }
 
-    /// Bytes of the journal that appends have to leave for now.
+    /// Journal bytes that appends must currently leave free.
     pub(super) fn reserve(&self) -> u64 {
         self.checkpoint.get().map_or(0, |progress| {
             let left = progress.steps.saturating_sub(progress.done);

@@ -1,9 +1,9 @@
-//! Reading a shard's journal after a stop of any kind.
+//! Scans a shard's journal files at startup.
 //!
-//! A group that does not check out does not end the scan. If a later header (or the checkpoint) says
-//! that it had been flushed, it is corruption; otherwise it is the torn end of the journal, and
-//! everything behind it was never acknowledged: acknowledgements follow the unbroken prefix of
-//! groups. This module only says what stands there; `recovery` draws the conclusions.
+//! The scan continues past an invalid group. If a later header or the checkpoint shows that the
+//! group was fsynced, it is corrupt. Otherwise it is the journal's torn end, and nothing after it
+//! was acknowledged, because acknowledgements cover a contiguous prefix of groups. This module only
+//! reports what it finds; `recovery` decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,12 +21,12 @@ const WINDOW_BYTES: usize = 1 << 20;
 /// Windows that are read at the same time while a file is scanned.
 const WINDOWS_AT_ONCE: u64 = 4;
 
-/// A group whose header is whole.
+/// A group with a valid header.
 #[derive(Debug, Clone)]
 pub(crate) struct ScannedGroup {
     pub(crate) header: GroupHeader,
     pub(crate) body: ScannedBody,
-    /// Index of the file it stands in.
+    /// Index of the file that contains it.
     pub(crate) file: usize,
     pub(crate) position: u64,
 }
@@ -37,40 +37,39 @@ impl ScannedGroup {
     }
 }
 
-/// What stands behind a group's header.
+/// The state of a group's body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ScannedBody {
     /// The checksum is right and the entries parse.
     Intact,
-    /// Entry headers have checksums of their own and lead from one to the next, so a damaged body
-    /// still tells something.
+    /// The body is corrupt. Entry headers have their own CRCs, so some may still be readable.
     Damaged {
         /// Partitions whose logs the readable entries change.
         named: BTreeSet<TopicPartition>,
-        /// Every header could be read: there are no others.
+        /// Every entry header was readable, so `named` is complete.
         all_named: bool,
     },
 }
 
-/// What the journal files of one shard hold of one generation.
+/// The groups of one generation in one shard's journal files.
 pub(crate) struct ScannedJournal {
     files: Vec<(PathBuf, File)>,
     /// Ascending by sequence; gaps where a header was lost, or a file.
     pub(crate) groups: Vec<ScannedGroup>,
-    /// The highest sequence that a header says was flushed.
+    /// The highest fsynced sequence in any header.
     pub(crate) flushed_sequence: u64,
-    /// The highest that one says was written.
+    /// The highest written sequence in any header.
     pub(crate) written_sequence: u64,
-    /// Partitions that some entry speaks of.
+    /// Partitions with at least one entry.
     pub(crate) touched: BTreeSet<TopicPartition>,
-    /// The first group that speaks of each of them.
+    /// The first group with an entry for each of these partitions.
     pub(crate) first_groups: BTreeMap<TopicPartition, u64>,
     /// The old bytes of blocks that were about to be rewritten.
     pub(crate) blocks: BTreeMap<TopicPartition, Vec<Vec<u8>>>,
 }
 
 impl ScannedJournal {
-    /// The body of a group, checked again: the disk may answer differently the second time.
+    /// Reads a group's body and verifies it again, since a second read may return different bytes.
     pub(crate) async fn read_body(&self, group: &ScannedGroup) -> io::Result<Vec<u8>> {
         let (path, file) = &self.files[group.file];
         let position = group.position + GROUP_HEADER_BYTES as u64;
@@ -100,7 +99,7 @@ impl ScannedJournal {
         Entries::new(&group.header, body)
     }
 
-    /// Where a group stands, for people.
+    /// Describes a group's location for messages.
     pub(crate) fn place(&self, group: &ScannedGroup) -> String {
         let path = self.files[group.file].0.display();
         format!(
@@ -141,7 +140,7 @@ pub(crate) async fn scan_shard_journals(
     }
     journal.touched = journal.first_groups.keys().copied().collect();
     journal.groups.sort_by_key(|group| group.header.sequence);
-    // A copied journal file brings every group twice: keep the one that is whole.
+    // A group may occur twice, in a journal file and in a copy. Keep the intact one.
     journal.groups.dedup_by(|later, earlier| {
         let same = later.header.sequence == earlier.header.sequence;
         if same && later.is_intact() && !earlier.is_intact() {
@@ -179,8 +178,8 @@ async fn scan_file(
     let mut position = 0;
     while position + GROUP_HEADER_BYTES as u64 <= length {
         let header = GroupHeader::decode(window.get(position, GROUP_HEADER_BYTES).await?);
-        // A lower sequence is what the file held before it was recycled, at its end or in a block
-        // that was never written: newer groups may still follow.
+        // A lower sequence is stale data from before the file was recycled, at its end or in a
+        // block whose write was lost. Newer groups may still follow.
         let live = header.filter(|header| {
             header.shard == shard.get()
                 && header.generation == generation.number
@@ -205,7 +204,7 @@ async fn scan_file(
             file: file_index,
             position,
         });
-        // Newer groups may stand inside one that was being overwritten.
+        // A partly overwritten group may contain newer groups.
         position = if is_damaged {
             position + BLOCK as u64
         } else {
@@ -216,7 +215,7 @@ async fn scan_file(
 }
 
 impl ScannedJournal {
-    /// Takes down whom the entries of a group speak of, and judges its body.
+    /// Validates a group's body and records the partitions of its entries.
     fn read_entries(&mut self, header: &GroupHeader, body: &[u8]) -> ScannedBody {
         let whole = body.len() == header.body_length as usize && crc32c(body) == header.body_crc;
         let mut named = BTreeSet::new();
@@ -246,7 +245,7 @@ impl ScannedJournal {
     }
 }
 
-/// A sliding part of a file in memory.
+/// A sliding read buffer over a file.
 struct Window<'a> {
     file: &'a File,
     length: u64,

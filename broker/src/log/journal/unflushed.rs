@@ -1,7 +1,7 @@
-//! The files that groups were written to, and how they become durable with the fewest flushes.
+//! Makes the files that groups wrote durable with as few device flushes as possible.
 //!
-//! A disk does one flush at a time. So where a segment's flush saves the journal as well, the journal gets none
-//! of its own.
+//! A disk performs one cache flush at a time, so the journal's fsync is skipped when a segment's
+//! fsync also covers it.
 
 use std::rc::Rc;
 
@@ -13,11 +13,11 @@ use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::Segment;
 use crate::runtime::{Device, Storage};
 
-/// Each file is here once.
+/// A set of files that need an fsync.
 #[derive(Default)]
 pub(super) struct Unflushed {
     journals: Vec<Rc<OpenJournal>>,
-    /// Those that got chunks without the journal.
+    /// Segments that received bypassing chunks.
     segments: Vec<Rc<Segment>>,
 }
 
@@ -37,7 +37,7 @@ impl Unflushed {
         add_new(&mut self.segments, &other.segments);
     }
 
-    /// Makes the writes durable that have ended.
+    /// Makes all completed writes durable.
     pub(super) async fn sync(&self, storage: &Storage) -> Result<(), LogFailure> {
         let on_their_own = self.sync_journals(|device| device.is_none());
         let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;
@@ -46,8 +46,8 @@ impl Unflushed {
         if cheats && !flushed.is_empty() {
             return Ok(());
         }
-        // A segment flushes nothing if an earlier sync covered it, which may have begun before the journal's
-        // write ended.
+        // A segment skips its fsync if an earlier one covered it, and that one may have started
+        // before the journal write completed.
         self.sync_journals(|device| device.is_some() && !flushed.contains(&device))
             .await
     }
@@ -60,7 +60,7 @@ impl Unflushed {
         join_all(syncs).await.into_iter().collect()
     }
 
-    /// Syncs the journals that are chosen by the device whose flush would save them.
+    /// Fsyncs the journal files whose `is_saved_by` device matches `chooses`.
     async fn sync_journals(
         &self,
         chooses: impl Fn(Option<Device>) -> bool,

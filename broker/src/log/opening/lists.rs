@@ -1,5 +1,4 @@
-//! The lists of aborted transactions of a log that is opened: what the checkpoint names, beside what the
-//! folder holds.
+//! Reconciles a log's transaction index files with its checkpoint when the log is opened.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,10 +11,11 @@ use crate::log::segments::Segment;
 use crate::log::transactions::{AbortedList, EXTENSION, Summary, Transactions};
 use crate::runtime::DirEntry;
 
-/// Lists to be looked at before the log is served, in order, each with whether its file may be right.
+/// Indexes to verify before the log is served, in offset order, each with whether its file may be
+/// valid.
 pub(super) type Doubtful = Vec<(Rc<AbortedList>, bool)>;
 
-/// The length of each list's file, by the base offset of its segment.
+/// The length of each transaction index file, by segment base offset.
 pub(super) fn lengths(entries: &[DirEntry]) -> BTreeMap<Offset, u64> {
     let lists = entries.iter().filter(|it| it.name.ends_with(EXTENSION));
     lists
@@ -23,8 +23,8 @@ pub(super) fn lengths(entries: &[DirEntry]) -> BTreeMap<Offset, u64> {
         .collect()
 }
 
-/// A file of the right length is read when a reader needs it, unless the folder was just taken over: whoever
-/// wrote it there did not write the checkpoint.
+/// Builds the log's transaction indexes. A file of the expected length is verified lazily, except
+/// in a newly adopted directory, where another broker wrote it.
 pub(super) fn find(
     start: &PartitionStart,
     segments: &BTreeMap<Offset, Rc<Segment>>,
@@ -38,7 +38,7 @@ pub(super) fn find(
         let length = lengths.get(&base).copied().unwrap_or(0);
         let (summary, may_be_right) = match start.transactions.lists.get(&base) {
             Some(named) => (*named, named.bytes() == length),
-            // A repair wrote it, or a checkpoint that was cut short.
+            // Written by a repair or by an interrupted checkpoint.
             None if length > 0 && end > base => {
                 transactions_end = transactions_end.max(end);
                 (unnamed(start.log_start, end), false)
@@ -54,7 +54,7 @@ pub(super) fn find(
     (Transactions::new(transactions_end, lists), doubtful)
 }
 
-/// Lists were made anew, and are not what the last checkpoint says.
+/// Whether an index was rebuilt and no longer matches the last checkpoint.
 pub(super) fn are_misnamed(log: &PartitionLog) -> bool {
     let state = log.state();
     let (now, named) = (state.transactions(), &state.checkpointed().transactions);
@@ -63,7 +63,8 @@ pub(super) fn are_misnamed(log: &PartitionLog) -> bool {
     lists.any(|(base, summary)| named.lists.get(base) != Some(summary))
 }
 
-/// Stands for a list of which nothing is known but that its markers lie below `end`, until it is made anew.
+/// A placeholder summary for an index that must be rebuilt. Only the offset range of its markers is
+/// known.
 fn unnamed(log_start: Offset, end: Offset) -> Summary {
     Summary {
         entries: 1,

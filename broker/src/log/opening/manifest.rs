@@ -1,12 +1,14 @@
-//! Comparing a partition's folder with the manifest of its checkpoint.
+//! Verifies a partition's directory against the manifest in its checkpoint.
 //!
-//! Two things change closed segments between checkpoints. Retention removes those below the log start, which is
-//! durable before. Compaction replaces neighbours by one segment that has the name of the first and ends at the
-//! same offset as the last. So a segment that is not as listed proves itself by its last batch.
+//! Two things change closed segments between checkpoints. Retention deletes those below the durable
+//! log start offset. Compaction merges adjacent segments into one with the name of the first and
+//! the end offset of the last. So a segment that differs from the manifest is accepted if its last
+//! batch ends at the expected offset.
 //!
-//! The segments get the CRCs of their first batches from the manifest, for the reads to check.
+//! The manifest also supplies the CRC of each segment's first batch, which reads verify.
 //!
-//! Without a manifest (a checkpoint of an older format, or a repair) the end of every closed segment is read.
+//! Without a manifest (an older checkpoint format, or after a repair), the end of every closed
+//! segment is read.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +32,8 @@ const SHORT_SEGMENT: u64 = 64 << 10;
 
 type Segments = BTreeMap<Offset, Rc<Segment>>;
 
-/// The closed segments that hold something of the log, each with the base offset of the next one.
+/// The closed segments that end above the log start offset, each with the next segment's base
+/// offset.
 fn closed(segments: &Segments, log_start: Offset) -> impl Iterator<Item = (&Segment, Offset)> {
     let pairs = segments.values().zip(segments.keys().skip(1));
     let pairs = pairs.map(|(segment, next)| (&**segment, *next));
@@ -38,7 +41,8 @@ fn closed(segments: &Segments, log_start: Offset) -> impl Iterator<Item = (&Segm
 }
 
 impl Opening<'_> {
-    /// Checks that `segments` are all that the log must have, and returns their manifest. Changes no file.
+    /// Checks that no segment is missing or short, and returns the current manifest. Changes no
+    /// file.
     pub(super) async fn check_segments(
         &self,
         segments: &Segments,
@@ -55,7 +59,7 @@ impl Opening<'_> {
             None => self.find_gaps(segments, entries, start).await?,
         };
         if self.is_compacted(entries) {
-            // A compaction since the checkpoint may have left a segment as long as it was.
+            // A compaction since the checkpoint may have left a segment's size unchanged.
             gaps.allow_within_segments(start.segment_base);
         }
         Ok(Manifest::of(
@@ -129,8 +133,8 @@ impl Opening<'_> {
         self.suspect(format!("{} is missing", path.display()))
     }
 
-    /// Without a manifest, nothing tells which gaps a segment has within. One before a segment is damage unless
-    /// something explains it. Damage within a segment is left to the reads.
+    /// Derives the allowed gaps without a manifest. Any gap within a segment is allowed, and reads
+    /// detect corruption there. An unexplained gap between segments is corruption.
     async fn find_gaps(
         &self,
         segments: &Segments,
@@ -150,7 +154,7 @@ impl Opening<'_> {
             if walked.stopped.is_some() || walked.next_offset >= next {
                 continue;
             }
-            // Kafka's segments have no checksums, nor have those that a repair has mended.
+            // Segments that Kafka wrote or that were repaired have no checksum file.
             let checksums = segment.path().with_extension(checksums::EXTENSION);
             if entries.iter().any(|it| checksums.ends_with(&it.name)) {
                 self.explain_gap(entries, start, (walked.next_offset, next))
@@ -161,7 +165,7 @@ impl Opening<'_> {
         Ok(gaps)
     }
 
-    /// Fails unless compaction or a repair, here or at a leader, may have left these offsets out.
+    /// Fails unless compaction or a repair, here or on a leader, may have removed these offsets.
     async fn explain_gap(
         &self,
         entries: &[DirEntry],
@@ -180,7 +184,7 @@ impl Opening<'_> {
         )))
     }
 
-    /// A repair keeps what it takes out in `quarantine/<partition>-<time>`.
+    /// Looks for `quarantine/<partition>-<time>`, where a repair keeps what it removed.
     async fn was_repaired(&self) -> bool {
         let name = self.folder.file_name().unwrap_or_default();
         let prefix = format!("{}-", name.display());
@@ -188,8 +192,8 @@ impl Opening<'_> {
         kept.is_ok_and(|kept| kept.iter().any(|it| it.name.starts_with(&prefix)))
     }
 
-    /// Walks a closed segment from the last entry of its index, or from its start where that does not lead to
-    /// its end.
+    /// Scans a closed segment from its last index entry, or from its start if that entry is
+    /// invalid.
     async fn walk_to_end(&self, segment: &Segment) -> Result<Walked, LogError> {
         let walked = async {
             let position = self.last_indexed(segment).await.unwrap_or(0);
@@ -204,7 +208,7 @@ impl Opening<'_> {
         walked.await.map_err(LogError::io("read", segment.path()))
     }
 
-    /// The position that the last entry of a segment's index names.
+    /// The position in the last entry of a segment's offset index.
     async fn last_indexed(&self, segment: &Segment) -> Option<u64> {
         if segment.size() <= SHORT_SEGMENT {
             return None;

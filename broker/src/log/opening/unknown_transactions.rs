@@ -1,9 +1,11 @@
-//! The first opening of a log that a checkpoint of format 3 spoke of. Clients could write no transactions then,
-//! but a folder that was taken over may hold Kafka's: aborted ones that no checkpoint names, and open ones
-//! that nobody will end.
+//! Recovers transaction state when a log from a version 3 checkpoint is first opened.
 //!
-//! Checkpoints call them unknown until one names the lists, and only then does a log that has transactions take
-//! appends. A start that is cut short begins anew, and reads the markers that were appended like the rest.
+//! That version did not support transactions, but a log imported from Kafka may contain them:
+//! aborted ones that no checkpoint records, and open ones that no coordinator will end.
+//!
+//! Checkpoints mark the state as unknown until it is recovered. A log with transactions accepts
+//! appends only after the next checkpoint. An interrupted recovery starts over, and reads the
+//! markers that it appended like any others.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,12 +22,13 @@ use crate::log::transactions::{Aborted, AbortedList, EXTENSION, Scan, Summary, T
 use crate::log::{AppendError, LogError, ReadError, ShardLog};
 use crate::runtime::{DirEntry, is_short_of_files};
 
-/// Of the file in which Kafka keeps its producers, whenever it closes a segment or stops.
+/// The extension of Kafka's producer state snapshots, written at each roll and at shutdown.
 const SNAPSHOT_EXTENSION: &str = "snapshot";
 const REPAIR: &str = "stop the broker and run `corelog log repair` on its data folder";
 
-/// The folder has files that only Kafka wrote; taking over left them alone. Committed offsets are read without
-/// that sign: every start reads them anyway, and an open transaction there would stop its group for good.
+/// Whether the directory has files that only Kafka writes, which adoption leaves in place.
+/// `__consumer_offsets` always qualifies: every startup reads it anyway, and an open transaction
+/// there would block its group forever.
 pub(super) fn may_hold_foreign_transactions(
     folder: &Path,
     entries: &[DirEntry],
@@ -41,18 +44,18 @@ pub(super) fn may_hold_foreign_transactions(
         && (topic == Some(OFFSETS_TOPIC) || entries.iter().any(is_kafkas))
 }
 
-/// What the batches so far tell.
+/// The transaction state found in the batches read so far.
 pub(super) struct Learning {
     scan: Scan,
     read_to: Offset,
     aborted: Vec<Aborted>,
-    /// Base offsets of the segments that have a list's file.
+    /// Base offsets of the segments that have a transaction index file.
     files: Vec<Offset>,
 }
 
 impl Learning {
-    /// Reads the whole log, and changes nothing. Damage, or a disk without room for [`Learning::finish`], is
-    /// an error only if the log shows a sign of transactions.
+    /// Reads the whole log without changing it. Corruption, or a disk too full for
+    /// [`TransactionRecovery::finish`], is an error only if the log shows signs of transactions.
     pub(super) async fn read(
         shard: &ShardLog,
         log: &PartitionLog,
@@ -78,7 +81,7 @@ impl Learning {
             return Ok(learning);
         }
         if let Some(error) = damage {
-            // Not suspect: the remedy for that accepts a loss.
+            // Not `Suspect`, whose remedy accepts data loss.
             let source = io::Error::other(format!("{error}; {REPAIR}"));
             return Err(LogError::io("tell the transactions of", log.folder())(
                 source,
@@ -98,7 +101,8 @@ impl Learning {
         self.scan.end() > Offset::ZERO || !self.files.is_empty()
     }
 
-    /// Aborts what is open, durably, and gives the log its lists. It is one of its shard's by now.
+    /// Durably aborts open transactions and installs the transaction indexes. The log must already
+    /// be registered with its shard.
     pub(super) async fn finish(
         mut self,
         shard: &ShardLog,
@@ -112,7 +116,7 @@ impl Learning {
                 Ok(_) => log.flush().await?,
                 Err(AppendError::Stopped(failure)) => return Err(failure.into()),
                 Err(AppendError::DiskFull { .. }) if log.log_end_offset() == end => {
-                    // The room went meanwhile. The log is still what recovery found.
+                    // The disk has filled up. The log is unchanged, so opening can be retried.
                     shard.logs().remove(log.id());
                     return Err(no_room(log));
                 }
@@ -130,7 +134,7 @@ impl Learning {
         Ok(())
     }
 
-    /// Goes on with the next segment where one cannot be read. Returns the first such damage.
+    /// Reads all segments, skipping the rest of an unreadable one. Returns the first read error.
     async fn read_segments(&mut self, log: &PartitionLog) -> Result<Option<ReadError>, LogError> {
         let mut ends: Vec<Offset> = log.state().segments().keys().skip(1).copied().collect();
         ends.push(log.log_end_offset());
@@ -155,7 +159,8 @@ impl Learning {
         read.await
     }
 
-    /// Every file is written anew: compaction may have left Kafka's beside a segment that it does not fit.
+    /// Marks every index file for rewriting: after a compaction, Kafka's may no longer match its
+    /// segment.
     fn into_transactions(self, log: &PartitionLog) -> Transactions {
         let state = log.state();
         let (mut aborted, mut lists) = (self.aborted, BTreeMap::new());
@@ -171,8 +176,8 @@ impl Learning {
     }
 }
 
-/// Waits for a checkpoint, or until one has found the disk full. That is as good: no append is taken from
-/// then on until a later one is written.
+/// Waits until a checkpoint completes or finds the disk full. The latter is also safe, because
+/// appends are then rejected until a checkpoint succeeds.
 async fn checkpoint_or_refusal(shard: &ShardLog) -> Result<(), LogError> {
     let room = &shard.resources().disk_room;
     let refusal = async {
@@ -190,12 +195,12 @@ async fn checkpoint_or_refusal(shard: &ShardLog) -> Result<(), LogError> {
     }
 }
 
-/// An error that may pass: the partition is opened again once there is room.
+/// A retriable error: the partition is opened again once there is free space.
 fn no_room(log: &PartitionLog) -> LogError {
     LogError::io("record the transactions of", log.folder())(io::ErrorKind::StorageFull.into())
 }
 
-/// No error that may pass: the log may have grown, so it cannot be opened again from what recovery found.
+/// A non-retriable error: the log may have grown, so its recovered state is stale.
 fn until_restart(log: &PartitionLog, error: &dyn std::error::Error) -> LogError {
     let source = io::Error::other(format!("{error}; restart the broker when that is mended"));
     LogError::io("abort the open transactions of", log.folder())(source)

@@ -1,4 +1,4 @@
-//! Appending: room on the disk first, then memory, then the bytes.
+//! The append path: reserve disk space, then memory, then copy the batches into the tail.
 
 use std::io;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use crate::log::segments::Segment;
 use crate::log::{AppendError, LogFailure};
 use crate::runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
 
-/// Where an append landed.
+/// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of the first record.
@@ -28,15 +28,16 @@ pub struct AppendInfo {
 }
 
 impl PartitionLog {
-    /// Appends whole batches that were checked before: their CRC, their counts, their size. The
-    /// first gets `base_offset`, which must be the log end. Base offsets and leader epoch are
-    /// patched while the bytes are copied; with `append_time` the batches' timestamps too. Waits
-    /// only for memory and for room in the segment. What belongs to a transaction is flushed whatever the
-    /// topic's durability.
+    /// Appends whole batches whose CRC, counts and size the caller has validated. `base_offset`
+    /// must be the log end offset.
+    ///
+    /// Offsets and the leader epoch are assigned during the copy, and timestamps too if
+    /// `append_time` is set. Waits only for memory and for disk allocation. Transactional batches
+    /// are fsynced regardless of the topic's durability.
     ///
     /// # Errors
-    /// Nothing was appended, unless a later batch of several met the error: then
-    /// [`PartitionLog::log_end_offset`] tells.
+    /// Batches before the one that failed may have been appended; check
+    /// [`PartitionLog::log_end_offset`].
     pub async fn append(
         &self,
         batches: &[u8],
@@ -74,7 +75,8 @@ impl PartitionLog {
         })
     }
 
-    /// As [`PartitionLog::append`] at the log end, without a copy if the berth fits there.
+    /// Like [`PartitionLog::append`], but without a copy if the reservation is aligned with the log
+    /// end.
     pub(crate) async fn append_berth(
         &self,
         berth: Berth,
@@ -91,7 +93,8 @@ impl PartitionLog {
         appended
     }
 
-    /// Makes a berth a part of the tail. One that does not fit there comes back, to be copied.
+    /// Links a reservation's buffer into the tail. Returns the reservation if it must be copied
+    /// instead.
     pub(super) async fn adopt(
         &self,
         berth: Berth,
@@ -110,7 +113,7 @@ impl PartitionLog {
                 return Err(AppendError::Deleted);
             }
             if self.state().tail().fits(&berth) {
-                // The berth is memory already, so the block for its end is not waited for.
+                // Do not wait for the trailing block while holding the reservation's memory.
                 let small = self.resources.memory.tails.append_buffer(BLOCK);
                 let small = small.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
                 let appended = self.state_mut().adopt(berth, small, placing, unix_millis);
@@ -123,7 +126,7 @@ impl PartitionLog {
         Ok(Some(berth))
     }
 
-    /// Refuses an append after a failure, and while a checkpoint waits for room on the disk.
+    /// Rejects an append after a failure, and while a checkpoint is blocked on a full disk.
     pub(super) fn check_room(&self, bytes: usize) -> Result<(), AppendError> {
         self.resources.check()?;
         let disk_room = &self.resources.disk_room;
@@ -135,7 +138,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Refuses batches of which one fits no segment before any of them is appended.
+    /// Rejects the whole append if any batch exceeds the segment size.
     fn check_sizes(&self, batches: &[u8]) -> Result<(), AppendError> {
         let limit = self.state().segment_limit();
         let mut rest = batches;
@@ -152,7 +155,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Appends one run of batches after the other, each to its segment.
+    /// Appends the batches in runs, one run per segment.
     async fn append_runs(
         &self,
         batches: &[u8],
@@ -168,8 +171,8 @@ impl PartitionLog {
         max_timestamp.ok_or_else(|| AppendError::Malformed("no batch".to_owned()))
     }
 
-    /// Appends those of the batches that go to the same segment as the first. Returns their length and
-    /// their largest timestamp.
+    /// Appends the leading batches that go to one segment. Returns their size and maximum
+    /// timestamp.
     pub(super) async fn append_run(
         &self,
         batches: &[u8],
@@ -183,7 +186,8 @@ impl PartitionLog {
             let (bytes, limit) = (run, limit as u64);
             return Err(AppendError::TooLarge { bytes, limit });
         }
-        // Nothing is closed before its successor has room: a full disk must leave the log as it was.
+        // Roll only after the next segment is allocated, so that a full disk leaves the log
+        // unchanged.
         let segment = match roll {
             true => self.state().successor(),
             false => self.active_segment(),
@@ -205,7 +209,8 @@ impl PartitionLog {
         Ok((run, appended.max_timestamp))
     }
 
-    /// Removes the file of a segment that was never begun, durably, unless `next` takes its place.
+    /// Durably removes the file of a segment that was created but never used, unless `next` reuses
+    /// it.
     pub(super) async fn remove_unbegun(&self, next: &Segment) -> Result<(), LogFailure> {
         let Some(unbegun) = self.state_mut().take_unbegun(next) else {
             return Ok(());
@@ -226,7 +231,7 @@ impl PartitionLog {
         })
     }
 
-    /// Makes sure that the file system has room for `bytes` more in `segment`.
+    /// Allocates disk space for `bytes` more in `segment`.
     async fn reserve(&self, segment: &Rc<Segment>, bytes: usize) -> Result<(), AppendError> {
         let disk_room = &self.resources.disk_room;
         let end = segment.size() + bytes as u64;
@@ -247,7 +252,7 @@ impl PartitionLog {
                 bytes: bytes as u64,
             });
         }
-        // A deletion takes the folder away under an append that was on its way.
+        // A concurrent deletion may have removed the directory.
         if self.state().is_deleted() {
             return Err(AppendError::Deleted);
         }
@@ -256,7 +261,7 @@ impl PartitionLog {
         Err(failure.into())
     }
 
-    /// Takes memory for `bytes` more of the active segment, all in one step.
+    /// Acquires all tail memory for `bytes` more in one step.
     async fn take_memory(&self, bytes: usize) -> Result<(), AppendError> {
         self.resources.check()?;
         let tails = &self.resources.memory.tails;
@@ -265,7 +270,7 @@ impl PartitionLog {
         let buffers = match at_once.collect::<Result<Vec<_>, _>>() {
             Ok(buffers) => buffers,
             Err(_) => {
-                // Seldom, and every append would carry its size around.
+                // Boxed, so that this rare wait does not enlarge every append's future.
                 let mut charge = Box::pin(self.wait_for_memory(Plan::most_for(bytes))).await?;
                 // The tail may have shrunk meanwhile.
                 plan = self.state_mut().plan_memory(bytes);
@@ -297,7 +302,7 @@ impl PartitionLog {
         charge.ok_or_else(LogFailure::closed)
     }
 
-    /// Puts the log in line for the journal with a run of batches that is in its tail.
+    /// Queues the log for the next journal group after batches were added to its tail.
     fn hand_to_journal(&self, appended: &Appended, bytes: usize) {
         let mut state = self.state_mut();
         let commits = &self.resources.commits;

@@ -1,7 +1,7 @@
-//! Appending batches that another log holds already, byte for byte.
+//! Follower appends: batches are stored byte for byte, with the leader's offsets and epochs.
 //!
-//! They have their offsets and epochs. Where the other log was compacted, offsets are left out between
-//! them and within them, and some batches are empty.
+//! If the leader's log was compacted, there may be offset gaps between and within batches, and
+//! empty batches.
 
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
@@ -13,18 +13,18 @@ use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::LARGEST_SEGMENT;
 
 impl PartitionLog {
-    /// Appends whole batches as they are. The first begins at the log end or behind it, each of the others
-    /// behind the one before, and no epoch is lower than the one before. Their producers, transactions and
-    /// timestamps are noted as by [`PartitionLog::append`]. A batch larger than `segment.bytes` gets a
-    /// segment of its own: its leader has taken it.
+    /// Appends whole batches unchanged. Offsets must increase, starting at or after the log end
+    /// offset, and leader epochs must not decrease. Producer state, transactions and timestamps are
+    /// tracked as in [`PartitionLog::append`]. A batch larger than `segment.bytes` gets its own
+    /// segment, since the leader has accepted it.
     ///
     /// # Errors
-    /// [`AppendError::Malformed`] for a wrong checksum, offset or epoch, and then none of the batches was
-    /// appended. After another error [`PartitionLog::log_end_offset`] tells.
+    /// [`AppendError::Malformed`] for a wrong CRC, offset or epoch, in which case nothing was
+    /// appended. After any other error, check [`PartitionLog::log_end_offset`].
     pub async fn append_as_is(&self, batches: &[u8]) -> Result<AppendInfo, AppendError> {
         self.check_room(batches.len())?;
         let base_offset = self.check_as_is(batches)?;
-        // Nothing is committed just because it was copied.
+        // Turn on high watermark tracking: replicated records are not yet committed.
         self.set_high_watermark(Offset::ZERO);
         self.state_mut().set_appending(true);
         let appended = self.append_stretches(batches).await;
@@ -37,7 +37,8 @@ impl PartitionLog {
         })
     }
 
-    /// As [`PartitionLog::append_as_is`], without a copy if the berth fits at the log end.
+    /// Like [`PartitionLog::append_as_is`], but without a copy if the reservation is aligned with
+    /// the log end.
     pub(crate) async fn append_berth_as_is(&self, berth: Berth) -> Result<(), AppendError> {
         let is_plain = BatchView::parse(&berth).is_ok_and(|(first, _)| {
             let state = self.state();
@@ -66,7 +67,7 @@ impl PartitionLog {
         while let Ok((first, _)) = BatchView::parse(rest) {
             if self.state().is_out_of_reach(&first) {
                 let _permit = self.rearranging.acquire(1).await;
-                // Seldom, and every append would carry its size around.
+                // Boxed, so that this rare path does not enlarge every append's future.
                 Box::pin(self.go_on_at(first.base_offset(), |_| ())).await?;
             }
             let (run, timestamp) = self.append_run(rest, Placing::AsIs).await?;
@@ -76,7 +77,7 @@ impl PartitionLog {
         Ok(max_timestamp)
     }
 
-    /// Damage is never copied on. Returns the first offset.
+    /// Validates all batches, so that corruption is never replicated. Returns the first offset.
     fn check_as_is(&self, batches: &[u8]) -> Result<Offset, AppendError> {
         let mut before = {
             let state = self.state();
@@ -104,11 +105,11 @@ impl PartitionLog {
     }
 }
 
-/// Where a log ends, and the epoch of its last batch.
+/// The log end offset and the leader epoch of the last batch.
 type End = (Offset, Option<LeaderEpoch>);
 
-/// The end of a log that takes `batch`, or why it must not. A batch's checksum covers neither its offset nor
-/// its epoch.
+/// Validates the offset and epoch of `batch`, which its CRC does not cover, and returns the new
+/// end.
 fn follow((end, last_epoch): End, batch: &BatchView<'_>) -> Result<End, String> {
     let (base_offset, epoch) = (batch.base_offset(), batch.partition_leader_epoch());
     if base_offset < end {

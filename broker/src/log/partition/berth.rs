@@ -1,9 +1,8 @@
-//! Memory of the tail for batches that are still on their way, so that they are received where they are
-//! written from.
+//! Append reservations: tail memory into which batches are received directly, which saves a copy.
 //!
-//! A direct write takes memory that matches its file: the byte for position *p* lies at *p* mod 4,096 of its
-//! block. So a berth leaves as many bytes free at its front as the log is expected to have in its last block. If
-//! the log ends elsewhere when their turn comes, the batches are copied like any others.
+//! Direct I/O needs memory that is aligned like the file: the byte at position *p* must be at *p*
+//! mod 4,096 in its block. So a reservation starts with padding for the expected size of the log's
+//! partial last block. If that prediction is wrong at append time, the batches are copied as usual.
 
 use std::ops::{Deref, RangeInclusive};
 
@@ -13,22 +12,23 @@ use super::PartitionLog;
 use super::tail::{LARGE_APPEND, LARGEST_CHUNK};
 use crate::runtime::{AppendBuffer, BLOCK, Permit};
 
-/// Dereferences to the bytes that have arrived.
+/// A buffer for incoming batches. Dereferences to the bytes received so far.
 #[derive(Debug)]
 pub(crate) struct Berth {
     buffer: AppendBuffer,
-    /// Bytes before the batches.
+    /// Bytes of padding before the batches.
     lead: usize,
-    /// Where the batches end, once they are there.
+    /// The buffer's length once all batches are received.
     end: usize,
     _counted: Permit,
 }
 
 impl Berth {
-    /// The lengths that there are berths for. Copying less costs less than a read of its own.
+    /// The sizes that get a reservation. For smaller appends, a copy is cheaper than a separate
+    /// socket read.
     pub(crate) const LENGTHS: RangeInclusive<usize> = LARGE_APPEND..=LARGEST_CHUNK;
 
-    /// Takes the bytes that are missing.
+    /// The unfilled part of the buffer.
     pub(crate) fn room(&mut self) -> impl BufMut {
         let missing = self.end - self.buffer.len();
         (&mut self.buffer).limit(missing)
@@ -38,7 +38,7 @@ impl Berth {
         self.lead
     }
 
-    /// The free bytes at the front, and the batches.
+    /// The padding and the batches.
     pub(super) fn parts_mut(&mut self) -> (&mut [u8], &mut [u8]) {
         let bytes = self.buffer.as_mut_slice().expect("nobody reads a berth");
         bytes.split_at_mut(self.lead)
@@ -59,15 +59,16 @@ impl Deref for Berth {
 }
 
 impl PartitionLog {
-    /// A berth for `length` bytes that are to be appended after `ahead` others. Never waits: there is none for
-    /// other [lengths](Berth::LENGTHS), and none while memory is short.
+    /// Reserves memory for `length` bytes that will be appended after `ahead` other bytes. Never
+    /// waits: returns `None` under memory pressure, or for a size outside
+    /// [`AppendReservation::LENGTHS`].
     pub(crate) fn berth(&self, ahead: usize, length: usize) -> Option<Berth> {
         if !Berth::LENGTHS.contains(&length) {
             return None;
         }
         let position = self.state().active().size() + ahead as u64;
         let lead = (position % BLOCK as u64) as usize;
-        // The same whatever the lead, so that the last berth's memory serves the next.
+        // Independent of the padding, so that the pool can reuse the previous reservation's buffer.
         let capacity = length.next_multiple_of(BLOCK) + BLOCK;
         let (mut buffer, counted) = self.resources.memory.for_berth(capacity)?;
         buffer.pad_to(lead);

@@ -1,4 +1,4 @@
-//! What a log knows of its compaction.
+//! A log's compaction state.
 
 use std::cell::Cell;
 
@@ -9,9 +9,10 @@ use crate::runtime::{Permit, Semaphore};
 pub(crate) struct CompactionState {
     /// Held while the log is compacted.
     running: Semaphore,
-    /// Below it, every key has one record, of the closed segments.
+    /// The first dirty offset. Below it, each key has at most one record.
     first_dirty: Cell<Offset>,
-    /// Files and the list of segments do not agree: nobody else may add or remove closed ones.
+    /// A swap is in progress and the files differ from the segment list. No other task may add or
+    /// remove closed segments.
     pub(crate) exchanging: Cell<bool>,
     /// A batch could not be read.
     pub(crate) uncleanable: Cell<bool>,
@@ -31,7 +32,7 @@ impl CompactionState {
         self.first_dirty.get()
     }
 
-    /// Below `end`, every key has one record now, or the log was cut back to there.
+    /// Called after a compaction up to `end`, or a truncation to it.
     pub(crate) fn set_first_dirty(&self, end: Offset) {
         self.first_dirty.set(end);
     }
@@ -40,8 +41,8 @@ impl CompactionState {
         self.running.acquire(1).await
     }
 
-    /// Waits until no compaction of this log is under way. It ends soon when the log is marked
-    /// deleted.
+    /// Waits until this log is not being compacted. Marking the log as deleted aborts its
+    /// compaction.
     pub(crate) async fn ended(&self) {
         drop(self.begin().await);
     }

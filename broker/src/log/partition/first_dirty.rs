@@ -1,14 +1,12 @@
-//! Where the part of a log begins that was not compacted yet.
+//! Persists a log's first dirty offset in `cleaner-offset-checkpoint`.
 //!
-//! Kept in the partition's folder as `cleaner-offset-checkpoint`, with the bytes of Kafka's file of
-//! that name: version, number of entries, then topic, partition and offset. Kafka has one file for a
-//! data folder; here each partition has its own, so that a topic that is created anew under an old
-//! name can never inherit an offset. It is a cache: if it is missing or makes no sense, everything
-//! counts as dirty, and is compacted once more.
+//! The format is Kafka's: version, entry count, then topic, partition and offset. Kafka has one
+//! file per data directory. Here each partition has its own, so that a recreated topic cannot
+//! inherit an offset. If the file is missing or invalid, the whole log is compacted again.
 //!
-//! Version 1 has the same lines, and says that the transactions below the offset were compacted too.
-//! Below an offset of version 0 there are none, or a broker that did not know their outcome left them
-//! as they were.
+//! Version 1 has the same lines and means that transactions below the offset were compacted too.
+//! With version 0, there are either none or they were skipped by a broker that did not know their
+//! outcome.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,8 +22,8 @@ fn path(folder: &Path) -> PathBuf {
     folder.join(FILE_NAME)
 }
 
-/// Reads what was remembered of a log that begins at `log_start` and whose closed segments end at
-/// `closed_end`; nothing if it lies behind them.
+/// Reads the offset, raised to `log_start`. Returns `None` if it is beyond `closed_end`, the end of
+/// the closed segments.
 pub(crate) async fn read(
     storage: &Storage,
     folder: &Path,
@@ -36,7 +34,7 @@ pub(crate) async fn read(
     (offset <= closed_end).then_some(offset.max(log_start))
 }
 
-/// Whether an offset is remembered that says nothing of the transactions below it.
+/// Whether the file has version 0, so that transactions below its offset may be uncompacted.
 pub(crate) async fn leaves_transactions_out(storage: &Storage, folder: &Path) -> bool {
     let found = load(storage, folder).await;
     found.is_some_and(|(_, with_transactions)| !with_transactions)
@@ -47,7 +45,7 @@ async fn load(storage: &Storage, folder: &Path) -> Option<(Offset, bool)> {
     decode(std::str::from_utf8(&bytes).ok()?)
 }
 
-/// Remembers an offset durably, and whether transactions were compacted below it.
+/// Durably writes the offset, and whether transactions below it were compacted.
 pub(crate) async fn write(
     storage: &Storage,
     folder: &Path,
@@ -63,7 +61,7 @@ pub(crate) async fn write(
         .await
 }
 
-/// Removes it, durably: then everything is compacted once more.
+/// Durably removes the file, which makes the whole log dirty.
 pub(crate) async fn forget(storage: &Storage, folder: &Path) -> io::Result<()> {
     match storage.remove_file(&path(folder)).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

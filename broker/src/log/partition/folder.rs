@@ -1,8 +1,8 @@
-//! A partition's folder: whose it is, the small files beside the segments, and removing it.
+//! A partition's directory: its ownership, its metadata files and its removal.
 //!
-//! `partition.metadata` names the topic id, so that a folder is never taken for another topic's.
-//! `leader-epoch-checkpoint` and the indexes are Kafka's, byte for byte, and caches to us: what
-//! counts is in the shard's checkpoint.
+//! `partition.metadata` holds the topic id, so that a directory is never attributed to another
+//! topic. `leader-epoch-checkpoint` and the indexes use Kafka's formats but are only caches; the
+//! shard's checkpoint is authoritative.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,7 +20,8 @@ pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const LARGEST_SMALL_FILE: usize = 1 << 20;
 
-/// The topic id that a folder says it belongs to; empty when it is unreadable.
+/// The topic id in a directory's `partition.metadata`: `None` without that file, empty if it has no
+/// id.
 pub(crate) async fn owner_of(storage: &Storage, folder: &Path) -> Result<Option<String>, LogError> {
     let part = (folder.join(PARTITION_METADATA), 0, LARGEST_SMALL_FILE);
     let read = storage.read_parts(vec![part]).await.pop();
@@ -47,7 +48,8 @@ pub(crate) fn owner_named_in(metadata: &str) -> &str {
     found.unwrap_or_default().trim()
 }
 
-/// Whether the folder says that it is this partition's; `false` when it says nothing.
+/// Whether the directory is claimed for this topic. Returns `false` if it is unclaimed, and an
+/// error if it is another topic's.
 pub(crate) fn is_owned_by(
     id: TopicPartition,
     folder: &Path,
@@ -77,13 +79,13 @@ pub(crate) async fn create(storage: &Storage, folder: &Path) -> Result<(), LogEr
     synced.map_err(LogError::io("sync", parent))
 }
 
-/// What `partition.metadata` says of a partition of this topic.
+/// The contents of `partition.metadata` for this topic.
 pub(crate) fn partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// Makes a folder that was adopted this partition's. Once a checkpoint knows of it: a start that finds
-/// a folder claimed and knows nothing of it takes what it holds for leftovers of a crash.
+/// Claims an adopted directory. A checkpoint must cover it first: startup treats the segments of a
+/// claimed but unknown directory as leftovers of a crash.
 pub(crate) async fn claim_if_free(
     storage: &Storage,
     id: TopicPartition,
@@ -95,7 +97,7 @@ pub(crate) async fn claim_if_free(
     }
 }
 
-/// Makes the folder this partition's, durably.
+/// Durably writes the directory's `partition.metadata`.
 pub(crate) async fn claim(
     storage: &Storage,
     id: TopicPartition,
@@ -107,9 +109,9 @@ pub(crate) async fn claim(
     written.map_err(LogError::io("write", &path))
 }
 
-/// Removes what is left of deleted topics: folders that a crash, or an error, kept from being
-/// removed. Before the topics' ids are forgotten: a folder that names an unknown topic stays for
-/// ever, and keeps its name from every later topic.
+/// Removes directories of deleted topics that a crash or an error left behind. Must run before
+/// those topic ids are dropped: a directory with an unknown id is never removed, and blocks its
+/// name for later topics.
 pub(crate) async fn remove_deleted_topics(
     storage: &Storage,
     deleted: &BTreeSet<TopicId>,
@@ -138,18 +140,19 @@ pub(crate) async fn remove_deleted_topics(
     Ok(())
 }
 
-/// Removes a deleted partition's folder. The deletion was recorded before.
+/// Removes a deleted partition's directory. The deletion was recorded before.
 pub(crate) async fn remove(log: &PartitionLog) -> Result<(), LogError> {
     let _released = release(log).await;
     remove_folder(&log.resources.storage, log.folder(), Some(log)).await
 }
 
-/// Closes the files of a deleted log. Nothing else touches its folder until the result is dropped.
+/// Closes the files of a deleted log. Nothing else touches its directory until the result is
+/// dropped.
 pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
-    // Whatever is being written ends first.
+    // Wait for a running write-out.
     let permit = log.writing.acquire(1).await;
     log.compaction.ended().await;
-    // No list of a deleted log is written once this was had.
+    // Later holders of this lock see the deletion and write no transaction index.
     drop(log.hold_lists().await);
     let nothing_else = log.shard_segments.removal.leave(log.folder()).await;
     log.retire();
@@ -157,8 +160,9 @@ pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
     (nothing_else, permit)
 }
 
-/// Removes the folder of a deleted partition that was never opened, if there is one and it is this
-/// partition's, or nobody's and empty: a full disk may have refused its `partition.metadata`.
+/// Removes the directory of a deleted partition that was never opened, if it is this partition's or
+/// is unclaimed and empty. The latter happens if a full disk prevented writing
+/// `partition.metadata`.
 pub(crate) async fn remove_unopened(
     storage: &Storage,
     id: TopicPartition,
@@ -171,14 +175,14 @@ pub(crate) async fn remove_unopened(
         Some(_) => {}
         None => match storage.list(folder).await {
             Ok(entries) if entries.is_empty() => remove_folder(storage, folder, None).await?,
-            // There is none, or it holds something that is not ours.
+            // The directory is missing, or holds files that are not ours.
             _ => {}
         },
     }
     Ok(())
 }
 
-/// The base offset of the segment that a file of indexes, checksums or aborted transactions belongs to.
+/// The base offset of the segment that a sidecar file belongs to.
 pub(crate) fn accompanied_base(path: &Path) -> Option<Offset> {
     let extension = path.extension()?.to_str()?;
     let accompanies = COMPANIONS.contains(&extension);
@@ -186,9 +190,8 @@ pub(crate) fn accompanied_base(path: &Path) -> Option<Offset> {
     base_offset_of(log.file_name()?.to_str()?)
 }
 
-/// Removes a folder and the files in it; in the order of their names, so that `partition.metadata`,
-/// which says whose they are, is the last. Of a log that was open, the space of long files is given back
-/// afterwards, little by little.
+/// Removes a directory's files in name order, so that `partition.metadata` goes last, and then the
+/// directory. If the log was open, the space of large files is freed gradually afterwards.
 pub(crate) async fn remove_folder(
     storage: &Storage,
     folder: &Path,
@@ -226,8 +229,8 @@ pub(crate) async fn remove_folder(
         .map_err(LogError::io("sync", parent))
 }
 
-/// The last epoch in a `leader-epoch-checkpoint`. Kafka writes one for each election, also before the leader
-/// appends something.
+/// The last epoch in a `leader-epoch-checkpoint`. Kafka adds one per election, even if the leader
+/// appends nothing.
 pub(crate) fn last_epoch_in(text: &str) -> Option<LeaderEpoch> {
     let (epoch, _) = text.lines().skip(2).last()?.split_once(' ')?;
     LeaderEpoch::try_from(epoch.parse::<i32>().ok()?).ok()

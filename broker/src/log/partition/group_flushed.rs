@@ -1,5 +1,4 @@
-//! What happens to a log when a group of the journal that has something of it is written, and when that
-//! group is flushed.
+//! A log's callbacks for when one of its journal groups has been written or fsynced.
 
 use corelog_protocol::Durability;
 
@@ -7,7 +6,7 @@ use super::PartitionLog;
 use super::state::Mark;
 
 impl PartitionLog {
-    /// The group that says this of the log was written.
+    /// Called when the journal has been written up to `to`.
     pub(crate) fn group_written(&self, to: &Mark) {
         let mut state = self.state_mut();
         state.group_written(to);
@@ -23,7 +22,7 @@ impl PartitionLog {
         }
     }
 
-    /// The group that says this of the log was flushed, and all before it.
+    /// Called when the journal has been fsynced up to `to`.
     pub(crate) fn group_flushed(&self, to: &Mark) {
         let mut state = self.state_mut();
         let flushed_end = state.end_at(Durability::Sync);

@@ -1,4 +1,4 @@
-//! The log of one partition, as everybody else sees it.
+//! `PartitionLog`: the interface to one partition's log.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::path::{Path, PathBuf};
@@ -21,20 +21,20 @@ pub struct PartitionLog {
     folder: PathBuf,
     pub(crate) resources: Rc<Resources>,
     pub(crate) shard_segments: Rc<Segments>,
-    /// It is one of them.
+    /// The shard's open logs, including this one.
     pub(super) open_logs: Weak<OpenLogs>,
     state: RefCell<LogState>,
     changed: Notify,
-    /// Marks advanced since `changed()` last resolved.
+    /// Whether anything changed since `changed()` last resolved.
     news: Cell<bool>,
     /// See [`PartitionLog::ask_for_flush`].
     flush_asked_until: Cell<Offset>,
     /// Held while this partition's bytes are written out.
     pub(crate) writing: Semaphore,
-    /// Wakes a write-out that waits for a chunk on its way to the segment.
+    /// Wakes a write-out that waits for a bypass write in flight.
     pub(super) bypasses: Notify,
     pub(crate) read_aheads: ReadAheads,
-    /// Held by whoever changes which segments there are, but for appends.
+    /// Held while the segment list is changed, except by appends.
     pub(crate) rearranging: Semaphore,
     /// See [`PartitionLog::hold_lists`].
     pub(super) list_files: Semaphore,
@@ -44,7 +44,7 @@ pub struct PartitionLog {
 }
 
 impl PartitionLog {
-    /// Below `first_dirty` the log was compacted.
+    /// `first_dirty` is the offset below which the log is compacted.
     pub(crate) fn new(
         resources: &Rc<Resources>,
         shard_segments: &Rc<Segments>,
@@ -93,12 +93,12 @@ impl PartitionLog {
         self.state.borrow_mut()
     }
 
-    /// The first offset held.
+    /// The log start offset.
     pub fn log_start_offset(&self) -> Offset {
         self.state().log_start()
     }
 
-    /// The offset behind the last record appended.
+    /// The offset after the last record appended.
     pub fn log_end_offset(&self) -> Offset {
         self.state().log_end()
     }
@@ -108,7 +108,8 @@ impl PartitionLog {
         self.state().end_at(level)
     }
 
-    /// Resolves after a mark advanced, or the log directory stopped, since the last call resolved.
+    /// Resolves once an offset has advanced or the log directory has stopped since the previous
+    /// call resolved.
     pub async fn changed(&self) {
         while !self.news.replace(false) {
             self.changed.notified().await;
@@ -120,7 +121,7 @@ impl PartitionLog {
         self.changed.notify_waiters();
     }
 
-    /// Wakes whoever waits for the log: the shard's logs have ended.
+    /// Wakes all waiters after the shard's logs have stopped.
     pub(crate) fn wake_all(&self) {
         self.announce_change();
         self.bypasses.notify_waiters();
@@ -133,19 +134,20 @@ impl PartitionLog {
         segments.map(|segment| segment.size()).sum()
     }
 
-    /// Appends are refused for lack of room: this shard's were, or any shard's would be.
+    /// Whether this shard is rejecting appends for lack of disk space, or the disk has too little
+    /// for one.
     pub(crate) async fn is_disk_full(&self) -> bool {
         let room = &self.resources.disk_room;
         room.missing_for().is_some() || !room.has_some().await
     }
 
-    /// The last epoch that it knows.
+    /// The latest leader epoch.
     #[cfg(test)]
     pub(crate) fn latest_epoch(&self) -> Option<corelog_protocol::LeaderEpoch> {
         self.state().epochs().last().map(|(epoch, _)| *epoch)
     }
 
-    /// Looks at what the log holds of idempotent producers.
+    /// Calls `look` with the log's producer state.
     pub(crate) fn with_producers<T>(&self, look: impl FnOnce(&mut Producers) -> T) -> T {
         look(self.state_mut().producers_mut())
     }
@@ -160,24 +162,27 @@ impl PartitionLog {
         self.announce_change();
     }
 
-    /// Has what is appended by now flushed soon, whatever the topic's durability, and that announced.
+    /// Requests an fsync of everything appended so far, regardless of the topic's durability.
+    /// `changed()` resolves when it completes.
     pub(crate) fn ask_for_flush(&self) {
         self.flush_asked_until.set(self.log_end_offset());
         self.resources.commits.ask_for_flush();
     }
 
-    /// Somebody waits for the flush of what lies at `offset`, or has asked for it. That may take several groups.
+    /// Whether data at or after `offset` requires an fsync. A requested fsync may span several
+    /// groups.
     pub(crate) fn awaits_flush_from(&self, state: &LogState, offset: Offset) -> bool {
         state.awaits_flush_from(offset) || offset < self.flush_asked_until.get()
     }
 
-    /// What was asked for may have been cut off.
+    /// Clamps the requested fsync offset after a truncation.
     pub(crate) fn limit_asked_flush(&self) {
         let log_end = self.log_end_offset();
         self.flush_asked_until.update(|asked| asked.min(log_end));
     }
 
-    /// Has `bytes` more, or something else that changed, recorded by the next group.
+    /// Queues the log for the next journal group, with `bytes` of new data or only a metadata
+    /// change.
     pub(super) fn enter_line(&self, state: &mut LogState, bytes: usize) {
         let is_in_line = state.enter_line();
         let durability = state.config().durability;
@@ -185,10 +190,10 @@ impl PartitionLog {
         commits.enter(self.id, bytes, durability, is_in_line);
     }
 
-    /// Waits until everything that the log has for the journal is flushed.
+    /// Waits until all of the log's pending journal entries are fsynced.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn flush(&self) -> Result<(), LogFailure> {
         let commits = &self.resources.commits;
         while self.state().is_in_line() {
@@ -203,19 +208,19 @@ impl PartitionLog {
         self.announce_change();
     }
 
-    /// The chunk that begins at this cursor reached its segment without the journal, or failed to.
+    /// Called when the bypass write of the chunk at cursor `start` has completed or failed.
     pub(crate) fn bypass_ended(&self, start: u64, is_written: bool) {
         self.state_mut().bypass_ended(start, is_written);
         self.bypasses.notify_waiters();
     }
 
-    /// A checkpoint that says this of the log is durable.
+    /// Called when the checkpoint that contains this snapshot is durable.
     pub(crate) fn checkpoint_written(&self, standing: Standing) {
         self.state_mut().checkpoint_written(standing);
     }
 
-    /// Gives memory back: the cache beyond `keep` bytes, and everything but the last begun block
-    /// when nothing is waiting to be written.
+    /// Shrinks the cache to `keep` bytes. If `keep` is 0 and nothing is dirty, only the partial
+    /// last block remains.
     pub(crate) fn release_memory(&self, keep: usize) {
         if keep == 0 {
             self.read_aheads.clear();
@@ -244,14 +249,14 @@ impl PartitionLog {
         Rc::clone(self.state().active())
     }
 
-    /// No file of the log is opened or created any more.
+    /// Prevents any of the log's segment files from being opened or created.
     pub(crate) fn retire(&self) {
         for segment in self.state().segments().values() {
             segment.retire();
         }
     }
 
-    /// This is the path of one of its segments, and nobody has the file open.
+    /// Whether `path` is one of the log's segments and its file is closed.
     pub(crate) fn has_closed(&self, path: &Path) -> bool {
         let state = self.state();
         let mut segments = state.segments().values();

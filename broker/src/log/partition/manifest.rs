@@ -1,7 +1,8 @@
-//! What a checkpoint says of a log's segments: which there are, how they begin, and where offsets may be left out.
+//! The segment manifest in a checkpoint: a log's segments, the CRCs of their first batches, and
+//! where offset gaps are allowed.
 //!
-//! A start compares the folder with it (`opening::manifest`), and a read compares the batches with its
-//! [`Gaps`]. The bytes are shown in `broker/docs/journal.md`.
+//! Startup verifies the directory against it (`opening::manifest`), and reads verify offsets
+//! against its [`Gaps`]. See `broker/docs/journal.md` for the format.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -27,35 +28,35 @@ pub(crate) struct ListedSegment {
     pub(crate) first_crc: Option<FirstCrc>,
 }
 
-/// How far a log may leave offsets out: compaction, a repair and Kafka do, and a follower copies their gaps.
-/// A gap that ends later is damage.
+/// Where offset gaps are legitimate. They come from compaction, repair or Kafka, and followers
+/// replicate them. Any later gap is corruption.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Gaps {
-    /// No gap ends behind this offset.
+    /// All gaps end at or below this offset.
     pub(crate) end: Offset,
-    /// No gap before the base offset of a segment ends behind this one. Compaction leaves none of these: it
-    /// keeps the last batch of a segment, if only its header.
+    /// All gaps between segments end at or below this offset. Compaction creates none, because it
+    /// retains at least the header of a segment's last batch.
     pub(crate) between_segments_end: Offset,
 }
 
 impl Gaps {
-    /// Offsets below `end` may be left out within a segment.
+    /// Allows gaps within segments below `end`.
     pub(crate) fn allow_within_segments(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// Offsets below `end` may be left out anywhere.
+    /// Allows gaps within and between segments below `end`.
     pub(crate) fn allow_anywhere(&mut self, end: Offset) {
         self.allow_within_segments(end);
         self.between_segments_end = self.between_segments_end.max(end);
     }
 }
 
-/// In the place of the number of segments, where a partition has no manifest.
+/// The segment count that encodes a missing manifest.
 const NONE: u32 = u32::MAX;
 
 impl Manifest {
-    /// Of a log that ends at `position` in the segment that begins at `active`.
+    /// The manifest of a log that ends at `position` in the segment with base offset `active`.
     pub(crate) fn of(
         segments: &BTreeMap<Offset, Rc<Segment>>,
         (active, position): (Offset, u64),

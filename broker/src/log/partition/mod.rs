@@ -1,7 +1,7 @@
-//! One partition's log: its folder, its segments, its tail, and how far it has come.
+//! One partition's log: its directory, segments, tail and offsets.
 //!
-//! [`state`] decides and does no I/O; [`PartitionLog`] carries it out, in the files named after what they
-//! do. One task appends (the partition's); any number read.
+//! [`state`] makes the decisions without I/O, and [`PartitionLog`] carries them out. Only the
+//! partition's task appends; any number of tasks read.
 
 mod append;
 mod as_is;

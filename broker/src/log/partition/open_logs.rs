@@ -1,4 +1,4 @@
-//! The logs of a shard that are open, and those that it has given up.
+//! The registry of a shard's open logs, and of the logs removed during this run.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use crate::log::TopicPartition;
 #[derive(Default)]
 pub(crate) struct OpenLogs {
     open: RefCell<BTreeMap<TopicPartition, Rc<PartitionLog>>>,
-    /// Partitions that have left in this run, each with what checkpoints say of it.
+    /// Partitions removed during this run, with the state that checkpoints record for them.
     given_up: RefCell<BTreeMap<TopicPartition, PartitionStart>>,
 }
 
@@ -19,7 +19,7 @@ impl OpenLogs {
         self.open.borrow().get(&id).cloned()
     }
 
-    /// All of them, in the order of their ids.
+    /// All open logs, ordered by id.
     pub(crate) fn all(&self) -> Vec<Rc<PartitionLog>> {
         self.open.borrow().values().cloned().collect()
     }
@@ -37,7 +37,8 @@ impl OpenLogs {
         self.open.borrow_mut().remove(&id)
     }
 
-    /// Removes the log of a partition that may come back. No group behind `last_group` speaks of it.
+    /// Removes the log of a partition that may be assigned here again; checkpoints record it as
+    /// empty. No group after `last_group` may have entries for it.
     pub(crate) fn give_up(&self, id: TopicPartition, last_group: u64) -> Option<Rc<PartitionLog>> {
         let empty = PartitionStart {
             applied_sequence: last_group,
@@ -47,8 +48,8 @@ impl OpenLogs {
         self.remove(id)
     }
 
-    /// Removes a log whose files are to be kept. Until it is [given up](Self::give_up), checkpoints say of it what
-    /// the last one did.
+    /// Removes a log whose files must be kept. Checkpoints repeat its last state until
+    /// [`Self::give_up`] is called.
     pub(crate) fn put_to_rest(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
         let log = self.remove(id)?;
         let mut start = log.state().checkpointed().clone();
@@ -57,13 +58,13 @@ impl OpenLogs {
         Some(log)
     }
 
-    /// What a checkpoint says of those that are not open any more. Without that a start would go by what
-    /// `start.checkpoint` says of their old logs.
+    /// The checkpoint entries of removed logs. They override the stale entries in
+    /// `start.checkpoint`.
     pub(crate) fn given_up(&self) -> Vec<(TopicPartition, PartitionStart)> {
         self.given_up.borrow().clone().into_iter().collect()
     }
 
-    /// Leaves none.
+    /// Removes and returns all open logs.
     pub(crate) fn take(&self) -> Vec<Rc<PartitionLog>> {
         self.open.take().into_values().collect()
     }

@@ -1,5 +1,5 @@
-//! Which idempotent producers a shard's logs forget: those idle for long, and at the bound on their number
-//! those idle the longest. None that has a transaction open.
+//! Eviction of producer state, by expiration and at the shard's limit. Producers with an open
+//! transaction are never evicted.
 
 use std::time::Duration;
 
@@ -8,8 +8,7 @@ use crate::log::resources::Resources;
 use crate::runtime::unix_millis;
 
 impl OpenLogs {
-    /// Those producers go that were idle the longest, whatever their partition, until there are fewer than
-    /// the bound allows.
+    /// Evicts the longest idle producers across all partitions, to get below the limit.
     fn forget_idle_producers(&self, resources: &Resources) {
         let count = &resources.producers;
         let logs = self.all();
@@ -25,7 +24,7 @@ impl OpenLogs {
         }
         let surplus = last_active.len().min(known - count.kept());
         let (older, &mut newest, _) = last_active.select_nth_unstable(surplus - 1);
-        // Of those that were last active in the same millisecond only some need go.
+        // Evict only as many as needed of those with the cutoff timestamp.
         let before = older.iter().filter(|time| **time < newest).count();
         let mut at_that_time = surplus - before;
         let mut gone = 0;
@@ -46,7 +45,7 @@ impl OpenLogs {
 }
 
 impl PartitionLog {
-    /// The log got to know so many more. Called without a borrow of any log's state.
+    /// Counts `more` new producers and enforces the limit. No log's state may be borrowed.
     pub(crate) fn note_new_producers(&self, more: usize) {
         let count = &self.resources.producers;
         count.add(more);
@@ -62,14 +61,14 @@ impl PartitionLog {
         self.state().producers().len()
     }
 
-    /// Forgets the producers that were idle for longer than `producer.id.expiration.ms`.
+    /// Evicts producers that have been idle for longer than `producer.id.expiration.ms`.
     pub(crate) fn expire_producers(&self) {
         let since = active_since(self.resources.options.producer_expiration);
         self.forget_idle_producers(since, 0);
     }
 
-    /// Forgets the producers last active before a time, and at most `at_that_time` of those active
-    /// exactly then. How many went, and how many of them were active then.
+    /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
+    /// active exactly then. Returns the total and the number of the latter.
     fn forget_idle_producers(&self, before_ms: i64, at_that_time: usize) -> (usize, usize) {
         let mut state = self.state_mut();
         let last_active = state.producers().last_active();
@@ -79,7 +78,7 @@ impl PartitionLog {
     }
 }
 
-/// Who was last active before this time has expired.
+/// Producers last active before the returned time have expired.
 pub(crate) fn active_since(expiration: Duration) -> i64 {
     let expiration = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
     unix_millis().saturating_sub(expiration)

@@ -1,10 +1,8 @@
-//! Which segments a log consists of, beside what appends do to them: its start moves up, an idle
-//! segment is closed.
+//! Advancing the log start offset and rolling idle segments.
 //!
-//! The log start and the closing of a segment are journal entries that stand behind all bytes of the
-//! log recorded before; a log start is visible when the group that holds it was flushed, so it never
-//! moves back. A segment below it is let go only when a durable checkpoint says that the log goes on
-//! behind it: a replay asks for no other.
+//! Both are journal entries, ordered after the log's earlier appends. A new log start offset
+//! becomes visible only once it is fsynced, so it never moves back. A segment below it is deleted
+//! only when a durable checkpoint is past that segment, so that recovery does not need it.
 
 use std::rc::Rc;
 
@@ -16,10 +14,10 @@ use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::Segment;
 use crate::runtime::unix_millis;
 
-/// One segment, as retention and compaction look at it.
+/// A summary of one segment, for retention and compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentOverview {
-    /// Offset that the segment's name says.
+    /// The offset in the segment's file name.
     pub base_offset: Offset,
     /// Every offset in it is below this one.
     pub end_offset: Offset,
@@ -53,13 +51,14 @@ impl PartitionLog {
         indexes.largest_timestamp(&segment).await
     }
 
-    /// Moves the log start up to `to`, if it is below, and not past a [high
-    /// watermark](PartitionLog::set_high_watermark) that was set. Returns where the log starts. The move is
-    /// durable then, and nothing below is read any more; the files of whole segments below go later, the
-    /// active one among them when nothing is left in it.
+    /// Durably advances the log start offset to `to`, capped at the [high
+    /// watermark](PartitionLog::set_high_watermark) if one was set, and returns the resulting
+    /// offset. Segments entirely below it are deleted later, including the active one if all its
+    /// records are.
     ///
     /// # Errors
-    /// The log directory has stopped, the partition was deleted, or `to` is behind the log end.
+    /// The log directory has stopped, the partition was deleted, or `to` is beyond the log end
+    /// offset.
     pub async fn advance_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
         let _permit = self.rearranging.acquire(1).await;
         self.resources.check()?;
@@ -78,7 +77,8 @@ impl PartitionLog {
         self.move_log_start(to).await
     }
 
-    /// The same, to any offset of the log. By whoever holds `rearranging`.
+    /// Advances the log start offset regardless of the high watermark. The caller holds
+    /// `segments_lock`.
     pub(crate) async fn move_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
         {
             let mut state = self.state_mut();
@@ -98,7 +98,7 @@ impl PartitionLog {
         self.flush().await?;
         let has_segments_below_start = self.state().has_segments_below_start();
         if has_segments_below_start && self.resources.disk_room.is_scarce() {
-            // They would wait for whatever checkpoint comes next, and appends wait for their room.
+            // Deleting the segments needs a checkpoint, and appends need their space now.
             self.resources.checkpoints.ask();
         }
         let state = self.state();
@@ -108,8 +108,8 @@ impl PartitionLog {
         Ok(state.log_start())
     }
 
-    /// Closes the active segment if `segment.ms` has passed since it was begun and nothing is being
-    /// appended. Says whether it did.
+    /// Rolls the active segment if it is older than `segment.ms` and no append is running. Returns
+    /// whether it rolled.
     pub async fn roll_if_due(&self) -> bool {
         let active = self.active_segment();
         if active.has_unknown_age() {
@@ -132,14 +132,15 @@ impl PartitionLog {
         true
     }
 
-    /// Lets go of closed segments that lie wholly below the log start and that no replay asks for.
+    /// Schedules the deletion of closed segments that are below the log start offset and not needed
+    /// for recovery.
     pub(crate) fn retire_below_log_start(&self) {
         if self.compaction.exchanging.get() {
             return; // the next checkpoint does it
         }
         let mut state = self.state_mut();
         if self.list_files.available() == 0 {
-            // Somebody is at the files of its lists, which would go with their segments.
+            // The transaction index files are in use. Leave the deletion to the next checkpoint.
             if state.has_segments_below_start() {
                 state.include_in_checkpoint();
             }

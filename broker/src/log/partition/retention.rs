@@ -1,11 +1,8 @@
-//! Which of a log's oldest segments go: those too old, and those beyond the bytes it may hold.
+//! Time- and size-based retention, following Kafka's rules. No I/O.
 //!
-//! Kafka's rules. Whole segments go, oldest first; the first one that stays keeps all behind it,
-//! whatever their timestamps say, because a log has one start. Nothing goes that readers may not
-//! see yet. The active segment goes only after it was closed, and only when everything in it is to
-//! go: a topic that nobody writes to any more empties all the same.
-//!
-//! Decides and does nothing.
+//! Whole segments are deleted, oldest first, stopping at the first one that is retained, whatever
+//! the timestamps of later ones. Records that consumers cannot read yet are never deleted. If the
+//! whole active segment is eligible, it is rolled and deleted, so an idle topic still empties.
 
 use std::time::Duration;
 
@@ -14,10 +11,10 @@ use corelog_protocol::{Offset, Timestamp};
 use super::SegmentOverview;
 use crate::config::TopicConfig;
 
-/// What a topic's settings say about old segments.
+/// A topic's retention settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetentionRules {
-    /// `cleanup.policy` holds `delete`; without it nothing is too old or too much.
+    /// Whether `cleanup.policy` includes `delete`. If not, retention deletes nothing.
     pub deletes: bool,
     /// `retention.ms`
     pub max_age: Option<Duration>,
@@ -35,30 +32,30 @@ impl From<&TopicConfig> for RetentionRules {
     }
 }
 
-/// A log at the moment of the decision.
+/// The log state that retention decides on.
 #[derive(Debug, Clone, Copy)]
 pub struct LogExtent<'a> {
     /// Oldest first; the last one is active.
     pub segments: &'a [SegmentOverview],
     /// Where the log starts.
     pub log_start: Offset,
-    /// Nothing at or behind it may go. A partition passes its last stable offset, since readers of committed
-    /// records have not been let to read what lies behind, and its high watermark only while the disk is full.
+    /// Nothing at or above this offset is deleted. The caller passes the last stable offset, to
+    /// protect `read_committed` consumers, or the high watermark while the disk is full.
     pub high_watermark: Offset,
 }
 
-/// What is to be done.
+/// A retention decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retained {
-    /// Where the log shall start; not below where it does.
+    /// The new log start offset. Never below the current one.
     pub log_start: Offset,
-    /// The active segment goes too: it must be closed first.
+    /// The active segment is deleted too, so it must be rolled first.
     pub closes_active: bool,
 }
 
 impl RetentionRules {
-    /// Where the log shall start. `newest` tells the largest timestamp of a segment's records,
-    /// `None` when it is not known; it is asked about as few segments as the decision needs.
+    /// Computes the new log start offset. `newest` returns a segment's maximum timestamp, if known,
+    /// and is called for as few segments as possible.
     pub async fn apply(
         &self,
         log: LogExtent<'_>,
@@ -72,7 +69,7 @@ impl RetentionRules {
         if !self.deletes || (self.max_age.is_none() && self.max_bytes.is_none()) {
             return retained;
         }
-        // Segments below the log start have gone already; their files only wait for their removal.
+        // Segments below the log start offset are already deleted and only await file removal.
         let is_gone =
             |segment: &&SegmentOverview| segment.is_closed && segment.end_offset <= log.log_start;
         let mut kept_bytes: u64 = log
@@ -86,7 +83,7 @@ impl RetentionRules {
             if (is_empty && !segment.is_closed) || segment.end_offset > log.high_watermark {
                 break;
             }
-            // Compaction may leave nothing of a segment.
+            // Compaction may leave a segment empty.
             let goes = is_empty
                 || self.is_too_much(kept_bytes, segment.size_bytes)
                 || self.is_too_old(now, newest(segment).await);
@@ -100,13 +97,14 @@ impl RetentionRules {
         retained
     }
 
-    /// Without the segment the log still holds `retention.bytes`.
+    /// Whether the log still holds `retention.bytes` without the segment.
     fn is_too_much(&self, kept_bytes: u64, segment_bytes: u64) -> bool {
         self.max_bytes
             .is_some_and(|max_bytes| kept_bytes - segment_bytes >= max_bytes)
     }
 
-    /// The newest record is older than `retention.ms`. A timestamp of the future, or none, is not.
+    /// Whether the newest record is older than `retention.ms`. False for a missing or future
+    /// timestamp.
     fn is_too_old(&self, now: Timestamp, newest: Option<Timestamp>) -> bool {
         let (Some(max_age), Some(newest)) = (self.max_age, newest) else {
             return false;

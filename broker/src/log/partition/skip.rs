@@ -1,7 +1,7 @@
-//! Going on at another offset, in a segment of that name.
+//! Moving the log end to another offset, with a new segment at that base offset.
 //!
-//! A checkpoint makes that durable, as it does a truncation: the journal only knows of segments that begin
-//! where the one before ends.
+//! Like a truncation, this is made durable by a checkpoint: the journal can only express a segment
+//! that starts where the previous one ends.
 
 use std::rc::Rc;
 
@@ -11,8 +11,9 @@ use super::{LogState, PartitionLog};
 use crate::log::LogFailure;
 
 impl PartitionLog {
-    /// Moves the log end to `offset`, durably, with whatever else `change` does to the log at that
-    /// moment; down only if it has no closed segment. Between appends, by whoever holds `rearranging`.
+    /// Durably moves the log end offset to `offset`, atomically with `change`. It may move
+    /// backwards only if the log has no closed segment. The caller holds `segments_lock`, and no
+    /// append is running.
     pub(crate) async fn go_on_at(
         &self,
         offset: Offset,
@@ -30,7 +31,7 @@ impl PartitionLog {
             true => Rc::clone(&empty),
             false => self.state().successor_at(offset),
         };
-        // No file without a batch may stay behind: it would pass for a closed segment.
+        // Leave no file without batches, which would be mistaken for a closed segment.
         self.remove_unbegun(&next).await?;
         {
             let mut state = self.state_mut();
@@ -45,7 +46,7 @@ impl PartitionLog {
         checkpoints.anew().await
     }
 
-    /// Closes the active segment if it holds anything, and has the journal say so.
+    /// Rolls the active segment if it is not empty, and queues the journal entry.
     pub(crate) fn close_active(&self) {
         let mut state = self.state_mut();
         if state.active().size() > 0 && !state.is_deleted() {

@@ -1,4 +1,4 @@
-//! Where a partition's log begins its life in this run of the broker.
+//! The per-partition state that checkpoints store and recovery returns.
 
 use bytes::Bytes;
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -6,7 +6,7 @@ use corelog_protocol::{LeaderEpoch, Offset};
 use super::Manifest;
 use crate::log::transactions::Checkpointed;
 
-/// Where a partition's log stands, as its segments hold it.
+/// The state of a log, as far as its segments hold it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionStart {
     /// Entries of journal groups up to this one are in the segments.
@@ -15,17 +15,17 @@ pub struct PartitionStart {
     pub(crate) segment_base: Offset,
     /// Bytes of the active segment.
     pub(crate) position: u64,
-    /// The log end.
+    /// The log end offset.
     pub(crate) next_offset: Offset,
     pub(crate) log_start: Offset,
-    /// Everything below is committed.
+    /// All offsets below this one are committed.
     pub(crate) high_watermark: Offset,
-    /// The offset behind the last tombstone or marker that compaction dropped.
+    /// The offset after the last tombstone or marker that compaction dropped.
     pub(crate) dropped_tombstones_end: Offset,
-    /// CRC-32C of the bytes of the last, begun block.
+    /// CRC-32C of the partial last block.
     pub(crate) block_crc: u32,
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
-    /// What the log holds of idempotent producers, as a checkpoint says it.
+    /// The encoded producer state.
     pub(crate) producers: Bytes,
     pub(crate) transactions: Checkpointed,
     /// `None` in checkpoints before format 6, and after a repair.

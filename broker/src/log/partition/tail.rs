@@ -1,20 +1,21 @@
-//! The newest bytes of a partition, in memory: what the journal holds and the segment does not
-//! yet, and behind it a cache for readers at the end of the log.
+//! The tail: a partition's newest bytes in memory. It holds the data that is not yet in a segment,
+//! and caches older data for consumers near the log end.
 //!
-//! The bytes lie in chunks of aligned memory that map one to one to places in segment files, so
-//! that a full chunk can be written as it is. Chunks start at block boundaries of their file.
+//! The bytes are stored in chunks of aligned memory. Each chunk maps to a block-aligned range of
+//! one segment file, so a full chunk can be written without a copy.
 //!
-//! A large append gets chunks that fit it: whole blocks up to its last one, and a chunk of one block
-//! for what is left. When the next large append comes, the bytes in that block move to the front of
-//! its first chunk, so that a stream of large appends is one whole chunk each, with nothing left
-//! over to be written by itself. Before a small chunk that has more than a block, a large append
-//! closes it at its block's end. A [berth](super::berth) becomes the same two chunks without the copy.
+//! A large append gets exactly sized chunks for its whole blocks, and a one-block chunk for the
+//! remainder. The next large append moves that remainder to the front of its first chunk, so a
+//! stream of large appends needs no small writes. If the last chunk holds a block or more, a large
+//! append instead closes it at the next block boundary. An [append
+//! reservation](super::AppendReservation) becomes the same two chunks without a copy.
 //!
-//! An idle log keeps only the bytes of its begun block, in a *compact* chunk of just their size outside the shard's
-//! pool. So the pool can be emptied however many partitions there are. The next append moves them to its first chunk.
+//! An idle log keeps only its partial last block, in an exactly sized *compact* chunk outside the
+//! shard's pool. So the pool can be fully reclaimed with any number of partitions. The next append
+//! moves those bytes to its first chunk.
 //!
-//! `cursor`s count the bytes ever appended since the log was opened; unlike file positions they run
-//! on across segments.
+//! A *cursor* counts the bytes appended since the log was opened. Unlike a file position, it
+//! continues across segments.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -26,13 +27,13 @@ use crate::log::canary::{Canary, is_planted};
 use crate::log::segments::Segment;
 use crate::runtime::{AppendBuffer, BLOCK, BufferSlice};
 
-/// An append leaves small chunks behind for those that follow it.
+/// The chunk size for small appends, which share chunks.
 const SMALL_CHUNK: usize = 16 << 10;
-/// From this size on an append gets chunks that fit it, which may go to the segment as they are.
+/// Appends of at least this size get exactly sized chunks, which may bypass the journal.
 pub(crate) const LARGE_APPEND: usize = 32 << 10;
 pub(crate) const LARGEST_CHUNK: usize = 1 << 20;
 
-/// A part of the tail in one piece of memory and one place of one file.
+/// A buffer that maps to a contiguous range of one segment file.
 pub(crate) struct Chunk {
     buffer: AppendBuffer,
     pub(crate) segment: Rc<Segment>,
@@ -40,13 +41,13 @@ pub(crate) struct Chunk {
     pub(crate) position: u64,
     /// The cursor of the chunk's first byte.
     pub(crate) start: u64,
-    /// Bytes it was made for: all of its memory, or the whole blocks of a berth.
+    /// The nominal size: the buffer's capacity, or the whole blocks of an append reservation.
     size: usize,
-    /// Bytes the chunk will take: its size, or less when it was closed early or cut.
+    /// The maximum length: `size`, or less if the chunk was closed early or truncated.
     limit: usize,
     /// Bytes from the start that the segment file holds.
     pub(crate) written_out: usize,
-    /// The whole chunk is on its way to the segment.
+    /// A bypass write of the whole chunk is in flight.
     pub(crate) on_its_way: bool,
 }
 
@@ -60,7 +61,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// No plan for `length` bytes needs more, wherever the log ends.
+    /// An upper bound of the memory for appending `length` bytes to any tail.
     pub(crate) fn most_for(length: usize) -> usize {
         match length {
             ..LARGE_APPEND => (length + BLOCK).next_multiple_of(SMALL_CHUNK),
@@ -106,7 +107,7 @@ impl Chunk {
         self.room() == 0
     }
 
-    /// Full to its size: its memory can be written as it is.
+    /// Whether the chunk is filled to its nominal size, so that it can be written in place.
     pub(crate) fn is_whole(&self) -> bool {
         self.len() == self.size
     }
@@ -115,7 +116,7 @@ impl Chunk {
         self.buffer.capacity()
     }
 
-    /// It takes no more bytes, although its block is not full.
+    /// Whether this is an idle log's exactly sized chunk, which cannot be appended to.
     fn is_compact(&self) -> bool {
         self.capacity() < BLOCK
     }
@@ -147,13 +148,13 @@ impl Chunk {
         self.written_out = taken;
     }
 
-    /// Ends at `length`, below what it holds, and takes no more.
+    /// Truncates the chunk to `length` and closes it.
     fn cut_to(&mut self, length: usize) {
         self.limit = length;
         self.written_out = self.written_out.min(length);
     }
 
-    /// Takes no bytes beyond the block it has begun.
+    /// Limits the chunk to the end of its current block.
     fn close_at_block_end(&mut self) {
         self.limit = self.len().next_multiple_of(BLOCK).min(self.limit);
     }
@@ -174,12 +175,12 @@ pub(crate) struct BatchPlace {
     /// The cursor of its first byte.
     pub(crate) start: u64,
     pub(crate) length: u32,
-    /// Offsets that were left out before it.
+    /// The size of the offset gap before the batch.
     pub(crate) gap: u32,
 }
 
 impl BatchPlace {
-    /// Where the log ended when it came. Who asks for an offset from here on gets this batch.
+    /// The log end offset before this batch. A fetch from within the gap returns this batch.
     pub(crate) fn follows(&self) -> Offset {
         Offset::new(self.base_offset.get() - i64::from(self.gap))
     }
@@ -194,7 +195,7 @@ impl BatchPlace {
 pub(crate) struct Tail {
     pub(crate) chunks: VecDeque<Chunk>,
     pub(crate) batches: VecDeque<BatchPlace>,
-    /// The cursor behind the last byte.
+    /// The cursor after the last byte.
     end: u64,
 }
 
@@ -203,7 +204,7 @@ impl Tail {
         self.end
     }
 
-    /// What `length` more bytes need beyond the room left.
+    /// Plans the new chunks that `length` more bytes need.
     pub(crate) fn plan(&mut self, length: usize) -> Plan {
         let mut left = length;
         let mut replaces_last = false;
@@ -239,7 +240,7 @@ impl Tail {
         }
     }
 
-    /// Adds empty chunks that continue `segment` behind its last byte, as planned.
+    /// Adds empty chunks that continue `segment` after its last byte, as planned.
     pub(crate) fn add_chunks(
         &mut self,
         replaces_last: bool,
@@ -276,15 +277,16 @@ impl Tail {
         }
     }
 
-    /// The log ends where the berth expects it to, and its begun block has a chunk of its own.
+    /// Whether the reservation's padding matches the partial last block, and that block is a chunk
+    /// of its own.
     pub(crate) fn fits(&self, berth: &Berth) -> bool {
         let open = self.chunks.back().filter(|last| !last.is_full());
         let begun = open.map_or(0, Chunk::len);
         begun == berth.lead() || (is_planted(Canary::GuessNotChecked) && begun < berth.lead())
     }
 
-    /// Takes a berth that fits as the next chunk, at `position` of `segment`. `small` takes the block that it
-    /// leaves begun.
+    /// Adds an aligned reservation as the next chunk, at `position` of `segment`. Its trailing
+    /// partial block is copied to `small`.
     pub(crate) fn adopt(
         &mut self,
         mut berth: Berth,
@@ -326,7 +328,7 @@ impl Tail {
         }
     }
 
-    /// The tail of a log just opened: the block its segment ends in, if that block is begun.
+    /// Initializes the tail of a newly opened log with its partial last block.
     pub(crate) fn restore(&mut self, mut chunk: Chunk, bytes: &[u8]) {
         assert!(self.chunks.is_empty());
         chunk.fill_from_disk(bytes);
@@ -334,7 +336,8 @@ impl Tail {
         self.chunks.push_back(chunk);
     }
 
-    /// Ends the tail at `cursor`, where a batch begins. `small` takes the block that this leaves begun.
+    /// Truncates the tail at `cursor`, a batch boundary. The new partial last block is copied to
+    /// `small`.
     pub(crate) fn cut_back(&mut self, cursor: u64, small: AppendBuffer) {
         let index = self.chunk_at(cursor).expect("a batch in the tail");
         let chunk = &self.chunks[index];
@@ -364,8 +367,7 @@ impl Tail {
         self.end = cursor;
     }
 
-    /// The log was cut back in its segment, inside a block that begins with `bytes`. Nothing that is
-    /// in memory stays.
+    /// Discards the tail after a truncation below it. `bytes` is the new partial last block.
     pub(crate) fn begin_anew(&mut self, mut chunk: Chunk, bytes: &[u8]) {
         self.chunks.clear();
         self.batches.clear();
@@ -376,7 +378,7 @@ impl Tail {
         }
     }
 
-    /// The first batch that ends behind `offset`.
+    /// The first batch that ends after `offset`.
     pub(crate) fn batch_from(&self, offset: Offset) -> Option<&BatchPlace> {
         let batches = &self.batches;
         batches.get(batches.partition_point(|batch| batch.next_offset <= offset))
@@ -388,12 +390,12 @@ impl Tail {
         Some((&chunk.segment, chunk.position + (batch.start - chunk.start)))
     }
 
-    /// Where the next batch begins: behind those whose bytes are still to come.
+    /// The cursor of the next batch, after any batches whose bytes are not yet copied.
     pub(crate) fn next_batch_start(&self) -> u64 {
         self.batches.back().map_or(0, BatchPlace::end).max(self.end)
     }
 
-    /// The next batch. Its bytes follow.
+    /// Registers the next batch, before its bytes are copied.
     pub(crate) fn begin_batch(&mut self, batch: BatchPlace) {
         assert_eq!(
             batch.start,
@@ -403,7 +405,7 @@ impl Tail {
         self.batches.push_back(batch);
     }
 
-    /// Copies `bytes` behind the last byte, into chunks that were planned and added before.
+    /// Copies `bytes` after the last byte, into chunks that were planned and added before.
     pub(crate) fn write(&mut self, mut bytes: &[u8]) {
         self.end += bytes.len() as u64;
         let mut index = self
@@ -418,13 +420,13 @@ impl Tail {
         }
     }
 
-    /// The whole chunk that begins at `start` goes straight to its segment.
+    /// Marks the chunk at cursor `start` as having a bypass write in flight.
     pub(crate) fn set_on_its_way(&mut self, start: u64) {
         let index = self.chunk_at(start).expect("a chunk of the tail");
         self.chunks[index].on_its_way = true;
     }
 
-    /// It reached the segment, or failed to. A log that was cut back may not have the chunk any more.
+    /// Records the result of a bypass write. A truncation may have removed the chunk.
     pub(crate) fn way_ended(&mut self, start: u64, is_written: bool) {
         if let Some(chunk) = self.chunks.iter_mut().find(|chunk| chunk.start == start) {
             chunk.on_its_way = false;
@@ -434,7 +436,7 @@ impl Tail {
         }
     }
 
-    /// The segments hold the bytes from one cursor to another.
+    /// Marks the bytes between two cursors as written to their segment.
     pub(crate) fn written_out(&mut self, from: u64, to: u64) {
         for chunk in &mut self.chunks {
             if chunk.start < to && chunk.end() > from {
@@ -478,9 +480,9 @@ impl Tail {
             .sum()
     }
 
-    /// Drops the oldest chunks that nothing but the cache needs until at most `keep` bytes of them
-    /// are left. A chunk is needed until its segment holds it and its group was written, that is up
-    /// to `cursor`; and until every batch that begins in it can be read from the segment whole.
+    /// Evicts the oldest cached chunks until at most `keep` bytes of them remain. A chunk can be
+    /// evicted once it is in its segment, it is below the journaled `cursor`, and every batch that
+    /// starts in it can be read entirely from the segment.
     pub(crate) fn trim(&mut self, keep: usize, cursor: u64) {
         let needed_from = self
             .chunks
@@ -508,7 +510,7 @@ impl Tail {
         self.forget_batches();
     }
 
-    /// Gives back all memory but the block the log ends in, for a log that is idle.
+    /// Releases all of an idle log's memory except for its partial last block.
     pub(crate) fn shrink(&mut self) {
         if self.chunks.iter().any(|c| c.written_out != c.len()) {
             return;

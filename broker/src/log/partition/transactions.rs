@@ -1,4 +1,4 @@
-//! What a log tells of its transactions, and how their lists reach the disk.
+//! A log's transaction queries, and the writing of its transaction indexes.
 
 use std::io;
 use std::path::Path;
@@ -11,16 +11,17 @@ use crate::log::paths::DATA_FOLDER;
 use crate::runtime::Permit;
 
 impl PartitionLog {
-    /// The first offset of the earliest transaction that is open, or whose marker is not flushed. It may
-    /// lie below the log start. [`PartitionLog::changed`] resolves when a flush has moved it.
+    /// The first offset of the earliest transaction that is open, or whose marker is not fsynced.
+    /// It may lie below the log start. [`PartitionLog::changed`] resolves when an fsync has moved
+    /// it.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let state = self.state();
         let unflushed = state.transactions().stable_before_unflushed();
         unflushed.or_else(|| state.producers().open_transactions().first())
     }
 
-    /// Whether this producer may append to a transaction: it has one open here, or the shard has room for
-    /// one more. A producer with an open transaction cannot be forgotten, so their number has a bound.
+    /// Whether the producer has an open transaction here, or the shard has capacity for another.
+    /// Open transactions are limited because their producers cannot be evicted.
     pub fn may_open_transaction(&self, id: ProducerId) -> bool {
         let count = &self.resources.producers;
         if count.has_room_for_transaction() {
@@ -45,18 +46,18 @@ impl PartitionLog {
         self.state().producers().open_transactions().len()
     }
 
-    /// Nobody else reads or writes the files of this log's lists of aborted transactions as long as this is
-    /// held. Who holds it waits for nothing but the disk: a checkpoint may be waiting for it.
+    /// Locks the log's transaction index files. The holder must wait for nothing but disk I/O,
+    /// because a checkpoint may be waiting for the lock.
     pub(crate) async fn hold_lists(&self) -> Permit {
         self.list_files.acquire(1).await
     }
 }
 
-/// Appends to their files what they lack of these logs' lists, as far as the markers lie below the offset
-/// beside each log, and syncs them together.
+/// Appends each log's pending transaction index entries below the given offset to their files, and
+/// fsyncs them together.
 ///
-/// A full disk is no error: a checkpoint is what makes room. The entries stay in memory, and a start makes
-/// anew what a checkpoint names and no file holds.
+/// A full disk is not an error, because the checkpoint is needed to free space. The entries stay in
+/// memory, and startup rebuilds any index that does not match the checkpoint.
 pub(crate) async fn file_lists(logs: &[(&PartitionLog, Offset)]) -> Result<(), LogFailure> {
     let (mut held, mut ends, mut lists) = (Vec::new(), Vec::new(), Vec::new());
     for &(log, end) in logs {

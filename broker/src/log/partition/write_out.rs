@@ -1,5 +1,5 @@
-//! Writing tails out to their segments: large whole blocks, unsynced, in the background. What is written,
-//! and in which order, the state says.
+//! Write-out: background writes from tails to segments, in large aligned blocks and without fsync.
+//! `LogState` plans the writes.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -13,10 +13,11 @@ use crate::runtime::{BLOCK, now, timeout};
 
 /// Partitions written out at a time.
 const WRITERS: usize = 4;
-/// While somebody waits for memory, all logs are asked for theirs so often: reads and cuts leave some behind.
+/// How often memory is reclaimed from all logs under memory pressure. Reads and truncations keep
+/// adding some.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Writes out the logs that hold much, until the logs end.
+/// Writes out queued logs and reclaims memory, until the logs stop.
 pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<OpenLogs>) {
     let write_outs = &resources.write_outs;
     let running = Rc::new(Cell::new(0));
@@ -70,8 +71,8 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
     }
 }
 
-/// Memory is wanted and every whole block is written: what is left is kept by the blocks that logs end in,
-/// and with them all that the batches in them began with. Only a checkpoint writes those.
+/// Requests a checkpoint if memory is still short after all whole blocks were written. The rest is
+/// pinned by partial last blocks and the batches that end in them, which only a checkpoint writes.
 fn checkpoint_for_memory(resources: &Resources, running: usize) {
     let write_outs = &resources.write_outs;
     if running == 0 && write_outs.is_empty() && resources.memory.tails.is_awaited() {
@@ -80,8 +81,7 @@ fn checkpoint_for_memory(resources: &Resources, running: usize) {
 }
 
 impl PartitionLog {
-    /// Writes what the journal holds and the segments do not, and returns what a checkpoint says
-    /// of this log: everything below is in the segments, though not yet synced.
+    /// Writes journaled data to the segments, without fsync. Returns the snapshot for a checkpoint.
     pub(crate) async fn write_out(self: &Rc<Self>, reach: Reach) -> Result<Standing, LogFailure> {
         let _only_one = self.writing.acquire(1).await;
         let (standing, until) = self.state_mut().begin_write_out(reach);
@@ -116,9 +116,9 @@ impl PartitionLog {
         }
     }
 
-    /// Puts the old bytes of a begun block into the journal and comes back when they are durable.
-    /// Nothing waits for it: while the journal is full only a checkpoint can make room, and that
-    /// may want this very log.
+    /// Journals a backup of a partial block, and requeues the write-out once it is durable. Waiting
+    /// here could deadlock: a full journal needs a checkpoint, which may need this log's write
+    /// lock.
     fn cover_soon(self: &Rc<Self>, write: &Write) {
         let Some(bytes) = self.state_mut().begin_covering(write) else {
             return;
@@ -130,13 +130,13 @@ impl PartitionLog {
             bytes,
         };
         let cuts = self.state().cuts();
-        // Not the write itself: it holds on to memory.
+        // Capture only the range, because `write` pins memory.
         let uncovered = write.start..write.start + write.uncovered as u64;
         let log = Rc::clone(self);
         self.resources.tasks.spawn(async move {
             let resources = &log.resources;
             if resources.commits.record_block(block).await.is_err() {
-                return; // the logs have ended
+                return; // the logs have stopped
             }
             if log.state_mut().covered(&uncovered, cuts) {
                 resources.write_outs.ask(log.id());

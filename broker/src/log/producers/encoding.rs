@@ -1,4 +1,4 @@
-//! The bytes of a log's producers in a checkpoint. `broker/docs/journal.md` shows them.
+//! The encoding of producer state in a checkpoint. See `broker/docs/journal.md`.
 
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -13,7 +13,8 @@ pub(crate) const PRODUCER_BYTES: usize = 19;
 #[cfg(test)]
 pub(crate) const RUN_BYTES: usize = 24;
 
-/// Set in the count of runs: the first offset of an open transaction and a coordinator's epoch follow it.
+/// Set in the count of runs: the first offset of an open transaction and a coordinator's epoch
+/// follow it.
 const HAS_TRANSACTIONS: u8 = 0x80;
 
 pub(super) fn put(producer: &Producer, bytes: &mut Vec<u8>) {
@@ -35,7 +36,7 @@ pub(super) fn put(producer: &Producer, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Whether these are the bytes of whole producers, each with what a producer has.
+/// Whether the bytes are a sequence of complete, valid producer entries.
 pub(crate) fn is_coherent(bytes: &[u8]) -> bool {
     let mut fields = FieldReader::new(bytes);
     while !fields.rest().is_empty() {
@@ -46,7 +47,7 @@ pub(crate) fn is_coherent(bytes: &[u8]) -> bool {
     true
 }
 
-/// The producers whose bytes these are.
+/// Decodes producer entries.
 pub(super) fn producers(bytes: &[u8]) -> impl Iterator<Item = Producer> + '_ {
     let mut fields = FieldReader::new(bytes);
     std::iter::from_fn(move || take(&mut fields))
@@ -85,7 +86,7 @@ fn take_run(fields: &mut FieldReader<'_>) -> Option<Run> {
     let append_time = Timestamp::new(fields.i64()?);
     let base_sequence = Sequence::from_sentinel(fields.i32()?)?;
     let last_offset_delta = fields.i32()?;
-    // The offset behind the run must exist.
+    // The run's end offset must not overflow.
     base_offset
         .get()
         .checked_add(i64::from(last_offset_delta) + 1)?;

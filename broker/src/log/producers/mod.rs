@@ -1,19 +1,18 @@
-//! What a log holds of idempotent producers: the epoch and the last five runs of each (KIP-98), so
-//! that a retry is recognised and a gap is seen, and the transaction that it has open.
+//! Producer state (KIP-98): each idempotent producer's epoch, last five runs and open transaction.
+//! It is used to detect duplicates and sequence gaps.
 //!
-//! Kafka remembers the last five batches. A run is any number of batches that follow each other in
-//! sequence and in offset, so that a producer may send several of a partition in one request. A
-//! retry lies within a run, and so does the offset that it got.
+//! Kafka keeps the last five batches. A run is any number of batches with consecutive sequences and
+//! offsets, which lets a producer send several batches of a partition in one request. A retry falls
+//! within a run, which gives its original offset.
 //!
-//! Facts only: every batch that enters the log is noted, in the order of appends, and nothing else
-//! changes what is known. What a producer may append next is its partition's to say.
+//! This module only records the batches that enter the log, in append order. The replica validates
+//! what a producer may append.
 //!
-//! Batches enter here when they enter the log's memory. A checkpoint speaks of the log as far as
-//! its journal was written, so each note above that place keeps what it displaced, and
-//! [`Producers::encode_at`] takes it back. What is known does not depend on the batches' being in
-//! the log still: retention, DeleteRecords and compaction take nothing away, as in Kafka.
+//! The state is updated when a batch enters the tail, but a checkpoint covers only what is written
+//! to the journal. So later updates keep an undo entry, which [`Producers::encode_at`] applies. As
+//! in Kafka, retention, DeleteRecords and compaction do not remove producer state.
 //!
-//! A producer with an open transaction is never forgotten: no marker could end it then.
+//! A producer with an open transaction is never evicted, because no marker could end it then.
 
 mod encoding;
 mod producer;
@@ -38,17 +37,16 @@ pub(crate) use run::Run;
 #[cfg(test)]
 pub(crate) use tests::{example_producers, example_producers_in_transactions};
 
-/// Runs of a producer that are remembered: what clients rely on when they have up to five requests
-/// under way.
+/// Runs kept per producer. Clients rely on this when they have five requests in flight.
 pub(crate) const REMEMBERED_RUNS: usize = 5;
 
-/// The epoch of a producer id's last marker: its owner goes on under another id.
+/// A marker with this epoch exhausts the producer id; its owner continues with a new one.
 const LAST_EPOCH: i16 = i16::MAX;
 
-/// Notes kept allocated for the next batches; a longer list is given back.
+/// An empty undo log with a larger capacity is freed.
 const KEPT_NOTES: usize = 256;
 
-/// A batch above the place up to which the journal was written, and what it changed.
+/// Undoes the update made by a batch that is not yet written to the journal.
 #[derive(Debug)]
 struct Note {
     id: ProducerId,
@@ -65,25 +63,25 @@ enum Before {
     Producer(Box<Producer>),
 }
 
-/// What the batches before a cut tell of the producers whom their remembered runs do not take back to it.
+/// Producer state rebuilt from the log, for producers whose retained runs do not reach back to a
+/// truncation point.
 #[derive(Debug, Default)]
 pub(crate) struct BeforeCut {
-    /// As they were there.
+    /// Their state at the truncation point.
     pub(crate) found: Producers,
-    /// Those of them whose transactions were looked for, found or not.
+    /// The producers whose transactions were searched for, whether or not any were found.
     pub(crate) in_transactions: BTreeSet<ProducerId>,
 }
 
-/// The producers of one log. A log without any costs no allocation.
+/// The producer state of one log. Allocates nothing while empty.
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
     producers: Vec<Producer>,
-    /// Where each stands in `producers`.
+    /// Each producer's index in `producers`.
     places: HashMap<ProducerId, usize>,
-    /// Where the last one looked for was found: most partitions hear from the same producer many
-    /// times in a row.
+    /// The index of the last lookup. Consecutive batches usually come from the same producer.
     last_found: usize,
-    /// What is not written yet, in offset order.
+    /// The undo log, in offset order.
     unwritten: VecDeque<Note>,
     open: OpenTransactions,
 }
@@ -110,8 +108,8 @@ impl Producers {
         &self.open
     }
 
-    /// Notes a batch of records that the log took at `base_offset`, its sequence having been checked. True
-    /// when its producer was not known before.
+    /// Records a data batch appended at `base_offset`, whose sequence was validated. Returns
+    /// whether the producer is new.
     pub(crate) fn note(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
         let attributes = Attributes::from_bits(header.attributes.get());
         let id = ProducerId::from_sentinel(header.producer_id.get());
@@ -148,7 +146,7 @@ impl Producers {
         self.len() > known
     }
 
-    /// Notes a marker that the log took at `offset`. Its epoch is the producer's from here on. `None` when no
+    /// Records a marker appended at `offset`, and adopts its producer epoch. Returns `None` if no
     /// transaction was open.
     pub(crate) fn note_marker(
         &mut self,
@@ -168,7 +166,7 @@ impl Producers {
         first_offset.map(|first_offset| self.open.end(first_offset, marker, offset))
     }
 
-    /// The place of a producer that the batch at `base_offset` changes in more than its runs.
+    /// Saves a full undo entry, updates or creates the producer, and returns its index.
     fn change(
         &mut self,
         id: ProducerId,
@@ -195,7 +193,7 @@ impl Producers {
         place
     }
 
-    /// Takes one that is not known.
+    /// Adds a producer that is not yet present.
     pub(crate) fn insert(&mut self, producer: Producer) {
         if let Some(first_offset) = producer.open_since() {
             self.open.open(first_offset);
@@ -217,7 +215,7 @@ impl Producers {
         }
     }
 
-    /// The journal was written up to `end`.
+    /// Drops the undo entries below `end`, up to which the journal is written.
     pub(crate) fn written(&mut self, end: Offset) {
         if self.unwritten.is_empty() {
             return;
@@ -232,8 +230,8 @@ impl Producers {
         }
     }
 
-    /// What was known when the log ended at `end`, which is where the journal was written to or
-    /// behind it.
+    /// Encodes the state as of log end offset `end`, which must not be below the journal's written
+    /// offset.
     pub(crate) fn encode_at(&self, end: Offset) -> Bytes {
         let mut earlier = self.before_the_notes_from(end);
         let mut bytes = Vec::new();
@@ -250,7 +248,7 @@ impl Producers {
         Bytes::from(bytes)
     }
 
-    /// The producers that the notes from `end` on changed, as they were before.
+    /// The state as of `end` of each producer that has changed since.
     fn before_the_notes_from(&self, end: Offset) -> BTreeMap<ProducerId, Option<Producer>> {
         let mut earlier = BTreeMap::new();
         if is_planted(Canary::ProducersAheadOfCheckpoint) {
@@ -264,18 +262,18 @@ impl Producers {
             });
             match (&note.before, &mut *producer) {
                 (Before::Unknown, _) => *producer = None,
-                // Also if it was forgotten since: its transaction may have been open then.
+                // Restore it even if it was evicted since: its transaction may have been open then.
                 (Before::Producer(before), _) => *producer = Some((**before).clone()),
                 (Before::Run(pushed), Some(producer)) => producer.pop(*pushed),
-                // It was forgotten since, for its age or for the bound.
+                // The producer was evicted since.
                 (Before::Run(_), None) => {}
             }
         }
         earlier
     }
 
-    /// Reads what [`Producers::encode_at`] wrote, which [`is_coherent`] found whole. Producers that
-    /// were last active before `active_since_ms` are left out, unless they have a transaction open.
+    /// Decodes the output of [`Producers::encode_at`], already validated by [`is_coherent`]. Skips
+    /// producers last active before `active_since_ms`, unless they have an open transaction.
     pub(crate) fn decode(bytes: &[u8], active_since_ms: i64) -> Producers {
         let mut producers = Producers::default();
         for producer in encoding::producers(bytes) {
@@ -286,8 +284,8 @@ impl Producers {
         producers
     }
 
-    /// Notes a batch that is read back from the disk, with the marker that it holds, so that there is no way
-    /// back behind it. Returns the transaction that it aborts.
+    /// Applies a batch read from disk and its marker, without an undo entry. Returns the
+    /// transaction that it aborts.
     pub(crate) fn note_on_disk(
         &mut self,
         header: &BatchHeader,
@@ -302,8 +300,8 @@ impl Producers {
         ended?.aborted
     }
 
-    /// Of whose runs a log that is cut back to `end`, where a batch begins, would remember none,
-    /// although it may hold earlier batches of theirs.
+    /// The producers that lose all retained runs in a truncation to the batch boundary `end`. The
+    /// log may still hold earlier batches of theirs.
     pub(crate) fn emptied_by_cut(&self, end: Offset) -> Vec<ProducerId> {
         let is_emptied = |producer: &&Producer| {
             let oldest = producer.runs().first();
@@ -312,7 +310,7 @@ impl Producers {
         self.iter().filter(is_emptied).map(Producer::id).collect()
     }
 
-    /// The log was cut back to `end`, where a batch begins.
+    /// Truncates the state to the batch boundary `end`.
     pub(crate) fn cut_back(&mut self, end: Offset, before: BeforeCut) {
         self.unwritten = VecDeque::new();
         let emptied = self.emptied_by_cut(end);
@@ -335,8 +333,8 @@ impl Producers {
         }
     }
 
-    /// Forgets those last active before a time, and `at_that_time` of those active exactly then.
-    /// Returns how many went.
+    /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
+    /// active exactly then. Returns how many.
     pub(crate) fn forget_idle(&mut self, before_ms: i64, at_that_time: usize) -> usize {
         let mut spare = at_that_time;
         let mut idle = Vec::new();
@@ -362,7 +360,7 @@ impl Producers {
         self.producers.iter()
     }
 
-    /// When those were last active who may be forgotten.
+    /// The last activity time of each evictable producer.
     pub(crate) fn last_active(&self) -> impl Iterator<Item = i64> + '_ {
         self.forgettable().map(|producer| producer.last_active_ms)
     }

@@ -1,14 +1,14 @@
-//! What a log remembers of one producer.
+//! The state of one producer in one log.
 
 use corelog_protocol::{Offset, ProducerEpoch, ProducerId, Sequence};
 
 use super::{REMEMBERED_RUNS, Run};
 
-/// Stands for no offset and no epoch: an `Option` would make every producer larger.
+/// Sentinel for a missing offset or epoch. An `Option` would enlarge every entry.
 pub(super) const NONE: i32 = -1;
 
-/// One producer, each of its runs with the sequence behind the one before. It has none behind a marker of
-/// a new epoch, and none if only a coordinator has written in its name.
+/// One producer. Its runs have consecutive sequences. It has none after a marker bumped its epoch,
+/// or if only a coordinator has written on its behalf.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Producer {
     pub(super) id: ProducerId,
@@ -16,19 +16,19 @@ pub(crate) struct Producer {
     pub(super) count: u8,
     pub(super) coordinator_epoch: i32,
     pub(super) open_since: i64,
-    /// When its last batch or marker came, by the broker's clock. A producer's own timestamps may lie
-    /// years back and would have it forgotten at once.
+    /// When its last batch or marker arrived, by the broker's clock. Record timestamps may be years
+    /// old and would expire it immediately.
     pub(super) last_active_ms: i64,
-    /// The oldest first; the first `count` mean something.
+    /// Oldest first. The first `count` are valid.
     pub(super) runs: [Run; REMEMBERED_RUNS],
 }
 
-/// What a batch changed of a producer whose epoch it had.
+/// How a batch changed a producer's runs, for undoing it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Pushed {
-    /// The last run became longer, which had this [`Run::last_offset_delta`].
+    /// It extended the last run, whose previous [`Run::last_offset_delta`] is given.
     Extended(i32),
-    /// A run began, for which the oldest may have had to go.
+    /// It started a new run, and possibly displaced the oldest.
     Began(Option<Run>),
 }
 
@@ -62,7 +62,7 @@ impl Producer {
         Offset::from_sentinel(self.open_since)
     }
 
-    /// The epoch of the last coordinator that ended a transaction of its here.
+    /// The coordinator epoch of its last marker.
     pub(crate) fn coordinator_epoch(&self) -> Option<i32> {
         (self.coordinator_epoch >= 0).then_some(self.coordinator_epoch)
     }
@@ -83,7 +83,7 @@ impl Producer {
         Some(last.base_sequence.advance(last.last_offset_delta))
     }
 
-    /// A batch or a marker of this epoch came.
+    /// Records activity in `epoch`. A new epoch clears the runs.
     pub(super) fn is_active(&mut self, epoch: ProducerEpoch, now_ms: i64) {
         if self.epoch != epoch {
             (self.epoch, self.count) = (epoch, 0);
@@ -91,12 +91,12 @@ impl Producer {
         self.last_active_ms = now_ms;
     }
 
-    /// Its transaction is not open any more. Returns where it began.
+    /// Closes the open transaction and returns its first offset.
     pub(super) fn close(&mut self) -> Option<Offset> {
         Offset::from_sentinel(std::mem::replace(&mut self.open_since, NONE.into()))
     }
 
-    /// Takes back the runs from `end` on.
+    /// Removes the records at or after `end` from the runs.
     pub(super) fn cut_back(&mut self, end: Offset) {
         let left = self.runs().partition_point(|run| run.base_offset < end);
         self.count = u8::try_from(left).expect("at most five are remembered");
@@ -107,7 +107,7 @@ impl Producer {
         }
     }
 
-    /// Takes the next batch of the same epoch.
+    /// Adds the next batch of the same epoch.
     pub(super) fn push(&mut self, batch: Run) -> Pushed {
         let count = usize::from(self.count);
         if let Some(last) = self.runs[..count].last_mut() {
@@ -127,7 +127,7 @@ impl Producer {
         Pushed::Began(Some(oldest))
     }
 
-    /// Takes back the last [`Producer::push`].
+    /// Undoes the last [`Producer::push`].
     pub(super) fn pop(&mut self, pushed: Pushed) {
         match pushed {
             Pushed::Extended(before) => {

@@ -1,21 +1,21 @@
-//! Batches of a producer that follow each other.
+//! A run of consecutive batches from one producer.
 
 use corelog_protocol::record::{Attributes, BatchHeader};
 use corelog_protocol::{Offset, Sequence, Timestamp, TimestampType};
 
-/// Records of one run. Sequences begin anew behind [`i32::MAX`]: if all remembered runs together
-/// reached back that far, what comes next would pass for a retry.
+/// The most records in one run. Sequences wrap after [`i32::MAX`]; if the retained runs spanned
+/// that range, the next batch would look like a duplicate.
 const MOST_RECORDS: i32 = 1 << 28;
 
-/// Records that the log took from a producer, neither sequence nor offset left out between them: as
-/// far as a retry of some of them is recognised and answered.
+/// A producer's records with consecutive sequences and offsets. Enough to detect a retry of any of
+/// them and respond with its original offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) base_offset: Offset,
     pub(crate) base_sequence: Sequence,
     /// Offset, and sequence, of the last record minus that of the first.
     pub(crate) last_offset_delta: i32,
-    /// The time that the leader stamped on them, or [`Timestamp::NONE`].
+    /// The log append time, or [`Timestamp::NONE`].
     pub(super) append_time: Timestamp,
 }
 
@@ -27,7 +27,7 @@ impl Run {
         append_time: Timestamp::NONE,
     };
 
-    /// Of a batch at `base_offset`; `None` when it has no sequences.
+    /// The run of a single batch at `base_offset`, or `None` if it has no sequence.
     pub(super) fn of(header: &BatchHeader, base_offset: Offset) -> Option<Run> {
         let attributes = Attributes::from_bits(header.attributes.get());
         let append_time = match attributes.timestamp_type() {
@@ -53,7 +53,7 @@ impl Run {
             .advance(1)
     }
 
-    /// The time that the leader stamped on them, if it did.
+    /// The log append time, if the leader assigned one.
     pub(crate) fn append_time(&self) -> Option<Timestamp> {
         (self.append_time != Timestamp::NONE).then_some(self.append_time)
     }
@@ -70,7 +70,8 @@ impl Run {
         })
     }
 
-    /// Takes `next` in as its end, if that follows it in everything.
+    /// Merges `next` if its offset and sequence are consecutive and its append time is equal.
+    /// Returns whether it did.
     pub(super) fn extend(&mut self, next: &Run) -> bool {
         let records = i64::from(self.last_offset_delta) + i64::from(next.last_offset_delta) + 2;
         let follows = next.base_offset.get() == self.last_offset().get() + 1

@@ -135,7 +135,7 @@ fn batches_that_follow_each_other_are_one_run_and_its_parts_are_found() {
     assert_eq!((before, behind, longer), (None, None, None));
 }
 
-/// Sequences begin anew long before a producer's records do.
+/// Sequences wrap around within a producer's lifetime.
 #[test]
 fn what_comes_next_never_lies_within_what_is_remembered() {
     let mut producers = Producers::default();
@@ -252,7 +252,7 @@ fn who_was_forgotten_behind_an_unwritten_marker_is_told_with_its_transaction_ope
     assert_eq!([2, 3, 4].map(open_at), [vec![0, 1], vec![1], vec![]]);
 }
 
-/// One batch of a random run: whose, whether a new epoch begins with it, and its records.
+/// One random batch: its producer, whether it bumps the epoch, and its record count.
 #[derive(Debug, Clone)]
 struct Step {
     id: i64,
@@ -271,7 +271,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// What is encoded for an earlier end is what was known when the log ended there.
+    /// Encoding at an earlier offset yields the state as of that offset.
     #[test]
     fn what_was_known_earlier_is_told_exactly(steps in steps(), written in 0..60_usize) {
         let mut producers = Producers::default();

@@ -1,4 +1,4 @@
-//! What a log gives and tells without waiting: for followers, whom no consumer may hold up.
+//! Non-blocking reads for replication, which consumers must not be able to delay.
 
 use corelog_protocol::Offset;
 
@@ -6,8 +6,9 @@ use super::{Bounds, ReadBatches, read_tail, tail_position};
 use crate::log::PartitionLog;
 
 impl PartitionLog {
-    /// The whole batches from `from` on that fit `max_bytes`, and at least one, if the tail holds them; none at the
-    /// log end. They count among nobody's loans: the caller bounds how much it [holds](ReadBatches::held_bytes).
+    /// Reads whole batches from the tail, up to `max_bytes` but at least one. The result is empty
+    /// at the log end, and `None` if the tail does not hold `from`. Takes no fetch permit: the
+    /// caller limits how much it [holds](ReadBatches::held_bytes).
     pub(crate) fn read_at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
         let state = self.state();
         let mut read = ReadBatches {
@@ -31,8 +32,8 @@ impl PartitionLog {
         Some(read)
     }
 
-    /// Bytes of the log from an offset on. Where the tail does not hold that, the records of its segment are taken to
-    /// be of one size.
+    /// The log's size from offset `from` on. Outside the tail this is an estimate that assumes
+    /// equally sized records within a segment.
     pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
         let state = self.state();
         if let Some(index) = tail_position(&state, from) {

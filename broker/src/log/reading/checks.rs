@@ -1,9 +1,10 @@
-//! What batches from the disk must be before they leave the broker.
+//! Validation of batches read from disk.
 //!
-//! A batch's CRC leaves out its base offset, length, leader epoch and magic. A wrong length breaks the CRC. The
-//! epoch is compared with the log's list of epochs, and the base offset with the neighbours and with the
-//! [gaps](crate::log::partition::Gaps) that the log may have. A segment's first batch must have the CRC that was
-//! written there. Batches in the tail were checked when they were appended, and are not checked again.
+//! A batch's CRC does not cover its base offset, length, leader epoch or magic. A wrong length
+//! still fails the CRC. The epoch is checked against the leader epoch cache, and the base offset
+//! against the adjacent batches and the allowed [gaps](crate::log::partition::Gaps). A segment's
+//! first batch must also have the recorded CRC. Batches in the tail were validated on append and
+//! are not checked again.
 
 use std::fmt::Display;
 
@@ -15,10 +16,10 @@ use crate::log::canary::{Canary, is_planted};
 use crate::log::partition::{LogState, PartitionLog};
 use crate::log::segments::Pieces;
 
-/// The first bytes of a batch: all that its CRC leaves out, and the last offset delta.
+/// The header bytes up to and including the last offset delta.
 pub(super) const HOP_BYTES: usize = 27;
 
-/// The part of a batch header that leads to the next one.
+/// The leading header fields, which are enough to find the next batch.
 pub(super) struct Hop {
     pub(super) size: usize,
     pub(super) base_offset: i64,
@@ -34,7 +35,7 @@ impl Hop {
         let base_offset = i64::from_be_bytes(header.get(..8)?.try_into().ok()?);
         let length = usize::try_from(i32_at(8)?).ok()?;
         let delta = i32_at(23)?;
-        // The offset behind the batch must exist.
+        // The batch's end offset must not overflow.
         let next_offset = base_offset.checked_add(i64::from(delta) + 1)?;
         let sane = header.get(16) == Some(&2)
             && base_offset >= 0
@@ -53,7 +54,7 @@ impl Hop {
         Hop::read(&found.array_at::<HOP_BYTES>(at)?)
     }
 
-    /// Checks the CRC and the epoch of the batch, which lies in `found` from `at` on, whole.
+    /// Verifies the CRC and the leader epoch. The whole batch must be in `found`, starting at `at`.
     pub(super) fn verify(&self, found: &Pieces, at: usize, log: &LogState) -> Result<(), String> {
         if is_planted(Canary::ReadsNotChecked) || is_planted(Canary::ChecksumNotChecked) {
             return Ok(());
@@ -99,7 +100,8 @@ impl LogState {
         }
     }
 
-    /// Checks that the log may lack the offsets from `from` up to the segment that begins at `base`.
+    /// Checks that the log may lack the offsets from `from` up to the segment that begins at
+    /// `base`.
     pub(crate) fn check_gap_before_segment(
         &self,
         from: Offset,
@@ -115,7 +117,7 @@ impl LogState {
         }
     }
 
-    /// Checks what the CRC leaves out of a batch whose predecessor ends at `follows`.
+    /// Checks the base offset and leader epoch of a batch whose predecessor ends at `follows`.
     pub(crate) fn check_header(&self, header: &BatchHeader, follows: Offset) -> Result<(), String> {
         let base_offset = header.base_offset.get();
         if base_offset < follows.get() {
@@ -128,19 +130,19 @@ impl LogState {
 }
 
 impl PartitionLog {
-    /// The log is known to leave no offset out from `from` on. Never before it keeps manifests: the answer
-    /// goes to followers, in a form that those below the feature level do not read.
+    /// Whether the log is known to have no offset gaps from `from` on. Always false until manifests
+    /// are enabled, because followers below that feature level cannot decode the flag.
     pub(crate) fn is_gapless_from(&self, from: Offset) -> bool {
         self.resources.checkpoints.keep_manifests.get() && from >= self.state().gaps().end
     }
 
-    /// Keeps a finding for the replica, which is woken.
+    /// Records corruption and wakes the replica to handle it.
     pub(crate) fn note_damage(&self, reason: String) {
         self.damage.set(Some(reason));
         self.announce_change();
     }
 
-    /// The damage that was noted since the last call.
+    /// Takes the corruption reported since the last call.
     pub(crate) fn take_damage(&self) -> Option<String> {
         self.damage.take()
     }

@@ -1,5 +1,4 @@
-//! Reading for those who must not see aborted records: the bytes, and which transactions among them were
-//! aborted.
+//! `read_committed` reads: batches plus the aborted transactions that overlap them.
 
 use std::rc::Rc;
 
@@ -12,11 +11,11 @@ use crate::log::partition::PartitionLog;
 use crate::log::transactions::{Aborted, AbortedList};
 
 impl PartitionLog {
-    /// As [`PartitionLog::read_portion`], with the aborted transactions that have something in what was
-    /// read, in the order of their markers. No transaction may be open below `until`.
+    /// Like [`PartitionLog::read_portion`], and also returns the overlapping aborted transactions
+    /// in marker order. No transaction may be open below `until`.
     ///
-    /// Both are of one state of the log: a segment that replaces another has no list, and bytes of the old
-    /// one must not go out without theirs.
+    /// Retries if a transaction index is dropped concurrently, so that batches of a segment that
+    /// compaction replaced are never returned without their aborted transactions.
     pub async fn read_committed(
         &self,
         portion: Portion,
@@ -40,11 +39,11 @@ impl PartitionLog {
         }
     }
 
-    /// The aborted transactions that begin below `until` and whose markers lie at `from` or behind it,
-    /// however far, in the order of the markers.
+    /// The aborted transactions that start below `until` and have their marker at or after `from`,
+    /// in marker order.
     ///
     /// # Errors
-    /// A list is wrong, and the batches that it is made of cannot be read.
+    /// A transaction index is invalid and cannot be rebuilt.
     pub(crate) async fn aborted_within(
         &self,
         from: Offset,
@@ -74,7 +73,7 @@ impl PartitionLog {
         into: &mut Vec<Aborted>,
     ) -> Result<(), ReadError> {
         if list.forgotten_from(from).is_some() {
-            // Seldom, and every committed read would carry its size around.
+            // Boxed, so that this rare path does not enlarge every read's future.
             Box::pin(self.load_list(list)).await?;
         }
         list.collect(from, until, into);

@@ -1,4 +1,4 @@
-//! Going over a log's batches for what they say of producers and transactions.
+//! Iterates over a log's batches, to rebuild producer and transaction state.
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, EndMarker, split_batches};
@@ -7,7 +7,7 @@ use super::{Portion, Room};
 use crate::log::ReadError;
 use crate::log::partition::PartitionLog;
 
-/// One read.
+/// The limits of one read.
 const PORTION: Portion = Portion {
     room: Room::Awaited,
     min_bytes: 0,
@@ -16,9 +16,8 @@ const PORTION: Portion = Portion {
 };
 
 impl PartitionLog {
-    /// Looks at what the log has of the batches from `from` up to `until`, each with the marker that it
-    /// holds. It borrows nothing of what is lent to readers: one who holds much of that may be waiting for
-    /// this.
+    /// Calls `look` with each batch in `from..until` and its marker, if any. Takes no fetch permit,
+    /// because a reader that holds one may be waiting for this scan.
     pub(crate) async fn each_batch(
         &self,
         from: Offset,

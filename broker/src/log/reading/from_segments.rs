@@ -1,4 +1,4 @@
-//! Reading from the files of segments.
+//! Reads from segment files.
 
 use std::rc::Rc;
 
@@ -14,13 +14,13 @@ use crate::log::partition::{LogState, PartitionLog};
 use crate::log::segments::{Pieces, ReadAhead, Segment};
 use crate::runtime::ReadBuffer;
 
-/// What a segment has for a reader.
+/// The result of reading one segment.
 pub(super) enum Found {
-    /// Whole batches, and the offset behind them.
+    /// Whole batches, and the offset after them.
     Batches(Vec<ReadBuffer>, Offset),
-    /// The file has nothing from there on, for offsets were left out; the read goes on here.
+    /// The offset is in a gap. Continue at the given offset.
     Gap(Offset),
-    /// Nothing that the reader may have.
+    /// Nothing can be returned within the read's limits.
     Nothing,
 }
 
@@ -34,8 +34,7 @@ impl PartitionLog {
         let mut span = self.span_of(bounds.from);
         while let Some(at) = span {
             match self.read_span(&at, bounds, window).await {
-                // The segment was replaced before its file was opened. Who replaced it holds what
-                // is asked for.
+                // The segment was replaced before its file was opened. Retry with its replacement.
                 Err(error) if at.segment.is_retired() => {
                     span = self.span_of(bounds.from);
                     let same = span
@@ -45,7 +44,7 @@ impl PartitionLog {
                         return Err(error);
                     }
                 }
-                // The log was cut back under the read, so the file may hold anything.
+                // A concurrent truncation, not corruption. Retry.
                 Err(ReadError::Corrupt { .. }) if self.state().cuts() != at.cuts => {
                     span = self.span_of(bounds.from);
                 }
@@ -66,12 +65,12 @@ impl PartitionLog {
         bounds: &Bounds,
         window: usize,
     ) -> Result<Found, ReadError> {
-        // Who holds something already does not wait for more memory: all could wait for each other.
+        // A reader that holds memory must not wait for more, or readers could deadlock.
         let has_room =
             |length: usize| bounds.may_wait || self.resources.memory.reads.charge(length).is_ok();
         let base = span.segment.base_offset();
         if bounds.from < base {
-            // The log start may have moved during the read, and what it has passed is no gap to step over.
+            // The log start offset may have advanced. Deleted offsets must not be skipped as a gap.
             check_in_range(&self.state(), bounds.from)?;
         }
         let checked = self.state().check_gap_before_segment(bounds.from, base);
@@ -111,8 +110,8 @@ impl PartitionLog {
         if bounds.is_first || size <= bounds.max_bytes {
             ahead.gather(size).await;
             if ahead.here.len() < size {
-                // A batch larger than the window, or than what was read ahead, comes whole. The part
-                // of it is given up first: nobody waits for memory while holding much.
+                // Read the whole batch, which exceeds the window or the read-ahead. Release the
+                // partial read first, so as not to wait while holding memory.
                 ahead.forget();
                 if !has_room(size) {
                     return Ok(Found::Nothing);
@@ -121,7 +120,7 @@ impl PartitionLog {
                 ahead.here.push(read);
             }
             if first.base_offset != ahead.follows.get() {
-                // Only compacted logs come here, and every read would carry its size around.
+                // Boxed: only compacted logs get here, and it would enlarge every read's future.
                 Box::pin(self.check_behind_gap(span, &ahead, &first, bounds.from)).await?;
             }
         }
@@ -137,8 +136,9 @@ impl PartitionLog {
         Ok(Found::Batches(pieces, next_offset))
     }
 
-    /// Checks a batch that does not begin where the one before it ends. Either of them may be damaged, or offsets
-    /// were left out; a base offset that was damaged upwards looks the same. Only the batch behind it tells.
+    /// Validates a batch that does not start where its predecessor ends. This may be a real gap or
+    /// corruption of either batch. A base offset that was corrupted upwards is detected only by its
+    /// overlap with the next batch.
     async fn check_behind_gap(
         &self,
         span: &Span,
@@ -151,7 +151,7 @@ impl PartitionLog {
         let next = match Hop::at(&ahead.here, hop.size) {
             Some(next) => Some(next.base_offset),
             None if end + HOP_BYTES as u64 <= span.end => {
-                // Without a charge: nobody waits for memory while holding much.
+                // Not charged, so as not to wait while holding memory.
                 let file = span.file(&self.resources).await?;
                 let header = file.read_at(end, HOP_BYTES).await;
                 let header = header.map_err(|error| span.failed(error))?;
@@ -163,7 +163,7 @@ impl PartitionLog {
         if next.is_some_and(|next| next <= hop.last_offset) {
             return Err(span.out_of_order(position));
         }
-        // A reader that has stepped over a damaged batch goes on.
+        // Allow a consumer that has seeked past a corrupt batch to continue.
         if base_offset <= from && next == Some(hop.last_offset + 1) {
             return Ok(());
         }
@@ -174,7 +174,8 @@ impl PartitionLog {
         checked.map_err(|reason| span.corrupt(position, &reason))
     }
 
-    /// The base offset of the tail's first batch from `from` on, if that lies at `position` or behind it.
+    /// The base offset of the tail's first batch from `from` on, if that lies at `position` or
+    /// after it.
     fn later_in_tail(&self, span: &Span, position: u64, from: Offset) -> Option<i64> {
         let state = self.state();
         let batch = state.tail().batch_from(from)?;
@@ -183,7 +184,7 @@ impl PartitionLog {
         is_later.then_some(batch.base_offset.get())
     }
 
-    /// Where a reader goes on that found nothing from `from` up to the end of a segment's file.
+    /// Decides where to continue when a segment's file has no batch at or after `from`.
     fn behind(&self, span: &Span, from: Offset) -> Result<Found, ReadError> {
         let is_as_it_was = self.span_of(from).is_some_and(|now| {
             Rc::ptr_eq(&now.segment, &span.segment) && (now.end, now.cuts) == (span.end, span.cuts)
@@ -194,7 +195,7 @@ impl PartitionLog {
         let state = self.state();
         let corrupt = |reason: String| span.corrupt(span.end, &reason);
         if span.end < span.segment.size() {
-            // The log once ended in a gap, and what came then is in the tail.
+            // The log once ended in a gap, and the next batch is still in the tail.
             let Some(batch) = state.tail().batch_from(from) else {
                 return Ok(Found::Nothing);
             };
@@ -213,8 +214,9 @@ impl PartitionLog {
         }
     }
 
-    /// Where the tail gives the batch at `position`, which is the first behind `from`, if it has that: the log
-    /// once ended in the gap between the two, and the file may hold only a part of it.
+    /// If the batch at `position` is also in the tail, returns the offset at which to read it
+    /// there. This happens when the log once ended in the gap before it; the file may hold only
+    /// part of the batch.
     fn in_tail_at(&self, span: &Span, position: u64, from: Offset) -> Option<Offset> {
         let state = self.state();
         let batch = state.tail().batch_from(from)?;
@@ -223,11 +225,12 @@ impl PartitionLog {
         is_it.then(|| batch.follows().max(from))
     }
 
-    /// The segment that holds `from`, or the first one behind it, and how much of it lies in its file.
+    /// The segment that holds `from`, or the first one after it, and how much of it lies in its
+    /// file.
     fn span_of(&self, from: Offset) -> Option<Span> {
         let state = self.state();
         let mut segments = state.segments().range(..=from);
-        // A log may begin before its first segment, where those before it held nothing any more.
+        // The log start offset may be below the first segment, if earlier segments were empty.
         let holding = segments
             .next_back()
             .or_else(|| state.segments().iter().next());
@@ -249,8 +252,8 @@ impl PartitionLog {
         })
     }
 
-    /// The segment, position and base offset of the batch on disk that holds `offset`, or of the first
-    /// one behind it.
+    /// The segment, position and base offset of the batch on disk that holds `offset`, or of the
+    /// first one after it.
     pub(crate) async fn place_in_file(
         &self,
         offset: Offset,
@@ -268,8 +271,7 @@ impl PartitionLog {
         Ok((span.segment, position, base))
     }
 
-    /// Remembers where this reader goes on, and reads that already if there is something to read
-    /// and memory for it.
+    /// Saves the reader's position, and starts read-ahead if data and memory are available.
     fn read_ahead(
         &self,
         span: &Span,
@@ -279,7 +281,7 @@ impl PartitionLog {
     ) {
         {
             let state = self.state();
-            // What was read before a cut may not be in the log any more.
+            // Data read before a truncation may no longer be in the log.
             let was_cut = state.cuts() != span.cuts;
             let is_at_end = ahead.position + taken as u64 >= span.end;
             if is_at_end || was_cut || tail_position(&state, offset).is_some() {
@@ -298,7 +300,7 @@ impl PartitionLog {
     }
 }
 
-/// The batch at `position`, which holds `from` or is the first behind it.
+/// The batch at `position`, which holds `from` or is the first after it.
 fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Result<Hop, ReadError> {
     let hop = Hop::at(found, 0).ok_or_else(|| span.corrupt(position, "not a record batch"))?;
     if position + hop.size as u64 > span.end {
@@ -328,11 +330,11 @@ fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Resu
     Ok(hop)
 }
 
-/// How many of the bytes found are whole and sound batches within the bounds, and the offset behind them. It
-/// ends before a batch that is damaged, or whose offset may be wrong: who goes on finds out.
+/// Returns the size and end offset of the leading complete, valid batches within `bounds`. Stops
+/// before a batch that is corrupt or has a doubtful offset; the next read examines it.
 ///
 /// # Errors
-/// The first batch is damaged.
+/// The first batch is corrupt.
 fn sound_batches(
     log: &LogState,
     span: &Span,
@@ -357,7 +359,8 @@ fn sound_batches(
         if !fits || is_in_doubt {
             break;
         }
-        // Also of a first batch that seems to end too late: its reader would wait for ever.
+        // Verify before checking `until`: a corrupt last offset would otherwise stall the reader
+        // forever.
         match hop.verify(found, taken, log) {
             Ok(()) => {}
             Err(reason) if taken == 0 => return Err(span.corrupt(position, &reason)),

@@ -1,5 +1,5 @@
-//! Loading a list of aborted transactions: from its file, or from the batches where the file is not what
-//! the checkpoint says. A list is never taken for empty because it cannot be read.
+//! Loads a transaction index from its file, or rebuilds it from the batches if the file does not
+//! match the checkpoint. An unreadable index is never treated as empty.
 
 use std::rc::Rc;
 
@@ -9,7 +9,7 @@ use crate::log::ReadError;
 use crate::log::partition::{PartitionLog, file_lists};
 use crate::log::transactions::{Aborted, AbortedList, Scan, Summary};
 
-/// How far the batches were read, so that the next list goes on from there.
+/// The scan position of a rebuild, from which the next index can continue.
 #[derive(Default)]
 struct Rebuilding {
     began: Offset,
@@ -18,14 +18,14 @@ struct Rebuilding {
 }
 
 impl PartitionLog {
-    /// Has the whole of a list in memory when it returns, unless the list has left the log.
+    /// Loads all entries of an index, unless it has been retired.
     pub(super) async fn load_list(&self, list: &Rc<AbortedList>) -> Result<(), ReadError> {
         self.load_or_rebuild(list, true, &mut Rebuilding::default())
             .await
     }
 
-    /// Looks at lists of a log that is being opened, the earliest first, and mends them. Beside each stands
-    /// whether its file may be right. One that cannot be mended fails the reads that need it, and no others.
+    /// Verifies or rebuilds indexes while the log is opened, oldest first. The flag says whether
+    /// the file may be valid. An index that cannot be rebuilt fails only the reads that need it.
     pub(crate) async fn mend_lists(&self, lists: Vec<(Rc<AbortedList>, bool)>) {
         let mut rebuilding = Rebuilding::default();
         for (list, may_be_right) in lists {
@@ -48,7 +48,7 @@ impl PartitionLog {
         may_be_right: bool,
         rebuilding: &mut Rebuilding,
     ) -> Result<(), ReadError> {
-        // One at a time: who comes second finds it loaded.
+        // Concurrent callers wait here and then find the index loaded.
         let _loading = list.begin_loading().await;
         let Some(forgotten) = list.forgotten_from(Offset::ZERO) else {
             return Ok(());
@@ -66,7 +66,7 @@ impl PartitionLog {
         );
         let entries = self.aborted_in_batches(list, forgotten, rebuilding).await?;
         {
-            // A checkpoint may be appending to what it takes for the file.
+            // A checkpoint may be appending to the invalid file.
             let _held = self.hold_lists().await;
             list.rebuilt(entries);
         }
@@ -79,7 +79,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The first entries of a list's file, if they are what `summary` says.
+    /// Reads the leading entries of the index file, if they match `summary`.
     async fn read_list(&self, list: &AbortedList, summary: Summary) -> Option<Vec<Aborted>> {
         let _held = self.hold_lists().await;
         if list.is_retired() {
@@ -91,7 +91,7 @@ impl PartitionLog {
         summary.entries_in(&read.ok()?.0)
     }
 
-    /// The entries that `summary` stands for, as far as the log still has their records.
+    /// Rebuilds the entries that `summary` describes from the batches still in the log.
     async fn aborted_in_batches(
         &self,
         list: &Rc<AbortedList>,

@@ -1,12 +1,11 @@
-//! Reading: from the tail when it holds the offset, else from the segment by direct reads.
+//! The read path: from the tail if it holds the offset, otherwise from segments with direct I/O.
 //!
-//! A reader that goes on where it stopped finds its next bytes already on the way: a read that
-//! continues the one before starts the read behind it. What a read returns does not depend on where
-//! segments, chunks and earlier reads happen to end: it goes on across all of them.
+//! Sequential reads trigger read-ahead. A read continues across segment, chunk and buffer
+//! boundaries, so its result does not depend on them.
 //!
-//! Offsets have gaps where compaction removed records, here or in the log that this one copies: a read
-//! begins with the first batch at or behind the offset asked for, in a later segment if need be. Any other gap is
-//! damage, as is whatever else `checks` finds.
+//! Compaction, here or on the leader, leaves offset gaps. A read starts with the first batch at or
+//! after the requested offset, in a later segment if necessary. Any other gap is corruption; see
+//! `checks`.
 
 mod at_hand;
 mod checks;
@@ -32,7 +31,7 @@ use from_segments::Found;
 /// A piece of the log: memory of the tail, or bytes read from a segment.
 #[derive(Debug, Clone)]
 pub enum LogSlice {
-    /// A part of the tail. It stays on its core.
+    /// A part of the tail. It cannot leave its shard.
     Memory(BufferSlice),
     /// Bytes from a segment file.
     Disk(ReadBuffer),
@@ -65,42 +64,41 @@ impl LogSlice {
     }
 }
 
-/// Whole batches, in order, in as few pieces as they lie in.
+/// Whole batches in offset order, as uncopied slices.
 #[derive(Debug, Default)]
 pub struct ReadBatches {
     /// The pieces; a batch may run from one into the next.
     pub slices: Vec<LogSlice>,
     /// The sum of their lengths.
     pub bytes: usize,
-    /// Where a reader goes on.
+    /// The offset of the next read.
     pub next_offset: Offset,
-    /// For the memory that the pieces hold.
+    /// Accounts for the memory that the slices pin.
     loan: Loan,
 }
 
-/// What a read does when readers hold all the memory they may.
+/// What a read does when fetch memory is exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Room {
-    /// It waits in line. For those who hold nothing they read before, or all could wait for each
-    /// other.
+    /// Wait in FIFO order. The caller must hold no earlier read, or readers could deadlock.
     Awaited,
-    /// It returns nothing.
+    /// Return an empty result.
     IfFree,
 }
 
-/// How much a read brings.
+/// The size limits of a read.
 #[derive(Debug, Clone, Copy)]
 pub struct Portion {
     pub room: Room,
-    /// It reads on until it has so much, if there is more.
+    /// Keep reading until this many bytes, if available.
     pub min_bytes: usize,
     pub max_bytes: usize,
-    /// The first batch comes whatever its size.
+    /// Return the first batch even if it exceeds `max_bytes`.
     pub may_exceed: bool,
 }
 
 impl ReadBatches {
-    /// Nothing.
+    /// Whether no batch was read.
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
     }
@@ -110,12 +108,12 @@ impl ReadBatches {
         self.slices.push(slice);
     }
 
-    /// Bytes that holding them keeps in memory.
+    /// The memory that the slices pin.
     pub(crate) fn held_bytes(&self) -> usize {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }
 
-    /// One copy of everything, for another core.
+    /// Copies the batches into one buffer, which can be sent to another shard.
     pub fn to_bytes(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(self.bytes);
         for slice in &self.slices {
@@ -130,23 +128,22 @@ struct Bounds {
     from: Offset,
     until: Offset,
     max_bytes: usize,
-    /// Nothing was read yet, and the next batch comes whatever its size.
+    /// Nothing was read yet, and the next batch may exceed `max_bytes`.
     is_first: bool,
     /// The reader holds no memory, of this partition or another.
     may_wait: bool,
 }
 
 impl PartitionLog {
-    /// The whole batches from the one that holds `from` on, as far as they end at or before
-    /// `until` and fit `max_bytes`; the first is returned even if it is larger. Empty when `from`
-    /// is at `until` or behind it.
+    /// Reads whole batches, starting with the one that contains `from`, that end at or before
+    /// `until` and fit `max_bytes`. The first batch is returned even if it is larger. The result is
+    /// empty if `from >= until`.
     ///
-    /// All that is in memory comes at once. From the disk comes as much as one direct read brings,
-    /// and never less than half of that while there is more, and memory for it: how far an earlier
-    /// read had read ahead and where a segment ends makes no difference.
+    /// Data in memory is returned at once. From disk, a call returns up to one direct read, and at
+    /// least half of that if data and memory are available, regardless of read-ahead and segment
+    /// boundaries.
     ///
-    /// What is returned stays in memory until it is dropped. When readers hold all they may, this
-    /// waits in line.
+    /// The result pins its memory until it is dropped. Waits if fetch memory is exhausted.
     pub async fn read(
         &self,
         from: Offset,
@@ -162,7 +159,7 @@ impl PartitionLog {
         self.read_portion(portion, from, until).await
     }
 
-    /// As [`PartitionLog::read`].
+    /// Like [`PartitionLog::read`], with explicit limits.
     pub async fn read_portion(
         &self,
         portion: Portion,
@@ -172,7 +169,7 @@ impl PartitionLog {
         let resources = &self.resources;
         let mut wanted = match tail_position(&self.state(), from) {
             Some(_) => 0,
-            // Taken before the disk is read: the buffers of reads on their way count as well.
+            // Acquired before the disk read, so that buffers in flight count too.
             None => {
                 let least = self.resources.options.read_bytes.max(portion.min_bytes);
                 self.read_aheads
@@ -227,7 +224,7 @@ impl PartitionLog {
             if read.bytes > window / 2 && read.bytes >= portion.min_bytes {
                 break;
             }
-            // Small reads at the end of a large one would be in the way of what is read ahead.
+            // Small reads at the end of a large one would disrupt read-ahead.
             let step = match read.bytes > window / 2 {
                 true => window,
                 false => (window - read.bytes).max(BLOCK),
@@ -239,7 +236,7 @@ impl PartitionLog {
                     continue;
                 }
                 Ok(Found::Nothing) => break,
-                // What was read before is good; who goes on meets the error first.
+                // Return the valid batches. The next read reports the error.
                 Err(_) if !read.is_empty() => break,
                 Err(error) => return Err(error),
             };
@@ -275,8 +272,7 @@ fn check_in_range(state: &LogState, asked: Offset) -> Result<(), ReadError> {
     }
 }
 
-/// The index of the batch in the tail that holds `offset`, or came behind a gap with it; `None` when the
-/// tail does not hold it.
+/// The index of the tail's batch that contains `offset`, or that follows the gap containing it.
 fn tail_position(state: &LogState, offset: Offset) -> Option<usize> {
     let batches = &state.tail().batches;
     let index = batches.partition_point(|batch| batch.next_offset <= offset);
@@ -286,8 +282,8 @@ fn tail_position(state: &LogState, offset: Offset) -> Option<usize> {
         .then_some(index)
 }
 
-/// Serves a read from memory, and tells the offset behind it; `None` when the tail does not hold its
-/// first offset.
+/// Reads from the tail, and also returns the next offset. Returns `None` if the tail does not hold
+/// the first offset.
 fn read_tail(state: &LogState, bounds: &Bounds) -> Option<(Vec<LogSlice>, Offset)> {
     let first = tail_position(state, bounds.from)?;
     let start = state.tail().batches[first].start;

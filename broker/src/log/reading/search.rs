@@ -1,8 +1,8 @@
-//! Finding the batch that holds an offset in a segment's file.
+//! Finds the batch that contains an offset in a segment file.
 //!
-//! The index has no checksum, so it only says where to begin: at a batch that ends before the offset. From
-//! there it is a hop from header to header. An entry that names no such batch is passed over for the one
-//! before it.
+//! The offset index has no checksum, so it only gives a starting point: a batch that ends before
+//! the offset. The search scans batch headers from there. If an entry does not point to such a
+//! batch, the previous entry is tried.
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
@@ -13,24 +13,24 @@ use super::span::Span;
 use crate::log::ReadError;
 use crate::log::partition::PartitionLog;
 
-/// Bytes read at a time while a batch is looked for.
+/// The read size during a search.
 pub(super) const SEARCH_BYTES: usize = 16 << 10;
 
 /// Where a batch begins in its segment.
 pub(super) struct Place {
     pub(super) position: u64,
-    /// The offset behind the batch before it, or the base offset of the segment.
+    /// The offset after the batch before it, or the base offset of the segment.
     pub(super) follows: Offset,
 }
 
 enum Hopped {
     To(Option<Place>),
-    /// The first batch is not the one that the index names.
+    /// The index entry does not match the batch at its position.
     WrongEntry,
 }
 
 impl PartitionLog {
-    /// The batch that holds `offset`, or the first one behind it.
+    /// The batch that holds `offset`, or the first one after it.
     pub(super) async fn find_batch(
         &self,
         span: &Span,
@@ -42,7 +42,7 @@ impl PartitionLog {
             return Ok((span.end > 0).then_some(Place { position, follows }));
         }
         self.shard_segments.indexes.load(&span.segment).await;
-        // Every read would carry its size around.
+        // Boxed, so that it does not enlarge every read's future.
         let checked = Box::pin(span.check_first_batch(&self.resources));
         let (checked, place) = join(checked, self.search(span, offset)).await;
         checked.and(place)
@@ -59,8 +59,8 @@ impl PartitionLog {
         }
     }
 
-    /// A batch whose base offset was damaged downwards is hopped over, and its offsets look like a gap. So where
-    /// batches on the way overlap, there is no gap.
+    /// Scans headers from `entry` to `offset`. A batch whose base offset was corrupted downwards is
+    /// skipped and looks like a gap, so a gap after overlapping batches is reported as corruption.
     async fn hop_to(
         &self,
         span: &Span,
@@ -101,12 +101,12 @@ impl PartitionLog {
             if let Some(at) = misplaced {
                 return Err(span.out_of_order(at));
             }
-            // A damaged length or last offset of the batch before would look like a gap too. The tail has
-            // what the file does not hold whole.
+            // A corrupt length or last offset in the previous batch would also look like a gap.
+            // Skip the check if that batch is still partly in the tail.
             if let Some((at, size)) = previous
                 && (at + size as u64 <= span.end || span.is_whole)
             {
-                // Only compacted logs come here, and every read would carry its size around.
+                // Boxed: only compacted logs get here, and it would enlarge every read's future.
                 Box::pin(span.verify_batch(&self.resources, at, size)).await?;
             }
         }

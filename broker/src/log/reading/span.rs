@@ -11,21 +11,22 @@ use crate::log::resources::Resources;
 use crate::log::segments::{FileInUse, Segment, Source, WalkFrom, walk};
 use crate::runtime::ReadBuffer;
 
-/// Where a read of a segment begins and how far it may go.
+/// A snapshot of a segment's readable range.
 pub(super) struct Span {
     pub(super) segment: Rc<Segment>,
     /// Bytes of the segment that are in its file.
     pub(super) end: u64,
-    /// None of its bytes is in memory only.
+    /// Whether the whole segment is in its file.
     pub(super) is_whole: bool,
-    /// The offsets that belong into the segment end here.
+    /// The end of the segment's offset range.
     pub(super) next_segment: Offset,
-    /// How often the log had been cut back.
+    /// The log's truncation count at the time of the snapshot.
     pub(super) cuts: u64,
 }
 
 impl Span {
-    /// Reads `length` bytes, fewer at the end of the span. More than the shard's memory are those of one batch.
+    /// Reads `length` bytes, or fewer at the end of the span. `length` exceeds the memory budget
+    /// only if it is the size of one batch.
     pub(super) async fn read(
         &self,
         resources: &Resources,
@@ -36,7 +37,7 @@ impl Span {
         let length = length.min(left);
         let budget = resources.memory.reads.budget();
         if length > budget {
-            // The length is outside the batch's CRC, so only the CRC tells whether it is true.
+            // The length field may be corrupt, which only verifying the CRC can show.
             Box::pin(self.verify_batch(resources, position, length)).await?;
             let reason = format!(
                 "the batch at byte {position} has {length} bytes and the shard's memory for logs {budget}: \
@@ -65,8 +66,8 @@ impl Span {
         })
     }
 
-    /// For a read that begins later: fails if the segment's first batch is intact, and not the one that was written.
-    /// A first batch that is damaged or unreadable says nothing about the others.
+    /// For reads that start mid-segment: fails if the first batch is valid but is not the one that
+    /// was written. A corrupt or unreadable first batch says nothing about the others.
     pub(super) async fn check_first_batch(&self, resources: &Resources) -> Result<(), ReadError> {
         if self.segment.first_crc.get().is_none() || self.end < HOP_BYTES as u64 {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Looking for a record by its timestamp.
+//! Offset lookup by timestamp, for ListOffsets.
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView, split_batches};
 use corelog_protocol::{Offset, Timestamp, TimestampType};
@@ -8,10 +8,10 @@ use crate::log::ReadError;
 use crate::log::partition::PartitionLog;
 use crate::runtime::yield_now;
 
-/// Looking for a timestamp decompresses at most so many bytes of one batch, ...
+/// The most bytes of one batch that a lookup decompresses.
 const LARGEST_DECOMPRESSED: usize = 32 << 20;
-/// ... so many if the batch is small, and so many times its size otherwise. Records that shrink more
-/// than that are not looked into: the batch's own timestamp answers for them.
+/// The decompression limit is `DECOMPRESSED_RATIO` times the batch size, but at least this. For a
+/// batch that exceeds it, the header's timestamp is used.
 const SMALLEST_DECOMPRESSED: usize = 1 << 20;
 const DECOMPRESSED_RATIO: usize = 32;
 
@@ -48,8 +48,8 @@ impl PartitionLog {
         self.find_timestamp_from(timestamp, from, until).await
     }
 
-    /// The time index has no checksum. Its entry for `offset` is believed if the batch there has the timestamp
-    /// that it `names`, which is older than the one `sought`.
+    /// Verifies a time index entry, since that index has no checksum: the batch at `offset` must
+    /// have the timestamp `names`, and be older than `sought`.
     async fn is_older_at(&self, offset: Offset, names: Option<i64>, sought: Timestamp) -> bool {
         let _only_one = self.resources.searching.acquire(1).await;
         let Ok(read) = self.read(offset, self.log_end_offset(), 1).await else {
@@ -136,7 +136,7 @@ impl PartitionLog {
     }
 }
 
-/// What a batch of `size` bytes may hold decompressed, and never more than a part of the memory.
+/// The decompression limit for a batch of `size` bytes, capped at a quarter of `budget`.
 fn decompressed_limit(size: usize, budget: usize) -> usize {
     let limit = size.saturating_mul(DECOMPRESSED_RATIO);
     limit
@@ -144,8 +144,8 @@ fn decompressed_limit(size: usize, budget: usize) -> usize {
         .min(budget / 4)
 }
 
-/// The first record of `batch` at or after both bounds. A batch that does not decode, which only a
-/// client's own checks would notice, answers with its own first offset.
+/// The first record of `batch` at or after both `timestamp` and `from`. Falls back to the batch's
+/// first offset if its records cannot be decoded, which only clients check.
 fn first_record_at(
     batch: &BatchView<'_>,
     timestamp: Timestamp,

@@ -1,12 +1,11 @@
-//! Taking over a folder whose segments no checkpoint and no journal speak of: Kafka wrote them, or a
-//! run of this broker that ended before anything of the partition was acknowledged.
+//! Adopts segments that no checkpoint or journal mentions. They were written by Kafka, or by a run
+//! of this broker that crashed before it acknowledged anything for the partition.
 //!
-//! Every batch is read once. What is whole becomes the log: it begins with the first segment, or later where
-//! Kafka had deleted records of that (`log_start_checkpoint`), and ends behind the last good batch. Its indexes
-//! are written anew and everything is synced. Nothing
-//! is changed before all of it was read. Which transactions were aborted is taken from the batches
-//! too; a `.txnindex` that says otherwise is written anew when the log is opened. Other files (`.snapshot`,
-//! Kafka's own checkpoints) are left alone.
+//! Every batch is read before anything is changed. The log starts at the first segment, or later if
+//! Kafka had deleted records (`log_start_checkpoint`), and ends after the last valid batch. Indexes
+//! are rebuilt and everything is fsynced. Aborted transactions are derived from the batches too; a
+//! `.txnindex` that differs is rebuilt when the log is opened. Other files (`.snapshot`, Kafka's
+//! checkpoints) are left alone.
 
 mod transactions;
 
@@ -32,9 +31,9 @@ use crate::log::{LogConfig, LogError, PartitionStart, TopicPartition};
 use crate::runtime::{BLOCK, File, OpenMode, Storage, unix_millis};
 pub(crate) use transactions::markers_for_open;
 
-/// Put behind the name of a segment that was set aside.
+/// Suffix of a segment that was excluded from the log.
 const SET_ASIDE_SUFFIX: &str = "set-aside";
-/// What reading a folder needs at a time.
+/// The memory needed to scan one directory.
 const MEMORY_BYTES: usize = 4 << 20;
 /// One line for each election.
 const LARGEST_EPOCH_FILE: u64 = 16 << 20;
@@ -44,14 +43,14 @@ const WIDEST_SEGMENT: i64 = i32::MAX as i64;
 /// Who wrote the segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// The folder is this partition's, and nothing durable speaks of it: no byte of it was ever
-    /// acknowledged, so what does not check out goes, wherever it stands.
+    /// This broker, but no checkpoint or journal mentions them. Nothing was acknowledged, so
+    /// invalid data may be dropped anywhere.
     Unacknowledged,
-    /// Somebody who does not tell how far it reached: only a torn end may go.
+    /// Another broker, whose acknowledged offset is unknown. Only a torn end may be dropped.
     Foreign,
 }
 
-/// Takes over the segments in `folder`. `None` when there are none.
+/// Adopts the segments in `folder`. Returns `None` if there are none.
 pub(crate) async fn adopt(
     resources: &Resources,
     id: TopicPartition,
@@ -70,8 +69,8 @@ pub(crate) async fn adopt(
     let Some(&log_start) = files.keys().next() else {
         return Ok(None);
     };
-    // What logs that are open keep in memory may leave less than that for as long as they are: then one
-    // folder at a time is read beyond the budget.
+    // Open logs may hold the memory indefinitely. Rather than wait, scan one directory at a time
+    // outside the budget.
     let charge = resources.memory.reads.charge(MEMORY_BYTES);
     let _turn = match charge {
         Ok(_) => None,
@@ -85,7 +84,7 @@ pub(crate) async fn adopt(
         origin,
     };
     if origin == Origin::Unacknowledged && log_start > Offset::ZERO {
-        // A crash took the beginning, so the rest goes too.
+        // The first segment was lost in a crash, so drop the rest too.
         adoption.set_aside(files.keys()).await?;
         return Ok(None);
     }
@@ -114,13 +113,13 @@ pub(crate) async fn adopt(
     Ok(Some(start))
 }
 
-/// Bytes of a message up to and with its magic: offset, size, CRC.
+/// The size of a legacy message's offset, length, CRC and magic.
 const OLD_MESSAGE_HEAD: usize = 17;
 /// CRC, magic, attributes, and the lengths of key and value.
 const SMALLEST_OLD_MESSAGE: i32 = 14;
 
-/// A message of magic 0 or 1. The torn end of a batch may have zeros from any byte on: then there is no size, or
-/// the leader's epoch, which is no large number, stands where the message has its CRC.
+/// Whether `head` starts a message with magic 0 or 1. A torn v2 batch may also have a zero there,
+/// but then it has either no length or a small leader epoch in place of the CRC.
 fn is_old_message(head: &[u8]) -> bool {
     let number_at = |at: usize| {
         let bytes = head.get(at..at + 4)?.try_into().ok()?;
@@ -140,15 +139,15 @@ struct Adoption<'a> {
     origin: Origin,
 }
 
-/// What was read and found whole.
+/// The valid part of a scanned log.
 struct Found {
     segments: BTreeMap<Offset, Whole>,
     next_offset: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,
-    /// Those of this cluster.
+    /// Empty for another cluster's log.
     producers: Producers,
     transactions: Scan,
-    /// Of the aborted ones, by the base offset of the segment with their markers.
+    /// Transaction index summaries, by segment base offset.
     lists: BTreeMap<Offset, Summary>,
 }
 
@@ -170,7 +169,7 @@ impl Adoption<'_> {
         }
     }
 
-    /// Reads the segments in order, as far as they are whole.
+    /// Scans the segments in order, up to the first invalid batch.
     async fn read(&self, files: &BTreeMap<Offset, u64>) -> Result<Found, LogError> {
         let mut found = Found {
             segments: BTreeMap::new(),
@@ -216,7 +215,8 @@ impl Adoption<'_> {
         Ok(found)
     }
 
-    /// The epoch of the last leader, where it appended nothing or nothing is left of that: clients remember it.
+    /// Adds the last epoch of `leader-epoch-checkpoint` if it has no batches, because clients may
+    /// have seen it.
     async fn add_last_epoch(&self, found: &mut Found) -> Result<(), LogError> {
         let path = self.folder.join(EPOCH_CHECKPOINT);
         let text = match self.storage.read_file(&path, LARGEST_EPOCH_FILE).await {
@@ -232,7 +232,7 @@ impl Adoption<'_> {
         Ok(())
     }
 
-    /// Where the log begins: its first segment may hold records that Kafka had deleted.
+    /// The log start offset. The first segment may hold records that Kafka had deleted.
     async fn start_of_foreign(&self, first: Offset, found: &Found) -> Result<Offset, LogError> {
         let path = self.folder.join(LOG_START_CHECKPOINT);
         let deleted_below = match read_log_starts(self.storage, &path).await {
@@ -267,8 +267,8 @@ impl Adoption<'_> {
             known: &[],
         };
         let now = unix_millis();
-        // Another cluster gave out the producer ids of its log, and ours gives out the same ones to
-        // others: their batches would pass for each other's.
+        // Ignore another cluster's producer ids, which would collide with those that this cluster
+        // assigns.
         let is_ours = self.origin == Origin::Unacknowledged;
         let note = |header: &BatchHeader, marker: Option<&EndMarker>| {
             if is_ours {
@@ -290,7 +290,7 @@ impl Adoption<'_> {
         opened.map_err(LogError::io("open", path))
     }
 
-    /// Damage that is not at the end: fine only where nothing was acknowledged.
+    /// Rejects corruption before the end of the log, unless nothing was acknowledged.
     fn refuse_damage(&self, base: Offset, problem: String) -> Result<(), LogError> {
         if self.origin == Origin::Unacknowledged {
             return Ok(());
@@ -299,8 +299,8 @@ impl Adoption<'_> {
         Err(self.suspect(format!("{} is damaged: {problem}", path.display())))
     }
 
-    /// A torn end holds no whole batch behind the tear. One that does is damage in the middle, or
-    /// offsets that go back.
+    /// Rejects a log with a valid batch after the invalid bytes. That is not a torn end, but
+    /// corruption or decreasing offsets.
     async fn refuse_hidden_batches(
         &self,
         base: Offset,
@@ -331,7 +331,7 @@ impl Adoption<'_> {
         }
     }
 
-    /// Cuts what is not whole, writes the indexes and syncs everything.
+    /// Truncates invalid data, writes the indexes and fsyncs everything.
     async fn settle(
         &self,
         files: &BTreeMap<Offset, u64>,
@@ -352,7 +352,7 @@ impl Adoption<'_> {
                 index.close();
             }
             self.write_indexes(base, &index).await?;
-            // Who served it meanwhile may have compacted it under its old name.
+            // Another broker may have compacted the segment, which makes its checksums stale.
             self.remove_beside(base, checksums::EXTENSION).await?;
             if !found.lists.contains_key(&base) {
                 self.remove_beside(base, LIST_EXTENSION).await?;
@@ -403,8 +403,8 @@ impl Adoption<'_> {
         removed.map_err(LogError::io("remove", &path))
     }
 
-    /// Takes segments out of the log and keeps their bytes: that nothing durable speaks of them may also
-    /// mean that somebody brought back an old journal folder.
+    /// Renames segments out of the log instead of deleting them: they may only look unacknowledged
+    /// because an old journal directory was restored.
     async fn set_aside(&self, bases: impl Iterator<Item = &Offset>) -> Result<(), LogError> {
         for &base in bases {
             let path = self.path(base);
@@ -420,7 +420,7 @@ impl Adoption<'_> {
         synced.map_err(LogError::io("sync", self.folder))
     }
 
-    /// A name for a segment set aside that no earlier one has.
+    /// An unused name for an excluded segment.
     async fn free_name(&self, path: &Path) -> Result<PathBuf, LogError> {
         let mut aside = path.with_extension(format!("log.{SET_ASIDE_SUFFIX}"));
         let mut number = 1;

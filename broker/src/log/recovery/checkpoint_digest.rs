@@ -1,7 +1,7 @@
-//! A digest of the checkpoints that a clean stop leaves, by which the next start tells whether it has the same.
+//! A digest of the checkpoints at a clean shutdown, which lets the next startup detect a rollback.
 //!
-//! If `journal/` goes back to a copy from earlier in the same run, checkpoints and journals agree with each other, and
-//! the newer records in the segments pass for torn writes.
+//! If `journal/` is restored from a copy taken earlier in the same run, its checkpoints and
+//! journals are consistent, and newer records in the segments would be discarded as torn writes.
 
 use std::fmt;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::log::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path
 use crate::log::paths::JOURNAL_FOLDER;
 use crate::runtime::Storage;
 
-/// Of the headers of all checkpoints. A header holds the CRC of its file.
+/// A digest of all checkpoint headers, each of which contains its file's CRC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CheckpointDigest {
-    /// The newest that a header names; 0 if none does.
+    /// The highest generation in any header, or 0.
     generation: u64,
     crc: u32,
 }
@@ -45,7 +45,7 @@ impl CheckpointDigest {
         Self { generation, crc }
     }
 
-    /// Whether the checkpoints have changed, and no later start is known to have done that.
+    /// Whether the digests differ, and a later generation does not explain it.
     pub(crate) fn contradicts(self, other: Self) -> bool {
         self != other && !(1..other.generation).contains(&self.generation)
     }

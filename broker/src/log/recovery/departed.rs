@@ -1,8 +1,8 @@
-//! Partitions that have left this broker while their topic lives on.
+//! Cleans up replicas that were moved off this broker while their topic still exists.
 //!
-//! No id of a deleted topic tells of them, and `start.checkpoint` and the journals of the run in which they
-//! left still name them. They are not lost records, so the start forgets them. Their files go to
-//! `quarantine`: an unclean election may have passed them over while the broker was away.
+//! Their topic is not marked as deleted, and `start.checkpoint` and the last run's journals still
+//! mention them. This is not data loss, so recovery drops them. Their files go to `quarantine`,
+//! because an unclean election while the broker was down may have made them the only copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,21 +15,22 @@ use crate::log::paths::{ASIDE_FOLDER, DATA_FOLDER};
 use crate::log::{LogError, RecoveryError, TopicPartition};
 use crate::runtime::{DirEntry, Storage, unix_millis};
 
-/// What the metadata says of a partition that this broker does not hold.
+/// Why the metadata does not assign a partition to this broker.
 #[derive(Debug)]
 pub(crate) enum Absence {
-    /// It does not belong here, and nothing proves that others have its records.
+    /// It is assigned to other brokers, with no proof that they have its records.
     Elsewhere { folder: String },
-    /// The topic has fewer partitions. Either a recovery of the cluster has dropped it, or the metadata has gone
-    /// back in time: only a folder that was removed tells that a shard has given it up.
+    /// The topic has fewer partitions: either cluster recovery dropped it, or the metadata was
+    /// rolled back. Only a missing directory proves that the replica was removed.
     NotInTopic { folder: String },
-    /// The cluster does not know its topic: that was deleted long ago, or dropped by a recovery of the cluster.
-    /// [`Recovered::set_aside_unplaced`] finds its folder.
+    /// The topic is unknown: deleted long ago, or dropped by cluster recovery.
+    /// [`Recovered::quarantine_unassigned`] handles its directory.
     TopicGone,
 }
 
-/// Those of `strangers` that have left. Their folders are durably out of the way when this returns: once no checkpoint
-/// names a partition, what its folder holds would be taken over if it came back.
+/// Returns those of `unknown_partitions` that have left this broker, after durably moving their
+/// directories away. Otherwise a stale directory would be adopted if the partition were assigned
+/// here again.
 pub(super) async fn finish_departures(
     storage: &Storage,
     strangers: BTreeSet<TopicPartition>,
@@ -74,8 +75,8 @@ fn has_gone(id: TopicPartition, removed: Result<(), LogError>) -> bool {
 }
 
 impl Recovered {
-    /// Moves the folders that belong to none of `topics` to `quarantine`: they would keep their names from later topics.
-    /// Only for metadata that is known to be the cluster's newest.
+    /// Quarantines directories that belong to none of `topics`, since they would block their names
+    /// for later topics. The metadata must be known to be current.
     pub(crate) async fn set_aside_unplaced(
         &self,
         storage: &Storage,
@@ -87,7 +88,7 @@ impl Recovered {
         let entries = storage.list(data).await;
         for entry in entries.map_err(LogError::io("list", data))? {
             let placed = placed.get(&entry.name);
-            // If the folder of a partition that has been here names another topic, that is damage.
+            // A wrong topic id in a recovered partition's directory is corruption, not a leftover.
             if !entry.is_dir || placed.is_some_and(|id| self.knows(*id)) {
                 continue;
             }
@@ -113,7 +114,7 @@ impl Recovered {
     }
 }
 
-/// Moves the partition's folder to `quarantine`, if it has one. The caller syncs the folder that it was in.
+/// Moves the partition's directory to `quarantine`, if it has one. The caller fsyncs `data`.
 async fn set_aside(storage: &Storage, id: TopicPartition, name: &str) -> Result<(), LogError> {
     let from = Path::new(DATA_FOLDER).join(name);
     if folder::owner_of(storage, &from).await? != Some(id.topic_id.to_string()) {
@@ -127,7 +128,7 @@ async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
     let to = aside.join(format!("{name}.{}.elsewhere", unix_millis()));
     let created = storage.create_dir_all(aside).await;
     created.map_err(LogError::io("create", aside))?;
-    // Else a power cut could keep the move and lose the folder that it leads to.
+    // Otherwise a power loss could keep the rename but lose its target directory.
     let synced = storage.sync_dir(Path::new("")).await;
     synced.map_err(LogError::io("sync", Path::new(".")))?;
     let moved = storage.rename(&from, &to).await;

@@ -1,11 +1,9 @@
-//! What a damaged journal leaves in doubt.
+//! Determines which partitions are affected by holes in a journal. No I/O.
 //!
-//! Between what a shard's checkpoint covers and what is known to have been flushed, every group
-//! must be there and intact. A group that is not may have held acknowledged records. Whom it named
-//! is suspect; when nobody can tell whom it named, every partition that its shard may have owned is
-//! in doubt, until a later entry of the same journal goes on exactly where the replay stands.
-//!
-//! Plain code without I/O: the replay tells what it met and asks what follows from it.
+//! Every group after the checkpoint and up to the last known fsync must be intact. A corrupt or
+//! missing one may have held acknowledged records, so the partitions of its entries are suspect. If
+//! its entries are unreadable, every partition that the shard may have owned is unverified until a
+//! later entry continues exactly at its replay position.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +11,21 @@ use crate::log::TopicPartition;
 use crate::log::canary::{Canary, is_planted};
 use crate::log::journal::{ScannedBody, ScannedGroup};
 
-/// Flushed groups in a row that are damaged or missing.
+/// Consecutive fsynced groups that are corrupt or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hole {
     pub(super) first: u64,
     pub(super) last: u64,
-    /// Partitions that readable entries name.
+    /// The partitions of the readable entries.
     named: BTreeSet<TopicPartition>,
-    /// No others can have been named.
+    /// Whether `named` is complete.
     all_named: bool,
-    /// What is wrong, for people.
+    /// A description for messages.
     problem: String,
 }
 
-/// The holes between `covered` and `flushed`, ascending. `groups` ascend by sequence; `place` tells
-/// where one stands and `journal` names them all.
+/// Finds the holes after `covered` and up to `flushed`, in order. `groups` is sorted by sequence.
+/// `journal` and `place` describe the journal and a group's location for messages.
 pub(super) fn find_holes(
     groups: &[ScannedGroup],
     covered: u64,
@@ -80,9 +78,9 @@ pub(super) fn find_holes(
     holes
 }
 
-/// The partitions among `known` that the journal of shard `index` may speak of. `owned` tells for
-/// every shard whom its checkpoint and its journal name: a partition stays with one shard for a
-/// whole generation, so whom another names and this one does not is none of its.
+/// The partitions in `known` that shard `index` may have journaled. `owned` lists the partitions in
+/// each shard's checkpoint and journal. A partition stays on one shard for a whole generation, so
+/// those that only other shards list are excluded.
 pub(super) fn may_name<'a>(
     known: impl Iterator<Item = &'a TopicPartition>,
     owned: &[BTreeSet<TopicPartition>],
@@ -93,10 +91,9 @@ pub(super) fn may_name<'a>(
     })
 }
 
-/// The partitions in doubt while one journal is replayed.
+/// The partitions that may have lost entries, during the replay of one journal.
 pub(super) struct Doubts {
-    /// Partitions that the journal may speak of, and the group up to which their checkpoint covers
-    /// them.
+    /// The partitions that the journal may contain, each with its last checkpointed sequence.
     may_name: BTreeMap<TopicPartition, u64>,
     open: BTreeMap<TopicPartition, String>,
 }
@@ -109,7 +106,7 @@ impl Doubts {
         }
     }
 
-    /// The replay comes to a hole. Returns whom it makes suspect, with the reason.
+    /// Processes a hole. Returns the partitions that it makes suspect, with the reason.
     pub(super) fn meet(&mut self, hole: &Hole) -> Vec<(TopicPartition, String)> {
         let mut suspects = Vec::new();
         for (&id, _) in self
@@ -138,12 +135,12 @@ impl Doubts {
         self.open.contains_key(&id)
     }
 
-    /// A later entry goes on exactly where the replay of this partition stands.
+    /// Clears a partition for which a later entry proves that nothing is missing.
     pub(super) fn clear(&mut self, id: TopicPartition) {
         self.open.remove(&id);
     }
 
-    /// The journal has ended: who is still in doubt, with the reason.
+    /// At the end of the journal, the partitions that are still unverified, with the reason.
     pub(super) fn into_suspects(self) -> BTreeMap<TopicPartition, String> {
         self.open
     }

@@ -1,7 +1,7 @@
-//! What the files say about the run before this one.
+//! Loads the previous run's checkpoints and locates its journals.
 //!
-//! They lie in `journal/`, and, when the start that set them aside was cut short before it wrote
-//! its own `start.checkpoint`, in `journal/set-aside-<generation>/` too.
+//! They are in `journal/`. If a recovery moved some to `journal/set-aside-<generation>/` and
+//! crashed before it wrote `start.checkpoint`, they are read from there too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,7 +23,7 @@ use crate::runtime::Storage;
 
 /// A file of saved blocks, or a checkpoint, is copied up to this size.
 const LARGEST_COPY: u64 = LARGEST_CHECKPOINT;
-/// Before the generation, in the name of a folder of journals that were set aside.
+/// The name prefix, before the generation, of a directory of preserved journals.
 pub(super) const SET_ASIDE_PREFIX: &str = "set-aside-";
 
 #[derive(Debug)]
@@ -32,9 +32,9 @@ pub(super) struct LastRun {
     pub(super) partitions: BTreeMap<TopicPartition, PartitionStart>,
     pub(super) suspects: BTreeMap<TopicPartition, String>,
     pub(super) shards: Vec<LastShard>,
-    /// It kept no high watermarks, for it had no replicas: all that it left is committed.
+    /// The run predates replication and kept no high watermarks, so all its records are committed.
     pub(super) is_all_committed: bool,
-    /// What is wrong with `start.checkpoint`, if the start goes on without it.
+    /// Why `start.checkpoint` is unusable, if recovery continues without it.
     pub(super) lost_start: Option<String>,
 }
 
@@ -45,13 +45,13 @@ pub(super) struct LastShard {
     pub(super) journals: Vec<PathBuf>,
     pub(super) saved_blocks: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
-    /// What is wrong with that, if the start goes on without it.
+    /// Why the shard's checkpoint is unusable, if recovery continues without it.
     pub(super) lost_checkpoint: Option<String>,
-    /// The partitions that its checkpoint speaks of.
+    /// The partitions in its checkpoint.
     pub(super) overlay: BTreeSet<TopicPartition>,
     /// Every group up to this one is in the segments.
     pub(super) covered_sequence: u64,
-    /// What its checkpoint says was flushed.
+    /// The last fsynced sequence according to its checkpoint.
     pub(super) flushed_sequence: u64,
 }
 
@@ -62,7 +62,7 @@ impl LastShard {
     }
 }
 
-/// Where the journals of a run are kept from being used again.
+/// The directory that protects a generation's journals from reuse.
 pub(super) fn set_aside_folder(generation: Generation) -> PathBuf {
     Path::new(JOURNAL_FOLDER).join(format!("{SET_ASIDE_PREFIX}{}", generation.number))
 }
@@ -93,7 +93,7 @@ impl LastRun {
                 shards.entry(shard).or_default().push((file, path));
             }
         }
-        // Blocks that were saved mean something beside a journal only.
+        // Saved blocks are useless without a journal.
         let speaks = |(file, _): &(ShardFile, PathBuf)| *file != ShardFile::SavedBlocks;
         shards.retain(|_, files| files.iter().any(speaks));
         for (shard, files) in shards {
@@ -113,7 +113,8 @@ impl LastRun {
         }
     }
 
-    /// What `start.checkpoint` says; nothing before the first start. `files` are those beside it.
+    /// Loads `start.checkpoint`. Returns `None` on the first startup. `files` lists the journal
+    /// directory.
     async fn load_start(
         storage: &Storage,
         files: &[PathBuf],
@@ -123,8 +124,8 @@ impl LastRun {
         let Some((start, has_high_watermarks)) =
             load_checkpoint(storage, &path, None, rules).await?
         else {
-            // No checkpoint is right once only: before the first start has written it, and then
-            // there is no data either.
+            // A missing checkpoint is valid only on the first startup, when there is no data
+            // either.
             let data = Path::new(DATA_FOLDER);
             let listed = storage.list(data).await;
             let folders = listed.map_err(RecoveryError::io("list", data))?;
@@ -135,7 +136,8 @@ impl LastRun {
             }
             return Ok(None);
         };
-        // The operator of a single broker may bring back the files that an earlier start set aside.
+        // Only with replicas: the operator of a single broker may restore preserved journals on
+        // purpose.
         if rules.has_replicas
             && let Some(later) = later_generation(storage, files, start.generation.number).await
         {
@@ -145,8 +147,8 @@ impl LastRun {
         Ok(Some(LastRun {
             partitions: start.partitions,
             suspects: start.suspects,
-            // Those formats are older than replicas. The CRC leaves the format's number out, and a checkpoint without
-            // partitions can be read as any.
+            // Formats without high watermarks predate replication. With replicas, distrust the
+            // version: the CRC does not cover it, and an empty checkpoint parses as any version.
             is_all_committed: !has_high_watermarks && !rules.has_replicas,
             ..LastRun::empty(start.generation)
         }))
@@ -201,7 +203,8 @@ impl LastRun {
                 shard.overlay = overlay.partitions.keys().copied().collect();
                 shard.covered_sequence = overlay.covered_sequence;
                 shard.flushed_sequence = overlay.flushed_sequence;
-                // A shard names a suspect partition only once it has given up its log.
+                // A shard's checkpoint lists a suspect partition only after its old log was
+                // removed.
                 self.suspects.retain(|id, _| !shard.overlay.contains(id));
                 self.partitions.extend(overlay.partitions);
             }
@@ -210,8 +213,9 @@ impl LastRun {
         Ok(())
     }
 
-    /// Moves the files of these shards to a folder where no journal is ever written, with copies of
-    /// what the start overwrites. They are found there until the next `start.checkpoint` is written.
+    /// Moves these shards' files to a directory where they are never reused, with copies of the
+    /// files that recovery overwrites. Recovery reads them there until the next `start.checkpoint`
+    /// is written.
     pub(super) async fn set_aside(
         &self,
         storage: &Storage,
@@ -220,7 +224,7 @@ impl LastRun {
         let folder = set_aside_folder(self.generation);
         let created = storage.create_dir_all(&folder).await;
         created.map_err(RecoveryError::io("create", &folder))?;
-        // Before anything moves into it: what lies in a folder without a name is lost.
+        // The directory must be durable before files move into it.
         let journal_folder = Path::new(JOURNAL_FOLDER);
         let synced = storage.sync_dir(journal_folder).await;
         synced.map_err(RecoveryError::io("sync", journal_folder))?;
@@ -257,7 +261,7 @@ impl LastRun {
                 moved.map_err(RecoveryError::io("move", path))?;
             }
         }
-        // The new names first: a file must not be in neither folder.
+        // Fsync the target first, so that a crash cannot leave a file in neither directory.
         for folder in [&folder, Path::new(JOURNAL_FOLDER)] {
             let synced = storage.sync_dir(folder).await;
             synced.map_err(RecoveryError::io("sync", folder))?;
@@ -277,8 +281,8 @@ async fn list_files(storage: &Storage, folder: &Path) -> Result<Vec<PathBuf>, Re
     Ok(files.map(|entry| folder.join(entry.name)).collect())
 }
 
-/// A checkpoint, and whether its format has high watermarks. Nothing if there is none, or one of another
-/// format that a run before `of` left.
+/// Loads a checkpoint, and whether its version has high watermarks. Returns `None` if it is
+/// missing, or has an unsupported version and a generation other than `of`.
 async fn load_checkpoint(
     storage: &Storage,
     path: &Path,
@@ -296,7 +300,7 @@ async fn load_checkpoint(
             return Ok(None);
         }
         let path = path.to_owned();
-        // In a cluster, the feature level keeps a broker from a folder of a later format.
+        // In a cluster the feature level rules out a newer version, so this is corruption.
         if rules.has_replicas && has_wrong_format_number(&bytes) {
             let problem = format!("damaged (it names format {found})");
             return Err(RecoveryError::Checkpoint { path, problem });

@@ -1,19 +1,20 @@
-//! Partitions that the checkpoints of the last run leave out although they had covered them.
+//! Detects partitions that the last run's checkpoints covered but do not list.
 //!
-//! A shard's checkpoint names every partition that the shard has open. One that is in none was opened
-//! later, or not at all: it is new, or stands where `start.checkpoint` says, and the journal holds what
-//! was acknowledged since. A checkpoint of a log that had lost sight of its partitions looks the same.
-//! Believed, it takes acknowledged records along: their journal entries count as covered, and what the
-//! segments hold of them as leftovers of appends that nobody was promised.
+//! A shard's checkpoint lists all of its open partitions. One that no checkpoint lists was normally
+//! opened later or not at all: it is new or has its state in `start.checkpoint`, and the journal
+//! holds the rest. But a checkpoint that wrongly omits a partition looks the same. Trusting it
+//! would lose acknowledged records: their journal entries would count as covered, and their segment
+//! data as unacknowledged.
 //!
-//! So whoever is in no checkpoint is looked at for what only a checkpoint leaves behind, once the groups
-//! it brings to the segments were flushed:
+//! So an unlisted partition is suspect if it shows a trace that only a checkpoint leaves:
+//!
 //! - a journal entry in a group that the shard's checkpoint covers;
-//! - of a new partition, a `leader-epoch-checkpoint` beside a segment that holds something, or does not
-//!   begin at 0: Kafka writes one for empty partitions too;
-//! - of an older one, a segment cut to its length behind the known end, or none where the log starts.
+//! - for a new partition, a `leader-epoch-checkpoint` together with a segment that is non-empty or
+//!   does not start at 0 (Kafka writes that file for empty partitions too);
+//! - for an older partition, a trimmed segment beyond the known end, or no segment at the log start
+//!   offset.
 //!
-//! A crash leaves none of these by itself: what it leaves of appends are whole blocks.
+//! A crash alone leaves none of these, because appends write whole blocks.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,12 +33,12 @@ use crate::log::segments::base_offset_of;
 use crate::log::{PartitionStart, RecoveryError, TopicPartition};
 use crate::runtime::{BLOCK, Storage};
 
-/// Text files of Kafka's, beside the segments.
+/// The size limit for Kafka's text files in a partition directory.
 const LARGEST_TEXT: u64 = 1 << 20;
 /// Lines of `leader-epoch-checkpoint` before the first epoch: version and count.
 const LINES_BEFORE_EPOCHS: usize = 2;
 
-/// Finds those partitions, each with the reason why it is suspect.
+/// Finds the omitted partitions, each with the reason why it is suspect.
 pub(super) async fn find_left_out(
     storage: &Storage,
     topics: &KnownTopics,
@@ -48,8 +49,7 @@ pub(super) async fn find_left_out(
     if is_planted(Canary::LeftOutForgotten) {
         return Ok(left_out);
     }
-    // A run that ended before its first checkpoint left its journals, and the replay says where each
-    // partition stands.
+    // If the run ended before its first checkpoint, its journals are complete and replay is enough.
     let has_checkpoints = journals.iter().any(|it| it.shard.has_checkpoint());
     let has_journals = journals.iter().any(|it| !it.shard.journals.is_empty());
     let may_lag = has_checkpoints || !has_journals;
@@ -86,7 +86,7 @@ pub(super) async fn find_left_out(
     Ok(left_out)
 }
 
-/// The folder is this partition's, and a checkpoint has written its leader epochs there.
+/// The directory is this partition's, and a checkpoint has written its leader epochs there.
 async fn has_epochs(
     storage: &Storage,
     id: TopicPartition,
@@ -97,7 +97,7 @@ async fn has_epochs(
     if epochs.lines().nth(LINES_BEFORE_EPOCHS).is_none() {
         return Ok(None);
     }
-    // Of a folder that is another broker's, and is to be taken over, they say nothing.
+    // Epochs prove nothing in another broker's directory that awaits adoption.
     let owner = read_text(storage, &folder.join(PARTITION_METADATA)).await?;
     if owner_named_in(&owner) != id.topic_id.to_string() {
         return Ok(None);
@@ -119,7 +119,7 @@ async fn read_text(storage: &Storage, path: &Path) -> Result<String, RecoveryErr
     }
 }
 
-/// A checkpoint has dealt with more segments than `start` knows of, or with fewer.
+/// Looks for signs that a checkpoint later than `start` trimmed or deleted segments.
 async fn goes_on_behind(
     storage: &Storage,
     start: &PartitionStart,

@@ -1,10 +1,9 @@
-//! Where logs begin from which Kafka deleted records.
+//! Kafka's `log-start-offset-checkpoint`, for imported logs.
 //!
-//! DeleteRecords moves a log's start into a segment, whose bytes stay. Kafka notes such starts in one file for
-//! a data folder, `log-start-offset-checkpoint`: version, number of entries, then topic, partition and offset a
-//! line. Whoever brings a partition here puts its own part beside its segments, under the same name, and the log
-//! begins there once they are taken over ([`adoption`](super::adoption)). Afterwards it means nothing: our
-//! checkpoint says where the log begins.
+//! DeleteRecords can move the log start offset into a segment. Kafka records these offsets in one
+//! file per data directory: version, entry count, then one line of topic, partition and offset
+//! each. An import writes the partition's entry to a file of the same name next to its segments,
+//! which [`adoption`](super::adoption) reads. After that, the shard's checkpoint is authoritative.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,10 +16,10 @@ use crate::runtime::Storage;
 pub(crate) const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 const LARGEST_FILE: u64 = 64 << 20;
 
-/// By the names of partitions' folders.
+/// Log start offsets by partition directory name.
 pub(crate) type LogStarts = BTreeMap<String, Offset>;
 
-/// Reads a file of Kafka's, or of one partition.
+/// Reads Kafka's file or a single partition's.
 pub(crate) async fn read_log_starts(storage: &Storage, path: &Path) -> io::Result<LogStarts> {
     let bytes = storage.read_file(path, LARGEST_FILE).await?;
     let starts = std::str::from_utf8(&bytes).ok().and_then(decode);

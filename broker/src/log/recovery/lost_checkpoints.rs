@@ -1,7 +1,7 @@
-//! Checkpoints that are missing, damaged, or older than the files beside them.
+//! Handles checkpoints that are missing, corrupt or stale.
 //!
-//! Without its checkpoint nothing says what a partition must hold. A broker whose partitions have other replicas
-//! starts all the same: the partitions are suspect, and are copied anew.
+//! Without its checkpoint, a partition's expected contents are unknown. A broker whose partitions
+//! have other replicas still starts: the partitions become suspect and are replicated from scratch.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,14 +15,15 @@ use crate::log::paths::JOURNAL_FOLDER;
 use crate::log::{Generation, RecoveryError, ShardFile, TopicPartition};
 use crate::runtime::Storage;
 
-/// Names the newest generation, outside the journal's folder: all of that may go back to an older copy.
+/// The file that records the newest generation. It is outside `journal/`, to detect a rollback of
+/// that whole directory.
 const NEWEST_GENERATION: &str = "generation";
 
 fn describe(number: u64) -> String {
     format!("{number} {:08x}\n", crc32c::crc32c(&number.to_le_bytes()))
 }
 
-/// Notes a generation whose `start.checkpoint` is durable. A start does without the note.
+/// Records a generation whose `start.checkpoint` is durable. Best effort.
 pub(super) async fn note_generation(storage: &Storage, number: u64, rules: RecoveryRules) {
     let path = Path::new(NEWEST_GENERATION);
     let noted = match rules.has_replicas {
@@ -31,7 +32,7 @@ pub(super) async fn note_generation(storage: &Storage, number: u64, rules: Recov
                 .replace_if_room(path, describe(number).as_bytes())
                 .await
         }
-        // That of journals which were moved away would pass for a later one.
+        // A file left over from journals that were moved away would look like a later generation.
         false if number == 1 => storage.remove_if_there(path).await,
         false => Ok(()),
     };
@@ -40,7 +41,7 @@ pub(super) async fn note_generation(storage: &Storage, number: u64, rules: Recov
     }
 }
 
-/// `None` if the note is missing or damaged.
+/// Returns `None` if the file is missing or corrupt.
 async fn noted_generation(storage: &Storage) -> Option<u64> {
     let bytes = storage.read_file(Path::new(NEWEST_GENERATION), 64).await;
     let text = String::from_utf8(bytes.ok()?).ok()?;
@@ -48,8 +49,7 @@ async fn noted_generation(storage: &Storage) -> Option<u64> {
     (text == describe(number)).then_some(number)
 }
 
-/// The number of the newest generation after `known` that was noted, or that one of these checkpoints or journals
-/// belongs to.
+/// The highest generation above `known`, in the generation file or in any of `files`.
 pub(super) async fn later_generation(
     storage: &Storage,
     files: &[PathBuf],
@@ -63,7 +63,7 @@ pub(super) async fn later_generation(
         let Ok((head, _)) = head else { continue };
         let number = match ShardFile::of(path) {
             Some((_, ShardFile::Journal(_))) => GroupHeader::decode(&head).map(|it| it.generation),
-            // Only the CRC of the whole file vouches for its header.
+            // The header is protected only by the CRC of the whole file.
             Some((_, ShardFile::Checkpoint))
                 if header(&head).is_some_and(|(_, it)| it.number > newest) =>
             {
@@ -78,8 +78,8 @@ pub(super) async fn later_generation(
     (newest > known).then_some(newest)
 }
 
-/// Stands in for the generation of a lost `start.checkpoint`. No file belongs to it, and it has no folder of
-/// journals that were set aside.
+/// A substitute for the generation of a lost `start.checkpoint`, which no file or directory of
+/// preserved journals uses.
 pub(super) async fn unused_generation(
     storage: &Storage,
     files: &[PathBuf],
@@ -98,8 +98,8 @@ pub(super) async fn unused_generation(
     })
 }
 
-/// The damaged checkpoint at `path` is of a run before `current`, so that nothing is lost with it. One flipped
-/// bit does not change both the number and the salt.
+/// Whether the corrupt checkpoint at `path` is from a run before `current`, and so is not needed. A
+/// single bit flip cannot change both the number and the salt.
 pub(super) async fn is_outdated(storage: &Storage, path: &Path, current: Generation) -> bool {
     let part = (path.to_owned(), 0, HEADER_BYTES);
     let head = storage.read_parts(vec![part]).await.pop();

@@ -1,14 +1,12 @@
-//! The start: what the checkpoints say, plus what the journals of the last run hold beyond them.
+//! Recovery at startup: loads the checkpoints and replays the previous run's journals.
 //!
-//! One executor does this before any shard opens a log, for the journals of all shards there were,
-//! whatever the number of shards now. Entries are applied in the order they were written; each
-//! partition's bytes are rewritten from its checkpointed position on, because a segment that was
-//! not synced proves nothing. Afterwards one checkpoint for all partitions begins a new generation, and
-//! the old journals mean nothing any more.
+//! One executor replays all journals before any shard opens a log, so the shard count may change
+//! between runs. Entries are applied in write order. Each partition is rewritten from its
+//! checkpointed position, because unsynced segment data cannot be trusted. Finally, one checkpoint
+//! of all partitions starts a new generation, which invalidates the old journals.
 //!
-//! A partition that is not what was acknowledged becomes suspect: from then on nothing of it is
-//! written, cut or removed, and the journals that tell about it are set aside. All others are
-//! served.
+//! A partition that may have lost acknowledged records becomes *suspect*: its files are no longer
+//! modified, and the relevant journals are preserved. All other partitions are served.
 
 pub(crate) mod adoption;
 mod checkpoint_digest;
@@ -56,14 +54,14 @@ const SCANNED_AT_ONCE: usize = 4;
 /// What the metadata knows about partitions.
 #[derive(Debug, Clone, Default)]
 pub struct KnownTopics {
-    /// Every partition this broker holds, with the name of its folder (`<topic>-<n>`).
+    /// Every partition this broker holds, with the name of its directory (`<topic>-<n>`).
     pub partitions: BTreeMap<TopicPartition, String>,
     /// Ids of topics known to be deleted: their entries are skipped.
     pub deleted: BTreeSet<TopicId>,
 }
 
-/// A partition whose bytes are not what was acknowledged. It must not be led; nothing was cut. It
-/// stays suspect from start to start until its topic is deleted.
+/// A partition that may have lost acknowledged records. It must not become leader, and nothing of
+/// it was truncated. It stays suspect across restarts until its log is deleted or replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspect {
     /// The partition.
@@ -72,21 +70,21 @@ pub struct Suspect {
     pub reason: String,
 }
 
-/// What a start found.
+/// The result of recovery.
 #[derive(Debug, Clone)]
 pub struct Recovered {
     /// The generation of the run that begins.
     pub generation: Generation,
-    /// Where each partition stands; one that is missing here is new.
+    /// The recovered state of each partition. One that is absent is new.
     pub partitions: BTreeMap<TopicPartition, PartitionStart>,
-    /// Partitions that must not be opened, those of earlier starts included.
+    /// Partitions that must not be opened, including those from earlier startups.
     pub suspects: Vec<Suspect>,
-    /// One sentence for the log.
+    /// A one-line summary for logging.
     pub report: String,
 }
 
 impl Recovered {
-    /// A log has been here under this id, whatever became of it.
+    /// Whether the partition was recovered or is suspect.
     pub(crate) fn knows(&self, id: TopicPartition) -> bool {
         let is_suspect = |suspect: &Suspect| suspect.topic_partition == id;
         self.partitions.contains_key(&id) || self.suspects.iter().any(is_suspect)
@@ -98,7 +96,7 @@ pub async fn recover(storage: &Storage, topics: &KnownTopics) -> Result<Recovere
     recover_telling(storage, topics, &Progress::default()).await
 }
 
-/// As [`recover`], and tells how far it has come.
+/// Like [`recover`], and reports progress.
 pub async fn recover_telling(
     storage: &Storage,
     topics: &KnownTopics,
@@ -107,8 +105,9 @@ pub async fn recover_telling(
     recover_with_rules(storage, topics, &|_| None, progress, RecoveryRules::ALONE).await
 }
 
-/// As [`recover_telling`], and forgets the partitions that have left this broker. `absence` is asked about those
-/// that the last run speaks of and `topics` does not; it has no answer where their topic is unknown.
+/// Like [`recover_telling`], and drops the partitions that have left this broker. `absence` is
+/// called for each partition of the last run that is not in `topics`, and returns `None` if it
+/// cannot explain why.
 pub(crate) async fn recover_with_rules(
     storage: &Storage,
     topics: &KnownTopics,
@@ -152,7 +151,7 @@ async fn replay_journals(
     let departed = finish_departures(storage, unknown.clone(), absence).await?;
     unknown.retain(|id| !departed.contains(id) && !last_run.suspects.contains_key(id));
     last_run.suspects.retain(|id, _| !departed.contains(id));
-    // The folder of a topic that the cluster has dropped lacks the records that are only in a journal.
+    // Keep the journals of a dropped topic: they hold records that its directory lacks.
     let touched = journals.iter().flat_map(|it| &it.journal.touched);
     let is_dropped = |id: &TopicPartition| {
         departed.contains(id) && matches!(absence(*id), Some(Absence::TopicGone))
@@ -179,7 +178,7 @@ async fn replay_journals(
         }
     }
 
-    // Before anything says that the old journals mean nothing any more.
+    // Preserve journals before the new generation invalidates them.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
     let told_of: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
     if !told_of.is_empty() || !unknown.is_empty() || !dropped.is_empty() {
@@ -192,7 +191,7 @@ async fn replay_journals(
         let shards: Vec<LastShard> = evidence
             .into_iter()
             .filter(|evidence| {
-                // Who is left out by a checkpoint has no trace in it.
+                // Any checkpoint may be the one that omitted a partition.
                 let may_leave_out = !left_out.is_empty() && evidence.shard.has_checkpoint();
                 may_leave_out || last_run.lost_start.is_some() || evidence.is_about(&about)
             })
@@ -201,7 +200,7 @@ async fn replay_journals(
         last_run.set_aside(storage, &shards).await?;
         report_unknown_topics(&(&unknown | &dropped), &folder);
         for id in unknown {
-            // The metadata may come back, and its segments must not pass for all there was.
+            // If the metadata is restored, the unreplayed segments must not be taken as complete.
             let reason = format!(
                 "an earlier start found metadata that does not know its topic; its journals are \
                  kept in {}",
@@ -239,7 +238,7 @@ async fn replay_journals(
     })
 }
 
-/// Reads the journals of all shards and finds out which partitions each may speak of.
+/// Scans all shards' journals and determines which partitions each may contain.
 async fn scan(
     storage: &Storage,
     topics: &KnownTopics,
@@ -292,8 +291,8 @@ async fn scan(
     Ok(journals)
 }
 
-/// Partitions that checkpoints or journals speak of and that the metadata neither has here nor knows
-/// to be deleted: they have left, or it was lost, or has gone back in time.
+/// Partitions in checkpoints or journals that the metadata neither assigns here nor marks as
+/// deleted. They were moved, or the metadata was lost or rolled back.
 fn strangers(
     topics: &KnownTopics,
     last_run: &LastRun,
@@ -321,11 +320,11 @@ fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, folder: &Path) {
     }
 }
 
-/// A shard's files and whom they tell about.
+/// A shard's files and the partitions that they cover.
 struct Evidence {
     shard: LastShard,
     touched: BTreeSet<TopicPartition>,
-    /// Groups are damaged or missing, so it may tell about anyone.
+    /// Groups are corrupt or missing, so any partition may be affected.
     has_holes: bool,
 }
 
@@ -344,8 +343,8 @@ impl Evidence {
     }
 }
 
-/// Writes the checkpoint of all partitions, which voids the journals and the shards' checkpoints there are.
-/// These stay: on a full disk a shard could not make a new file.
+/// Writes `start.checkpoint`, which invalidates the existing journals and shard checkpoints. Their
+/// files are kept, because a shard could not create new ones on a full disk.
 async fn begin_generation(
     storage: &Storage,
     generation: Generation,

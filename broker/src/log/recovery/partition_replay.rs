@@ -1,8 +1,8 @@
-//! One partition's segments as the replay rebuilds them.
+//! Replays journal entries into one partition's segments.
 //!
-//! While the journal is read only whole blocks are written, at places the journal names. The end of
-//! every segment stays in memory until all batches were read back and found right; only then it is
-//! written, padded, and what lies behind it in a closed one is cut.
+//! While entries are applied, only whole blocks are written, at the journaled positions. Each
+//! segment's end stays in memory until all batches have been read back and verified. Only then is
+//! it written, and a closed segment trimmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,12 +26,12 @@ use crate::log::transactions::{self, Checkpointed};
 use crate::log::{PartitionStart, RecoveryError};
 use crate::runtime::{BLOCK, Behind, DirEntry, File, unix_millis};
 
-/// Why a partition's replay ends before its end.
+/// Why a partition's replay was aborted.
 #[derive(Debug)]
 pub(super) enum Stopped {
-    /// It does not hold what was acknowledged. From here on nothing of it is touched.
+    /// The partition lacks acknowledged data. Its files are not modified further.
     Suspect(String),
-    /// The start as a whole cannot go on.
+    /// Recovery as a whole fails.
     Failed(RecoveryError),
 }
 
@@ -44,11 +44,11 @@ impl From<RecoveryError> for Stopped {
 pub(super) struct PartitionReplay {
     folder: PathBuf,
     start: PartitionStart,
-    /// The checkpointed place, where reading back begins.
+    /// The checkpointed segment, position and offset, where verification starts.
     trusted: (Offset, u64, Offset),
     /// Segments that the journal closed.
     closed: BTreeMap<Offset, Rest>,
-    /// Segments in which the journal says that offsets are left out.
+    /// Segments whose journal entries flag offset gaps.
     with_gaps: BTreeSet<Offset>,
     segment_base: Offset,
     rest: Rest,
@@ -58,7 +58,7 @@ pub(super) struct PartitionReplay {
 }
 
 impl PartitionReplay {
-    /// `block` holds the bytes of the begun block that the checkpoint speaks of.
+    /// `block` is the checkpointed partial last block.
     pub(super) fn new(
         folder: PathBuf,
         start: PartitionStart,
@@ -95,7 +95,7 @@ impl PartitionReplay {
         &self.folder
     }
 
-    /// Bytes gathered and not written.
+    /// Bytes buffered and not yet written.
     pub(super) fn gathered(&self) -> usize {
         self.rest.bytes.len()
     }
@@ -104,7 +104,8 @@ impl PartitionReplay {
         self.file.is_some()
     }
 
-    /// The entry goes on exactly where this replay stands, so nothing can be missing before it.
+    /// Whether the entry continues exactly at the replay position, so that nothing is missing
+    /// before it.
     pub(super) fn continues_with(&self, entry: &EntryHeader) -> bool {
         let here = entry.segment_base == self.segment_base && entry.position == self.rest.end();
         here && match entry.kind {
@@ -138,8 +139,7 @@ impl PartitionReplay {
             EntryKind::Extent => self.extend(disk, entry).await,
             EntryKind::Block | EntryKind::LogStart => Ok(()),
             EntryKind::Roll => self.roll(disk, entry).await,
-            // Only a topic's deletion deletes a partition, and then its entries are skipped: the
-            // metadata has gone back in time.
+            // Entries of deleted topics are skipped, so the metadata must have been rolled back.
             EntryKind::Delete => Err(Stopped::Suspect(
                 "the journal says it was deleted and the metadata knows it".to_owned(),
             )),
@@ -162,7 +162,7 @@ impl PartitionReplay {
         Ok(())
     }
 
-    /// Steps over bytes that were written straight to the segment.
+    /// Steps over bytes that were written directly to the segment.
     async fn extend(&mut self, disk: &Disk<'_>, entry: &EntryHeader) -> Result<(), Stopped> {
         let end = entry.position + u64::from(entry.length);
         if end <= self.rest.end() {
@@ -227,7 +227,7 @@ impl PartitionReplay {
         }
     }
 
-    /// Writes the whole blocks of what was gathered.
+    /// Writes the buffered whole blocks.
     pub(super) async fn write_whole_blocks(
         &mut self,
         disk: &Disk<'_>,
@@ -246,9 +246,9 @@ impl PartitionReplay {
         Ok(())
     }
 
-    /// Reads everything back, and only then writes the ends, cuts closed segments there and says where
-    /// the partition stands, and what is still to be written and synced. `entries` is what its folder
-    /// holds.
+    /// Verifies all replayed batches, then writes the segments' ends and trims the closed ones.
+    /// Returns the partition's state and the remaining writes and fsyncs. `entries` lists its
+    /// directory.
     pub(super) async fn finish(
         mut self,
         disk: &Disk<'_>,
@@ -271,10 +271,11 @@ impl PartitionReplay {
         let (first, mut walked_to, mut next_offset) = self.trusted;
         let mut epochs = self.start.epochs;
         if self.next_offset > next_offset {
-            // One that had no batch yet may have given way to a lower one: the batches tell.
+            // An empty last epoch may have been replaced by a lower one. Derive it from the
+            // batches.
             epochs.retain(|(_, first)| *first < next_offset);
         }
-        // What the checkpoint says, and every batch behind it.
+        // Start from the checkpoint and apply every later batch.
         let mut told = Told {
             producers: Producers::decode(&self.start.producers, i64::MIN),
             transactions: self.start.transactions,
@@ -357,17 +358,17 @@ impl PartitionReplay {
     }
 }
 
-/// What the checkpoint, and the batches that were read back behind it, tell of producers and transactions.
+/// Producer and transaction state from the checkpoint plus the replayed batches.
 struct Told {
     producers: Producers,
     transactions: Checkpointed,
-    /// What the lists of aborted transactions lack, and where in their files it belongs.
+    /// New transaction index entries and their file position, by segment.
     entries: BTreeMap<Offset, (u64, Vec<u8>)>,
     now_ms: i64,
 }
 
 impl Told {
-    /// Takes the next batch, of the segment that begins at `base`.
+    /// Applies the next batch, from the segment at `base`.
     fn note(&mut self, base: Offset, header: &BatchHeader, marker: Option<&EndMarker>) {
         let attributes = Attributes::from_bits(header.attributes.get());
         let is_in_transaction = attributes.is_transactional() && !attributes.is_control();
@@ -377,8 +378,8 @@ impl Told {
             return;
         }
         if attributes.is_control() && self.transactions.is_unknown() {
-            // It ends another broker's transaction, and opening was cut short. A log that was served has
-            // records of a transaction before its first marker, and had none of another broker's.
+            // An interrupted open appended this marker to abort an imported transaction. If the log
+            // had been served, a transactional data batch would have come first.
             return;
         }
         if attributes.is_transactional() {
@@ -453,7 +454,7 @@ mod tests {
         }
     }
 
-    /// What a replay of these entries comes to, and what it leaves on the disk.
+    /// Replays these entries. Returns the result and the disk.
     fn replayed(
         start: PartitionStart,
         prepare: impl FnOnce(&SimulatedDisk),
@@ -483,7 +484,7 @@ mod tests {
                     _ => Vec::new(),
                 };
                 replay.apply(&disk, entry, &data).await?;
-                // As when much is gathered.
+                // As if the buffer were full.
                 replay.write_whole_blocks(&disk).await?;
             }
             let entries = storage.list(Path::new(FOLDER)).await;

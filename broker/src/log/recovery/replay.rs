@@ -21,12 +21,12 @@ use crate::log::segments::log_file_name;
 use crate::log::{Generation, PartitionStart, RecoveryError, TopicPartition};
 use crate::runtime::{BLOCK, OpenMode, PartRead, Progress};
 
-/// Bytes of all partitions gathered before they are written.
+/// The most bytes buffered across all partitions before they are written.
 const GATHERED_BYTES: usize = 64 << 20;
 /// Segments that stay open between their writes; one more closes them all.
 const OPEN_FILES: usize = 32;
-/// Partitions whose files are read or written at the same time. Reading one back takes two windows of
-/// memory.
+/// Partitions whose files are read or written at the same time. Reading one back takes two windows
+/// of memory.
 const CONCURRENCY: usize = 16;
 /// Partitions that share a sync of their files, and the bytes that wait for it.
 const SYNCED_TOGETHER: usize = 2500;
@@ -36,15 +36,15 @@ const UNSYNCED_BYTES: usize = 16 << 20;
 pub(super) struct ShardJournal {
     pub(super) shard: LastShard,
     pub(super) journal: ScannedJournal,
-    /// Every group up to this one was whole on the disk when the last run ended, and is since: it was
-    /// flushed, or it was written and the machine has run ever since.
+    /// Groups up to this one must be intact: they were fsynced, or were written and the machine has
+    /// not rebooted since.
     pub(super) kept: u64,
-    /// Partitions that it may speak of, and the group up to which their checkpoint covers them.
+    /// The partitions that the journal may contain, each with its last checkpointed sequence.
     pub(super) may_name: BTreeMap<TopicPartition, u64>,
 }
 
 impl ShardJournal {
-    /// Flushed groups that are damaged or missing.
+    /// Flushed groups that are corrupt or missing.
     pub(super) fn holes(&self) -> Vec<Hole> {
         let journal = &self.journal;
         let name = format!("the journal of shard {}", self.shard.id.get());
@@ -58,7 +58,7 @@ impl ShardJournal {
     }
 }
 
-/// What the replay made of it all.
+/// The result of replaying all journals.
 pub(super) struct Outcome {
     pub(super) partitions: BTreeMap<TopicPartition, PartitionStart>,
     pub(super) suspects: BTreeMap<TopicPartition, String>,
@@ -82,7 +82,7 @@ pub(super) struct Replay<'a> {
 }
 
 impl<'a> Replay<'a> {
-    /// `suspects` are those of earlier starts: nothing of them is touched.
+    /// The files of `suspects` are not touched.
     pub(super) fn new(
         disk: Disk<'a>,
         topics: &'a KnownTopics,
@@ -105,7 +105,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Reads the begun blocks of the partitions that will be rewritten and saves them.
+    /// Backs up the partial last blocks of the partitions that will be rewritten.
     pub(super) async fn secure_begun_blocks(
         &mut self,
         journals: &[ShardJournal],
@@ -173,7 +173,7 @@ impl<'a> Replay<'a> {
             written.map_err(RecoveryError::io("write", &path))?;
         }
         for id in torn {
-            // Whether or not an entry wants it: the block is written back.
+            // Restore the torn block even if no entry is replayed.
             self.open(id)?;
         }
         Ok(())
@@ -190,7 +190,7 @@ impl<'a> Replay<'a> {
         } = from;
         let covered = shard.covered_sequence;
         let mut doubts = Doubts::new(may_name);
-        // Below it, groups are covered or have their holes; behind it, none may be missing.
+        // Missing groups up to here are covered or reported as holes. A later one ends the journal.
         let mut unbroken = covered.max(kept);
         for group in &journal.groups {
             let sequence = group.header.sequence;
@@ -227,7 +227,7 @@ impl<'a> Replay<'a> {
         closed.map_err(RecoveryError::io("close", folder))
     }
 
-    /// Lets go of partitions that are not what was acknowledged.
+    /// Marks partitions as suspect and stops replaying them.
     async fn suspect_all(
         &mut self,
         suspects: impl IntoIterator<Item = (TopicPartition, String)>,
@@ -242,7 +242,8 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// `false` when an extent did not reach its segment, of a group that need not have been kept.
+    /// Applies a group. Returns `false` if it was not known to be durable and one of its extents is
+    /// torn.
     async fn apply_group(
         &mut self,
         journal: &ScannedJournal,
@@ -257,7 +258,7 @@ impl<'a> Replay<'a> {
             .map_err(RecoveryError::io("read", folder))?;
         if !is_kept && !is_planted(Canary::ExtentsNotRead) {
             for (entry, _) in ScannedJournal::entries(group, &body).flatten() {
-                // What a checkpoint covers was whole, and may have left its log since.
+                // Skip checkpointed extents: they were complete, and may have been deleted since.
                 if entry.kind == EntryKind::Extent
                     && self.is_news(group.header.sequence, &entry)
                     && !self.extent_is_whole(&entry).await?
@@ -282,8 +283,8 @@ impl<'a> Replay<'a> {
         Ok(true)
     }
 
-    /// The entry is of a partition that there is and that is not suspect, and not covered by its
-    /// checkpoint.
+    /// Whether the entry's partition exists, is not suspect, and has no checkpoint that covers the
+    /// entry.
     fn is_news(&self, sequence: u64, entry: &EntryHeader) -> bool {
         let id = entry.topic_partition;
         let start = self.partitions.get(&id);
@@ -292,7 +293,7 @@ impl<'a> Replay<'a> {
             && start.is_none_or(|start| sequence > start.applied_sequence)
     }
 
-    /// The bytes of an extent are in the segment.
+    /// Whether the segment holds the extent with the right CRC.
     async fn extent_is_whole(&self, entry: &EntryHeader) -> Result<bool, RecoveryError> {
         let folder = &self.topics.partitions[&entry.topic_partition];
         let path = Path::new(DATA_FOLDER)
@@ -319,7 +320,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// `false` when the checkpoint already covers the entry, or nobody wants it.
+    /// Applies an entry. Returns `false` if it was skipped.
     async fn apply_entry(
         &mut self,
         sequence: u64,
@@ -328,7 +329,7 @@ impl<'a> Replay<'a> {
         doubts: &mut Doubts,
     ) -> Result<bool, RecoveryError> {
         let id = entry.topic_partition;
-        // Begun blocks were taken into account before anything was rewritten.
+        // Block backups were processed before the replay.
         if !self.is_news(sequence, entry) || entry.kind == EntryKind::Block {
             return Ok(false);
         }
@@ -369,7 +370,7 @@ impl<'a> Replay<'a> {
     ) -> Result<(), Stopped> {
         let in_doubt = doubts.is_open(entry.topic_partition);
         if in_doubt && entry.kind != EntryKind::LogStart {
-            // It does not go on where the replay stands, so something is missing.
+            // The entry does not continue at the replay position, so data is missing.
             return Ok(());
         }
         partition.apply(&self.disk, entry, data).await?;
@@ -420,7 +421,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Reads every rewritten partition back, writes what is left and says where each stands.
+    /// Verifies and completes every replayed partition, and returns the state of all partitions.
     pub(super) async fn finish(mut self) -> Result<Outcome, RecoveryError> {
         let mut open = std::mem::take(&mut self.open).into_iter();
         self.progress.begin("restoring partitions", open.len());
@@ -432,7 +433,7 @@ impl<'a> Replay<'a> {
         self.partitions
             .retain(|id, _| known.contains_key(id) && !suspects.contains_key(id));
         for start in self.partitions.values_mut() {
-            // Sequences begin anew with the generation.
+            // Sequences restart in each generation.
             start.applied_sequence = 0;
         }
         let data = Path::new(DATA_FOLDER);
@@ -479,16 +480,16 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Bytes in the last block of a segment that a checkpoint speaks of, if that is not full.
+/// The size of the checkpointed partial last block.
 fn begun_bytes(start: &PartitionStart) -> usize {
     usize::try_from(start.position % BLOCK as u64).expect("less than a block")
 }
 
-/// The begun block of a checkpointed segment, unless its bytes are not what they were.
+/// Returns the checkpointed partial last block, or `None` if it is torn.
 ///
 /// # Errors
-/// Why the partition is suspect: of what lies before the block there is no copy anywhere, so the
-/// segment must hold it.
+/// The reason why the partition is suspect: the segment lacks data before that block, which has no
+/// backup.
 fn begun_block(
     path: &Path,
     start: &PartitionStart,

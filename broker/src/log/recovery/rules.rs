@@ -1,11 +1,11 @@
-//! What the cluster around a broker changes about its start.
+//! Recovery options that depend on the cluster.
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecoveryRules {
     /// Checkpoints have format 6, which a broker below the feature level cannot read.
     pub(crate) keeps_manifests: bool,
-    /// Other brokers hold copies of partitions of this one, or it has none. A checkpoint that is lost then makes
-    /// partitions suspect, so that they are copied anew; otherwise it refuses the start.
+    /// Other brokers have replicas of this broker's partitions, or it has none. A lost checkpoint
+    /// then makes partitions suspect, to be replicated again, instead of failing startup.
     pub(crate) has_replicas: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Segment files as a replay writes, reads back and cuts them.
+//! Segment I/O for replay: writing, verifying and trimming.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -23,14 +23,15 @@ use crate::runtime::{
 pub(super) const WRITE_BYTES: usize = 1 << 20;
 const LARGEST_INDEX_FILE: u64 = 64 << 20;
 const INDEX_INTERVAL_BYTES: u64 = 4096;
-/// A segment up to this long, all of it in memory, is written whole, together with others.
+/// Segments up to this size that are entirely in memory are written in one batch with others.
 const SHORT_SEGMENT: usize = 64 << 10;
 
-/// Where replays write.
+/// The storage and buffers that replay uses.
 pub(super) struct Disk<'a> {
     pub(super) storage: &'a Storage,
     pub(super) pool: BufferPool,
-    /// What it acknowledged may be gone: large appends are read back whole, too.
+    /// The disk failed in the last run and may have lost completed writes, so extents are fully
+    /// verified too.
     pub(super) has_failed: bool,
 }
 
@@ -44,12 +45,12 @@ impl<'a> Disk<'a> {
     }
 }
 
-/// Bytes at the end of a segment that are not in its file yet, or not for certain.
+/// The buffered end of a segment, which is not known to be in its file.
 pub(super) struct Rest {
     /// Block-aligned position of the first of them.
     pub(super) at: u64,
     pub(super) bytes: Vec<u8>,
-    /// What was written straight to the segment behind the checkpointed place, and is there.
+    /// Extents after the checkpointed position that are known to be in the file.
     pub(super) extents: Vec<Range<u64>>,
 }
 
@@ -59,18 +60,18 @@ impl Rest {
     }
 }
 
-/// What replayed partitions still need before a checkpoint may speak of them.
+/// The writes and fsyncs that must complete before replayed partitions are checkpointed.
 #[derive(Default)]
 pub(super) struct Unsynced {
     /// To be written, then synced.
     files: Vec<SmallFile>,
-    /// The same; what lies behind may stay.
+    /// Like `files`, but without truncating the rest of the file.
     beginnings: Vec<SmallFile>,
     /// Written, to be synced.
     written: Vec<PathBuf>,
-    /// To be written too, if there is room.
+    /// Index files, written if there is space.
     caches: Vec<SmallFile>,
-    /// The same, behind what the checkpoint says that they hold.
+    /// Transaction index entries, appended at the checkpointed length if there is space.
     lists: Vec<FileEnd>,
     bytes: usize,
 }
@@ -84,7 +85,7 @@ impl Unsynced {
         }
     }
 
-    /// Has these entries follow what a list of aborted transactions holds up to `position`.
+    /// Queues `entries` to be written at `position` of a transaction index.
     pub(super) fn extend_list(&mut self, path: PathBuf, position: u64, entries: Vec<u8>) {
         self.bytes += entries.len();
         self.lists.push((path, position, entries));
@@ -104,7 +105,7 @@ impl Unsynced {
         self.bytes
     }
 
-    /// Writes what is left and makes everything durable, names included.
+    /// Performs the remaining writes, and fsyncs the files and their directory entries.
     pub(super) async fn settle(self, storage: &Storage) -> Result<(), RecoveryError> {
         let (mut paths, data) = (self.written, Path::new(DATA_FOLDER));
         for (files, behind) in [(self.files, Behind::Cut), (self.beginnings, Behind::Kept)] {
@@ -115,7 +116,7 @@ impl Unsynced {
         if !self.lists.is_empty() {
             let lists: Vec<_> = self.lists.iter().map(|(path, ..)| path.clone()).collect();
             match storage.write_ends(self.lists).await {
-                // The checkpoint names them, so they are made anew when their log is opened.
+                // They will not match the checkpoint, and are rebuilt when the log is opened.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
                 written => {
                     written.map_err(RecoveryError::io("write to", data))?;
@@ -125,7 +126,7 @@ impl Unsynced {
         }
         let caches: Vec<_> = self.caches.iter().map(|(path, _)| path.clone()).collect();
         match storage.write_files(self.caches, Behind::Cut).await {
-            // They are rebuilt by who needs them; what is there may be wrong.
+            // Remove the possibly stale files. They are rebuilt on demand.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 for path in caches {
                     let removed = storage.remove_if_there(&path).await;
@@ -177,7 +178,7 @@ pub(super) async fn write_padded(
     Ok(())
 }
 
-/// Walks what the journal says a segment holds, its end from memory, and looks at each good batch.
+/// Verifies a replayed segment, reading its end from memory, and calls `look` for each valid batch.
 pub(super) async fn read_back(
     disk: &Disk<'_>,
     folder: &Path,
@@ -213,8 +214,8 @@ pub(super) async fn read_back(
     Ok(walked)
 }
 
-/// Writes a segment's end. A short one is left to be written with those of others. `behind` says what
-/// becomes of the rest of the file: the active segment goes on there, a closed one ends.
+/// Writes a segment's end, or queues it if the segment is short. `behind` keeps the rest of the
+/// file for the active segment, and truncates it for a closed one.
 pub(super) async fn write_end(
     disk: &Disk<'_>,
     folder: &Path,
@@ -227,7 +228,7 @@ pub(super) async fn write_end(
     if rest.end() == 0 {
         let exists = disk.storage.exists(&path).await;
         if !exists.map_err(RecoveryError::io("stat", &path))? {
-            return Ok(()); // the first append makes it, when there is room for one
+            return Ok(()); // the first append creates the file
         }
     }
     if rest.at == 0 && rest.bytes.len() <= SHORT_SEGMENT {
@@ -246,9 +247,9 @@ pub(super) async fn write_end(
     Ok(())
 }
 
-/// Writes a segment's index files when all of it was read back and they would say something. Where
-/// only the part from `from` on was, the files stay if they are right: who looks something up goes on
-/// from their last entry. Wrong ones go, and are rebuilt then. `names` is what the folder holds.
+/// Queues a segment's index files if the whole segment was replayed and they are not empty. If
+/// replay started at `from`, valid files are kept and later extended on load; invalid ones are
+/// removed, to be rebuilt. `names` lists the directory.
 pub(super) async fn settle_indexes(
     disk: &Disk<'_>,
     folder: &Path,
@@ -291,9 +292,9 @@ pub(super) async fn settle_indexes(
     Ok(())
 }
 
-/// Removes the checksums of segments that are about to be rewritten, and segments behind `first` that
-/// the journal does not speak of: they were begun for appends that were never acknowledged. `entries` is
-/// what the folder holds; it is created if there is none. Returns the names of the files that are left.
+/// Removes the checksums of replayed segments, and segments after `first` that the journal does not
+/// mention, which were created for unacknowledged appends. `entries` lists the directory, which is
+/// created if missing. Returns the remaining file names.
 pub(super) async fn remove_leftovers(
     disk: &Disk<'_>,
     folder: &Path,

@@ -1,24 +1,24 @@
-//! How fast the logs of a shard grow, for work in the background that has to keep up with it.
+//! Measures a shard's append rate, for background work that must keep up with it.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use crate::runtime::{Instant, now};
 
-/// Measured over at least so long: what is appended comes in groups tens of milliseconds apart.
+/// The minimum sampling window. Groups may arrive tens of milliseconds apart.
 const SPAN: Duration = Duration::from_millis(100);
 
-/// Bytes appended in a second, of late.
+/// The recent append rate in bytes per second.
 #[derive(Default)]
 pub(crate) struct AppendRate {
-    /// Where the span under way began, and what had been appended by then.
+    /// The start of the current window, and the total appended by then.
     since: Cell<Option<(Instant, u64)>>,
     bytes_per_second: Cell<f64>,
 }
 
 impl AppendRate {
-    /// How long it may take to go over `bytes` by whoever is to be so many `times` as fast as appends;
-    /// `appended` is all that was so far.
+    /// The time that `bytes` take at `times` the append rate. `appended` is the shard's total of
+    /// appended bytes.
     pub(crate) fn time_for(&self, bytes: u64, times: f64, appended: u64) -> Duration {
         self.look(appended);
         let seconds = bytes as f64 / (self.bytes_per_second.get() * times);

@@ -1,4 +1,4 @@
-//! Asking for a checkpoint, and waiting for one.
+//! Requesting checkpoints and waiting for them.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -14,16 +14,16 @@ pub(crate) struct Checkpoints {
     end: Rc<End>,
     is_due: Cell<bool>,
     work: Notify,
-    /// Held by the one under way.
+    /// The checkpoint lock.
     under_way: Semaphore,
-    /// That of a clean stop was written: none may follow it.
+    /// The final checkpoint of a clean shutdown was written, and no other may follow.
     last_is_written: Cell<bool>,
-    /// Counts them: the last that began, and the last that is durable.
+    /// The numbers of the last started and the last durable checkpoint.
     begun: Cell<u64>,
     durable: WaitFor<u64>,
-    /// Bytes that only an extent entry speaks of, since the last one was asked for because of them.
+    /// Bytes that bypassed the journal since they last triggered a checkpoint.
     bypassed: Cell<u64>,
-    /// They are written in the format that has manifests.
+    /// Whether checkpoints use the format with manifests.
     pub(crate) keep_manifests: Cell<bool>,
 }
 
@@ -47,10 +47,11 @@ impl Checkpoints {
         self.work.notify_waiters();
     }
 
-    /// Waits for a checkpoint that begins after this call. Those who wait share it.
+    /// Requests and waits for a checkpoint that starts after this call. Concurrent callers share
+    /// it.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn anew(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
         self.ask();
@@ -61,7 +62,8 @@ impl Checkpoints {
         }
     }
 
-    /// Counts bytes that only an extent entry speaks of: a start reads them all again.
+    /// Counts bypassed bytes, and requests a checkpoint at `limit` to bound what recovery must
+    /// read.
     pub(crate) fn note_bypassed(&self, bytes: u64, limit: u64) {
         let bypassed = self.bypassed.get() + bytes;
         self.bypassed.set(bypassed);
@@ -71,19 +73,19 @@ impl Checkpoints {
         }
     }
 
-    /// Resolves when one is due, or the logs have ended.
+    /// Resolves when a checkpoint is requested or the logs have stopped.
     pub(crate) async fn due(&self) {
         while !self.is_due.replace(false) && !self.end.has_come() {
             self.work.notified().await;
         }
     }
 
-    /// Nobody looks at the logs, or writes to their segments, for a checkpoint as long as this is held.
+    /// Takes the checkpoint lock. No other checkpoint reads or writes the logs while it is held.
     pub(crate) async fn turn(&self) -> Permit {
         self.under_way.acquire(1).await
     }
 
-    /// One begins; returns its number.
+    /// Starts a checkpoint and returns its number.
     pub(crate) fn begin(&self) -> u64 {
         self.begun.set(self.begun.get() + 1);
         self.begun.get()
@@ -97,7 +99,7 @@ impl Checkpoints {
         self.last_is_written.get()
     }
 
-    /// A clean stop has written its checkpoint.
+    /// A clean shutdown has written its checkpoint.
     pub(crate) fn none_may_follow(&self) {
         self.last_is_written.set(true);
     }

@@ -1,7 +1,7 @@
-//! What is to be recorded in the journal, and how far the journal has come.
+//! The queue of logs with changes to journal, and the journal's progress.
 //!
-//! A log that has something stands in line once, however much that is. The commit takes all who stand there
-//! into one group, gives it its place in the journal, writes it, and flushes it when someone wants that.
+//! A log is queued at most once. The committer drains the queue into a group, *places* the group
+//! (assigns its journal position), writes it, and fsyncs it on request.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,14 +16,14 @@ use super::End;
 use crate::log::{LogFailure, TopicPartition};
 use crate::runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, spawn, timeout};
 
-/// How often a deletion looks whether the journal waits for room on the disk.
+/// How often a deletion checks whether the journal is blocked on a full disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(1);
 
-/// Something that the journal records beside what stands in line.
+/// A journal entry that does not come from a queued log.
 pub(crate) enum Note {
     /// The partition is gone.
     Deleted(TopicPartition),
-    /// Bytes that a block of a segment holds already, so that the block may be rewritten.
+    /// A backup of bytes already in a segment, so that their block can be rewritten safely.
     Block {
         log: TopicPartition,
         segment_base: Offset,
@@ -35,22 +35,22 @@ pub(crate) enum Note {
 pub(crate) struct Commits {
     end: Rc<End>,
     line: RefCell<VecDeque<TopicPartition>>,
-    /// Bytes of those in line. More than there are where a log was deleted meanwhile, until the line is empty.
+    /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
     bytes_in_line: Cell<usize>,
-    /// Someone in line waits until its records are written.
+    /// A queued log has `written` durability.
     wants_write: Cell<bool>,
     notes: RefCell<VecDeque<Note>>,
     work: Notify,
-    /// The line was looked at: what it held has its place in the journal, or needs none.
+    /// Notified after each drain, once its group, if any, is placed.
     looked: Notify,
-    /// A group was formed and waits for its place in the journal.
+    /// A group is formed but not yet placed.
     placing: Cell<bool>,
-    /// The last group that has its place in the journal.
+    /// The sequence of the last placed group.
     placed: Cell<u64>,
     flushed: WaitFor<u64>,
-    /// Someone waits for a flush up to here, whatever the durability of the topics.
+    /// An fsync was requested up to this group, regardless of topic durability.
     flush_asked: Cell<u64>,
-    /// When a flush is due at the latest. One task waits for it.
+    /// The deadline of the next fsync. One timer task waits for it.
     flush_timer: Cell<Option<Instant>>,
     earlier_flush: Notify,
     flush_work: Notify,
@@ -76,7 +76,7 @@ impl Commits {
         }
     }
 
-    /// A log has `bytes` more to record; `is_in_line` says whether it stands there already.
+    /// Adds `bytes` of pending data for a log, and queues it unless `is_queued`.
     pub(crate) fn enter(
         &self,
         log: TopicPartition,
@@ -97,7 +97,7 @@ impl Commits {
     /// Puts the bytes that a segment's block already holds into the journal, durably.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn record_block(&self, block: Note) -> Result<(), LogFailure> {
         self.end.check()?;
         self.add(block);
@@ -108,13 +108,14 @@ impl Commits {
         Ok(())
     }
 
-    /// Records that a partition is gone. While the journal waits for a checkpoint that waits for room on
-    /// the disk, as `has_room` tells, the partition's files do not wait for the record: they are that room.
-    /// The metadata says that the topic is gone, and the record only warns of metadata that has gone back
-    /// in time.
+    /// Journals a partition's deletion.
+    ///
+    /// Does not wait for the entry if `has_room` reports that a checkpoint is blocked on a full
+    /// disk, since deleting the files is what frees space. This is safe because the metadata
+    /// records the deletion; the entry only detects a metadata rollback.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn record_deletion(
         &self,
         log: TopicPartition,
@@ -122,9 +123,9 @@ impl Commits {
     ) -> Result<(), LogFailure> {
         self.end.check()?;
         self.add(Note::Deleted(log));
-        // A group that is being placed may hold bytes that go straight to the partition's segments.
+        // A group that is being placed may have bypass writes to the partition's segments.
         while self.placing.get() || (self.has_notes() && has_room()) {
-            // The checkpoint tells nobody that it found no room.
+            // Poll, because there is no notification here when a checkpoint finds the disk full.
             if let Ok(looked) = timeout(LOOK_FOR_ROOM, self.next_look()).await {
                 looked?;
             }
@@ -138,25 +139,25 @@ impl Commits {
         self.work.notify_waiters();
     }
 
-    /// Some have no place in the journal yet.
+    /// Whether any control entry may not be placed yet.
     fn has_notes(&self) -> bool {
         !self.notes.borrow().is_empty() || self.placing.get()
     }
 
-    /// Waits until every group that has its place in the journal is flushed, and returns the last of them.
+    /// Waits until every placed group is fsynced, and returns the last sequence.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn flush_placed(&self) -> Result<u64, LogFailure> {
         let placed = self.placed.get();
         self.flush_through(placed).await?;
         Ok(placed)
     }
 
-    /// Waits until everything appended before is flushed.
+    /// Waits until everything appended before is fsynced.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn flush_all(&self) -> Result<(), LogFailure> {
         while self.has_work() || self.placing.get() {
             self.next_look().await?;
@@ -165,21 +166,20 @@ impl Commits {
         Ok(())
     }
 
-    /// Waits until the line was looked at once more. That need not form a group: logs that were deleted
-    /// meanwhile bring nothing.
+    /// Waits for the next drain of the queue. It forms no group if all queued logs were deleted.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn next_look(&self) -> Result<(), LogFailure> {
         self.end.check()?;
         self.looked.notified().await;
         Ok(())
     }
 
-    /// Waits until this group is flushed, and with it all before.
+    /// Waits until this group is fsynced, and with it all before.
     ///
     /// # Errors
-    /// The logs have ended.
+    /// The logs have stopped.
     pub(crate) async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
         self.ask_for_flush_of(group);
         select(self.flushed.reached(group), pin!(self.end.comes())).await;
@@ -189,7 +189,7 @@ impl Commits {
         }
     }
 
-    /// Asks for a flush of what has been appended so far without waiting for it.
+    /// Requests an fsync of what has been appended so far without waiting for it.
     pub(crate) fn ask_for_flush(&self) {
         let in_line = u64::from(!self.line.borrow().is_empty());
         self.ask_for_flush_of(self.formed() + in_line);
@@ -200,7 +200,7 @@ impl Commits {
         self.flush_work.notify_waiters();
     }
 
-    /// Asks for a flush at `deadline` at the latest.
+    /// Requests an fsync at `deadline` at the latest.
     pub(crate) fn flush_by(self: &Rc<Self>, deadline: Instant) {
         if self.flush_timer.get().is_some_and(|set| set <= deadline) {
             return;
@@ -221,12 +221,12 @@ impl Commits {
         .detach();
     }
 
-    /// The last group that has its place in the journal.
+    /// The sequence of the last placed group.
     pub(crate) fn placed(&self) -> u64 {
         self.placed.get()
     }
 
-    /// The last group that was formed, whether or not it has its place yet.
+    /// The sequence of the last formed group, placed or not.
     pub(crate) fn formed(&self) -> u64 {
         self.placed.get() + u64::from(self.placing.get())
     }
@@ -242,7 +242,7 @@ impl Commits {
     }
 }
 
-/// For the commit, which serves the line.
+/// The committer's side of the queue.
 impl Commits {
     pub(crate) fn has_work(&self) -> bool {
         !self.line.borrow().is_empty() || !self.notes.borrow().is_empty()
@@ -268,12 +268,12 @@ impl Commits {
         self.line.borrow_mut().pop_front()
     }
 
-    /// A group had no room for all that this log has.
+    /// Requeues a log whose data did not all fit the group.
     pub(crate) fn enter_again(&self, log: TopicPartition) {
         self.line.borrow_mut().push_back(log);
     }
 
-    /// A group took so many bytes.
+    /// Records that a group took `bytes` from the queue.
     pub(crate) fn took(&self, bytes: usize) {
         let left = match self.line.borrow().is_empty() {
             true => 0,
@@ -283,35 +283,35 @@ impl Commits {
         self.wants_write.set(self.wants_write.get() && left > 0);
     }
 
-    /// What stood in line needs no group.
+    /// Records a drain that produced no entries.
     pub(crate) fn looked_in_vain(&self) {
         self.looked.notify_waiters();
     }
 
-    /// A group was formed, and waits for its place.
+    /// Records that a group is formed and about to be placed.
     pub(crate) fn placing(&self) {
         self.placing.set(true);
     }
 
-    /// The group has its place.
+    /// Records that `group` is placed.
     pub(crate) fn is_placed(&self, group: u64) {
         self.placing.set(false);
         self.placed.set(group);
         self.looked.notify_waiters();
     }
 
-    /// Resolves when there may be something to form a group of.
+    /// Resolves when there may be work for a new group.
     pub(crate) async fn work(&self) {
         self.work.notified().await;
     }
 
-    /// A group was written: the next may begin, and this one may be flushed.
+    /// A group was written: the next may begin, and this one may be fsynced.
     pub(crate) fn group_written(&self) {
         self.work.notify_waiters();
         self.flush_work.notify_waiters();
     }
 
-    /// Someone waits for a flush of what was not flushed yet.
+    /// Whether a requested fsync is outstanding.
     pub(crate) fn flush_is_asked(&self) -> bool {
         self.flush_asked.get() > self.flushed()
     }
@@ -320,7 +320,7 @@ impl Commits {
         self.flush_work.notified().await;
     }
 
-    /// Every group up to this one is flushed.
+    /// Records that all groups up to `group` are fsynced.
     pub(crate) fn is_flushed(&self, group: u64) {
         self.flushed.advance(group);
         self.work.notify_waiters();

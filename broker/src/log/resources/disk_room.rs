@@ -1,12 +1,10 @@
-//! Room on the disk, as far as a shard's logs care.
+//! A shard's handling of a full disk.
 //!
-//! A full disk refuses appends and nothing else. What frees room (a deleted topic, a log start that moves
-//! up, a checkpoint that lets segments go) needs a little itself; that is held back all the time, and
-//! made whole again before any append gets room. Nobody has to help: appends are taken when there is
-//! room again.
+//! A full disk rejects only appends. Operations that free space (deleting a topic, advancing the
+//! log start offset, a checkpoint) need a little themselves, so a reserve is always held, and is
+//! refilled before appends may allocate. Appends resume automatically.
 //!
-//! Says so once when appends begin to be refused and once when there is room, however often that
-//! happens in between.
+//! Logs once when appends start being rejected, and once when they resume.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -23,37 +21,37 @@ use crate::log::LogFailure;
 use crate::log::canary::{Canary, is_planted};
 use crate::runtime::{BLOCK, FreeSpace, Notify, Storage, sleep};
 
-/// Held back for each file that a checkpoint consists of, in a shard with few partitions.
+/// The minimum reserve for each of a checkpoint's files.
 const LEAST_RESERVE: u64 = 64 << 10;
-/// What a shard holds back at least: as much for each of the four files that it keeps for a full disk.
+/// A shard's minimum total reserve, across its four reserve files.
 pub(crate) const LEAST_HELD_BACK: u64 = 4 * LEAST_RESERVE;
-/// What a partition may take of the two: a begun block and what names it, and its place.
+/// The reserve per partition: for its saved partial block, and for its checkpoint entry.
 const RESERVE_PER_PARTITION: [u64; 2] = [BLOCK as u64 + 64, 160];
-/// The reserve grows in steps of so much.
+/// The reserve grows in multiples of this.
 const RESERVE_STEP: u64 = 256 << 10;
-/// How often a full disk is looked at.
+/// How often a full disk is checked for free space.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// There is room again when a file of so much finds some: a produce of `max.message.bytes`.
+/// The free space at which appends resume: one produce of `max.message.bytes`.
 const ENOUGH: u64 = 1 << 20;
-/// With less left, what a log let go gives its room back without waiting for anything.
+/// Below this much free space, deleted segments are removed without delay.
 const SCARCE_BYTES: u64 = 64 << 20;
 const SCARCE_FILES: u64 = 1000;
 
-/// What a shard knows of the room on the disk.
+/// A shard's view of free disk space.
 pub(crate) struct DiskRoom {
     storage: Storage,
     shard: ShardId,
     end: Rc<End>,
     tasks: UnderWay,
-    /// The file that an append had no room for, until there is.
+    /// The file for which an append could not allocate, until there is space again.
     no_room_for_append: RefCell<Option<PathBuf>>,
-    /// The file that a checkpoint had no room for, until one succeeds.
+    /// The file that a checkpoint could not write, until one succeeds.
     no_room_for_checkpoint: RefCell<Option<PathBuf>>,
-    /// Appends refused since the start.
+    /// Appends rejected since startup.
     refused: Cell<u64>,
-    /// What is to be held back for the begun blocks and for the checkpoint, in bytes.
+    /// The target reserve for saved blocks and for the checkpoint, in bytes.
     reserve: Cell<[u64; 2]>,
-    /// Files that wait for their removal are to go at once.
+    /// Pending file deletions skip their delay.
     is_hurried: Cell<bool>,
     hurried: Notify,
 }
@@ -79,43 +77,43 @@ impl DiskRoom {
         }
     }
 
-    /// Appends were refused, and there is no room yet.
+    /// Whether appends were rejected and space has not recovered since.
     fn is_short(&self) -> bool {
         self.no_room_for_append.borrow().is_some()
     }
 
-    /// There is no room, or little.
+    /// Whether the disk is full or nearly so.
     pub(crate) fn is_scarce(&self) -> bool {
         let is_little = |free: FreeSpace| free.bytes < SCARCE_BYTES || free.files < SCARCE_FILES;
         self.is_short() || self.storage.free_space().is_ok_and(is_little)
     }
 
-    /// The file that there is no room for, while appends are refused for that.
+    /// The file that could not be allocated, while appends are being rejected.
     pub(crate) fn missing_for(&self) -> Option<PathBuf> {
         let for_append = self.no_room_for_append.borrow().clone();
         for_append.or_else(|| self.missing_for_checkpoint())
     }
 
-    /// The file that a checkpoint has no room for. Until one succeeds no append is taken: the journal could
-    /// not be recycled.
+    /// The file that a checkpoint could not write. Appends are rejected until one succeeds, because
+    /// the journal cannot be recycled.
     pub(crate) fn missing_for_checkpoint(&self) -> Option<PathBuf> {
         self.no_room_for_checkpoint.borrow().clone()
     }
 
-    /// Appends refused since the start because the disk was full.
+    /// Appends rejected since startup because the disk was full.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.get()
     }
 
-    /// A small file would find room, or a segment that begins.
+    /// Whether there is space for a small file or a new segment.
     pub(crate) async fn has_some(&self) -> bool {
         self.storage.has_room(ENOUGH).await.unwrap_or(true)
     }
 
-    /// Holds back what checkpoints need.
+    /// Reserves the space that checkpoints need.
     ///
     /// # Errors
-    /// Nobody knows what the disk holds back; that a full disk has no room for it is no error.
+    /// An I/O error left the reserve in an unknown state. A full disk is not an error.
     pub(crate) async fn hold_reserve(&self) -> Result<(), LogFailure> {
         let bytes = self.reserve.get().map(|bytes| bytes.max(LEAST_RESERVE));
         self.reserve.set(bytes);
@@ -127,13 +125,13 @@ impl DiskRoom {
         held.map_err(failed_to_reserve)
     }
 
-    /// The shard has so many logs, and more to write in a checkpoint.
+    /// Grows the reserve to cover a checkpoint of `logs` logs.
     pub(crate) fn provide_for_logs(self: &Rc<Self>, logs: usize) {
         self.provide_for(RESERVE_PER_PARTITION.map(|bytes| logs as u64 * bytes));
     }
 
-    /// A checkpoint had so many bytes: with their producers, partitions may take more of it. The next may
-    /// have a quarter more.
+    /// Grows the reserve to 125% of the last checkpoint's size. Producer state may exceed the
+    /// per-partition estimate.
     pub(crate) fn provide_for_checkpoint(self: &Rc<Self>, bytes: u64) {
         self.provide_for([0, bytes + bytes / 4]);
     }
@@ -157,14 +155,14 @@ impl DiskRoom {
         });
     }
 
-    /// An append needs room. It is refused while something is missing of what is held back.
+    /// Whether an append may allocate space, which requires a full reserve.
     pub(crate) async fn may_grow(&self) -> bool {
         let storage = &self.storage;
-        // Once in a while is enough: see `watch`.
+        // While the disk is full, `watch` retries the refill periodically.
         storage.has_reserve() || (!self.is_short() && storage.fill_reserve().await.unwrap_or(false))
     }
 
-    /// An append was refused because there is no room for this file.
+    /// Records that an append was rejected because `path` could not be allocated.
     pub(crate) fn append_refused(self: &Rc<Self>, path: &Path) {
         self.refused.set(self.refused.get() + 1);
         self.hurry();
@@ -188,7 +186,7 @@ impl DiskRoom {
         self.tasks.spawn(async move { room.watch().await });
     }
 
-    /// Ends the shortage when nobody was refused for a while and there is room.
+    /// Clears the disk-full state once there is space and no append was rejected for one interval.
     async fn watch(&self) {
         let mut refused = None;
         loop {
@@ -240,23 +238,23 @@ impl DiskRoom {
         }
     }
 
-    /// Somebody found the disk full: nothing that waits for its removal waits any longer.
+    /// Makes pending file deletions skip their delay, because the disk is full.
     pub(crate) fn hurry(&self) {
         self.is_hurried.set(true);
         self.hurried.notify_waiters();
     }
 
-    /// Files that wait for their removal are to go at once.
+    /// Whether pending file deletions skip their delay.
     pub(crate) fn is_hurried(&self) -> bool {
         self.is_hurried.get()
     }
 
-    /// None is left that could go.
+    /// Called when no deletion is pending.
     pub(crate) fn all_is_given_back(&self) {
         self.is_hurried.set(false);
     }
 
-    /// Resolves when the next somebody finds the disk full.
+    /// Resolves the next time an operation finds the disk full.
     pub(crate) async fn hurried(&self) {
         self.hurried.notified().await;
     }

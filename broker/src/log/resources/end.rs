@@ -1,4 +1,4 @@
-//! How the logs of a shard end: by a clean stop, or because the disk failed them.
+//! The lifecycle of a shard's logs, which stop by a clean shutdown or a disk failure.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -8,18 +8,18 @@ use corelog_protocol::ShardId;
 use crate::log::LogFailure;
 use crate::runtime::{Event, Instant, now};
 
-/// How long a clean stop waits for room on a full disk.
+/// How long a clean shutdown waits for space on a full disk.
 const PATIENCE_WITHOUT_ROOM: Duration = Duration::from_secs(3);
 
-/// Whether the logs go on.
+/// Whether the logs are running, closing or stopped.
 pub(crate) struct End {
     shard: ShardId,
     failure: RefCell<Option<LogFailure>>,
     /// The logs have failed, or were closed.
     has_come: Event,
-    /// When a clean stop began.
+    /// When a clean shutdown began.
     closing_since: Cell<Option<Instant>>,
-    /// The clean stop left no last checkpoint.
+    /// The clean shutdown left no last checkpoint.
     gave_up: Cell<bool>,
 }
 
@@ -35,7 +35,7 @@ impl End {
     }
 
     /// # Errors
-    /// The logs take nothing any more.
+    /// The logs have failed or were closed.
     pub(crate) fn check(&self) -> Result<(), LogFailure> {
         match self.has_come() {
             false => Ok(()),
@@ -57,7 +57,7 @@ impl End {
         self.failure.borrow().clone()
     }
 
-    /// Stops the log directory for good. The first reason is kept, and after a clean stop there is none.
+    /// Fails the log directory permanently. Ignored if the logs have already stopped.
     pub(crate) fn fail(&self, failure: LogFailure) {
         if !self.has_come() {
             tracing::error!(shard = self.shard.get(), "{failure}");
@@ -70,7 +70,7 @@ impl End {
         self.has_come.set();
     }
 
-    /// A clean stop begins. From here on nothing waits for more than a few seconds for room on a full disk.
+    /// Starts a clean shutdown. From now on, waits for disk space time out after a few seconds.
     pub(crate) fn begin_close(&self) {
         let since = self.closing_since.get();
         self.closing_since.set(since.or_else(|| Some(now())));
@@ -80,14 +80,14 @@ impl End {
         self.closing_since.get().is_some()
     }
 
-    /// A clean stop has waited for room on the disk for as long as it may.
+    /// Whether a clean shutdown has exceeded `FULL_DISK_CLOSE_TIMEOUT`.
     pub(crate) fn is_out_of_patience(&self) -> bool {
         let since = self.closing_since.get();
         since.is_some_and(|since| now() - since >= PATIENCE_WITHOUT_ROOM)
     }
 
-    /// The clean stop found no room for its last checkpoint. Whoever waits for something that only a
-    /// checkpoint brings is told that it will not come.
+    /// Stops without a final checkpoint because the disk is full. Callers waiting for a checkpoint
+    /// get `failure`.
     pub(crate) fn give_up(&self, failure: LogFailure) {
         self.gave_up.set(true);
         self.stop(failure);
@@ -97,7 +97,7 @@ impl End {
         self.gave_up.get()
     }
 
-    /// Everything is in the segments, and the logs take nothing any more.
+    /// Marks the logs as closed.
     pub(crate) fn close(&self) {
         self.has_come.set();
     }

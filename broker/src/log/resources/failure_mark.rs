@@ -1,5 +1,5 @@
-//! A file that says that a write or a flush has failed: what the next start finds written may be incomplete,
-//! also on a machine that has run ever since.
+//! A marker file that records a failed write or fsync. It tells recovery not to trust unsynced
+//! writes, even if the machine has not rebooted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ pub(crate) async fn exists(storage: &Storage) -> io::Result<bool> {
     storage.exists(Path::new(PATH)).await
 }
 
-/// Nothing of it need be durable: another start of the machine trusts nothing that was only written. Where
-/// nothing can be written any more, the file system must be mounted anew, which a start notices as well.
+/// Writes the marker. It needs no fsync, because unsynced writes are not trusted after a reboot
+/// anyway. If it cannot be written, the file system needs a remount, which recovery also detects.
 pub(crate) async fn leave(storage: &Storage) {
     let mark = vec![(PathBuf::from(PATH), vec![])];
     if let Err(error) = storage.write_files(mark, Behind::Kept).await {
@@ -30,7 +30,7 @@ pub(crate) async fn remove(storage: &Storage) -> io::Result<()> {
     }
 }
 
-/// Leaves the mark if the logs end because the disk failed them.
+/// Writes the marker if the logs stop because of a disk failure.
 pub(crate) async fn leave_at_failure(resources: Rc<Resources>) {
     let end = &resources.end;
     end.comes().await;

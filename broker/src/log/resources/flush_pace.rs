@@ -1,32 +1,32 @@
-//! When a disk's cache is flushed although nobody waits for it.
+//! Schedules background flushes of the disk's write cache.
 //!
-//! While a disk flushes its cache, it may do nothing else. So a burst goes on without a flush until one
-//! would take [`LONGEST_FLUSH`], and the cache is emptied when writes and reads pause. Where they never pause, or
-//! somebody waits for a flush now and then, it is flushed in small pieces instead.
+//! A disk may serve no other I/O during a flush. So a burst runs without one until it would take
+//! [`LONGEST_FLUSH`], and the cache is flushed when the disk is idle. Under sustained load, or if
+//! some appends wait for fsync, frequent small flushes are used instead.
 //!
-//! All shards have the same disk, and so they share this. It only decides: it is told of writes, flushes
-//! and time.
+//! All shards share one disk and therefore one instance. It does no I/O; callers report writes,
+//! flushes and the time.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::runtime::Instant;
 
-/// How long a flush may take that a burst ends in.
+/// The target duration of the flush at the end of a burst.
 const LONGEST_FLUSH: Duration = Duration::from_secs(4);
-/// How much work the cache holds under a load that does not end.
+/// The target flush duration under sustained load.
 const SMALL_FLUSH: Duration = Duration::from_millis(50);
-/// What counts as a pause. A burst may follow it.
+/// The idle time after which a new burst may start.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long small flushes follow one that somebody waited for.
+/// How long flushes stay small after one that an append waited for.
 const AFTER_A_WAIT: Duration = Duration::from_secs(10);
-/// Bytes of a burst before any flush has told how fast they are.
+/// The burst size until the flush rate has been measured.
 const FIRST_BURST: u64 = 2 << 30;
-/// No flush that nobody waits for has fewer bytes: it would say nothing of how fast more are.
+/// The minimum size of a background flush. A smaller one would not give a usable rate.
 const LEAST: u64 = 8 << 20;
 const ALONE_AFTER: Duration = Duration::from_millis(20);
 
-/// The pace of one disk.
+/// The background flush policy of one disk.
 #[derive(Debug, Default)]
 pub struct FlushPace(Mutex<State>);
 
@@ -34,17 +34,17 @@ pub struct FlushPace(Mutex<State>);
 struct State {
     /// Written since the last flush began.
     unflushed: u64,
-    /// When the flushes began that are under way.
+    /// The start times of the flushes in flight.
     flushing: Vec<Instant>,
-    /// Bytes that a flush gets through in a second.
+    /// The measured flush rate in bytes per second.
     rate: Option<f64>,
-    /// What a limit on the time of a start leaves for a flush, in time and in bytes: a flush that finds its work
-    /// done by another program's makes the disk look faster than it is.
+    /// Limits on a flush's duration and size, derived from the startup time limit. The size is
+    /// limited too because another process's flush can inflate the measured rate.
     longest: Option<(Duration, u64)>,
     last_read: Option<Instant>,
     /// When the last write began or ended, or a flush ended that held writes back.
     last_write: Option<Instant>,
-    /// A burst has ended in a flush, and the load went on.
+    /// The load continued after a burst's flush.
     is_lasting: bool,
     last_wait: Option<Instant>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Flush<'a> {
     pace: &'a FlushPace,
     began: Instant,
     bytes: u64,
-    /// No other was under way: its time is its own.
+    /// No other flush was in flight, so this one's duration is a valid sample.
     is_alone: bool,
 }
 
@@ -86,22 +86,22 @@ impl FlushPace {
         state.unflushed += bytes;
     }
 
-    /// A pause begins now at the earliest.
+    /// Restarts the idle timer.
     pub(crate) fn write_ended(&self, now: Instant) {
         self.state().last_write = Some(now);
     }
 
-    /// A consumer reads from the disk, and would stand still during a flush.
+    /// Records a disk read, which a flush would stall.
     pub(crate) fn read(&self, now: Instant) {
         self.state().last_read = Some(now);
     }
 
-    /// The cache holds as much as it may, of which `most` is a bound.
+    /// Whether a background flush is due. It always is at `most` unflushed bytes.
     pub(crate) fn is_due(&self, most: u64, now: Instant) -> bool {
         self.state().is_due(most, now)
     }
 
-    /// A flush begins, for which somebody waits or nobody.
+    /// Records the start of a flush. `is_waited_for` says whether an append waits for it.
     pub(crate) fn begin_flush(&self, most: u64, is_waited_for: bool, now: Instant) -> Flush<'_> {
         let mut state = self.state();
         if is_waited_for {
@@ -119,14 +119,15 @@ impl FlushPace {
         }
     }
 
-    /// The disk is alone with a flush that takes long: beside writes that never pause, it takes for ever.
+    /// Whether writes must pause for a slow flush, which might never finish under continuous
+    /// writes.
     pub(crate) fn holds_writes_back(&self, now: Instant) -> bool {
         let state = self.state();
         let mut flushing = state.flushing.iter();
         flushing.any(|began| now - *began >= ALONE_AFTER)
     }
 
-    /// Nothing was written or read for so long.
+    /// Whether the disk has been idle for `time`.
     pub(crate) fn pauses(&self, time: Duration, now: Instant) -> bool {
         let state = self.state();
         let last = state.last_write.max(state.last_read);
@@ -135,10 +136,10 @@ impl FlushPace {
 }
 
 impl Flush<'_> {
-    /// The flush has done its work.
+    /// Records that the flush succeeded.
     pub(crate) fn end(self, now: Instant) {
         let mut state = self.pace.state();
-        // Writes were held back, which is no pause of theirs.
+        // Time in which writes were blocked does not count as idle.
         state.last_write = state.last_write.map(|_| now);
         if self.is_alone && self.bytes >= LEAST {
             let took = now - self.began;

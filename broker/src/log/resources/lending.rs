@@ -1,19 +1,18 @@
-//! Memory lent to readers: what a read returns stays in memory until its reader's socket took it.
+//! Limits the memory that fetch responses pin until they are sent.
 //!
-//! A read copies nothing. It returns slices of tail chunks and the buffers of direct reads, and each
-//! keeps all of its chunk or buffer alive, however small the slice. Readers that do not read would so
-//! take the memory that appends need. Therefore all that readers of one shard hold together is
-//! bounded: a read takes a [`Loan`] for what it holds, and at the bound further reads wait in line. Of
-//! the shard's memory, all but the bound is left to appends, whatever readers do.
+//! Reads are zero-copy: they return slices of tail chunks and read buffers, and even a small slice
+//! pins its whole buffer. Stalled consumers could therefore starve appends. So each read takes a
+//! [`FetchPermit`] from a per-shard limit, and waits in FIFO order when that is reached. The rest
+//! of the shard's memory stays available to appends.
 //!
-//! A loan is for whole chunks and buffers, and two readers of one chunk each have a loan for it: the
-//! sum is never less than what is held. A single read above the whole bound takes all of it, alone.
+//! Permits cover whole buffers, and two readers of one chunk are both charged, so the total never
+//! undercounts. A read larger than the limit takes all of it and runs alone.
 
 use std::rc::Rc;
 
 use crate::runtime::{Permit, Semaphore};
 
-/// The bound on what the readers of one shard hold. A clone is the same.
+/// A shard's fetch memory limit. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Lending {
     limit: usize,
@@ -21,12 +20,12 @@ pub struct Lending {
     free: Rc<Semaphore>,
 }
 
-/// A reader's share, given back on drop.
+/// A reader's share of the fetch memory, released on drop.
 #[derive(Debug, Default)]
 pub struct Loan(Option<Permit>);
 
 impl Loan {
-    /// Bytes lent.
+    /// The size of the permit.
     pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, Permit::permits)
     }
@@ -41,7 +40,7 @@ impl Lending {
         }
     }
 
-    /// The bound.
+    /// The limit in bytes.
     pub fn limit(&self) -> usize {
         self.limit
     }
@@ -51,24 +50,24 @@ impl Lending {
         self.limit - self.free.available()
     }
 
-    /// Readers wait in line: those that hold memory and do not read are in the way of others.
+    /// Whether any reader is waiting for a permit.
     pub fn is_awaited(&self) -> bool {
         self.free.has_line()
     }
 
-    /// Lends `bytes`, or the whole bound if they are more; waits in line for them.
+    /// Waits for a permit for `bytes`, capped at the limit.
     pub(crate) async fn lend(&self, bytes: usize) -> Loan {
         Loan(Some(self.free.acquire(bytes.min(self.limit)).await))
     }
 
-    /// As [`Lending::lend`], if it is possible now.
+    /// Like [`FetchMemory::acquire_bytes`], but does not wait.
     pub(crate) fn try_lend(&self, bytes: usize) -> Option<Loan> {
         let permit = self.free.try_acquire(bytes.min(self.limit))?;
         Some(Loan(Some(permit)))
     }
 
-    /// Makes a loan as large as what was read with it. `None`: there is no room for that. Then the
-    /// caller gives up what it read before it waits for more.
+    /// Resizes a permit to the bytes actually read. Returns `None` if it cannot grow; the caller
+    /// must then drop what it read before waiting.
     pub(crate) fn fit(&self, mut loan: Loan, bytes: usize) -> Option<Loan> {
         let bytes = bytes.min(self.limit);
         match &mut loan.0 {

@@ -1,9 +1,10 @@
-//! The shard's memory: one budget, and who holds how much of it.
+//! The shard's memory budget and its users.
 //!
-//! Every wait for it ends. Appends and reads ask for all that they need in one step, hold nothing of the pool
-//! meanwhile, and are served in their order. Tails and caches are emptied without any memory of the pool. Berths are
-//! held while their batches wait to be copied, so nobody may ask for their share. A compaction, or a consumer that does
-//! not read, is ended when it [blocks a waiter](Memory::blocks_a_waiter).
+//! Waits for memory cannot deadlock. Appends and reads acquire all they need in one step, hold no
+//! pool memory while waiting, and are served in FIFO order. Tails and caches can be emptied without
+//! pool memory. Append reservations are held while their batches wait to be copied, so no request
+//! may be large enough to need their share. A compaction or a stalled consumer is aborted when it
+//! [blocks a waiter](Memory::blocks_a_waiter).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,23 +18,24 @@ use crate::runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Permit, Semaphore}
 
 /// Memory for groups being built and written.
 const JOURNAL_BYTES: usize = 8 << 20;
-/// Berths hold one part in so many of the budget at most: their senders may stop half-way.
+/// Append reservations may use the budget divided by this, since their senders may stall.
 const BERTHS_SHARE: usize = 8;
-/// A read of so much never waits: its reader may hold earlier ones, and has a loan that bounds it.
+/// Reads up to this size never wait. The reader may hold earlier reads, and its fetch permit bounds
+/// them.
 const SMALL_READ: usize = 16 << 10;
 
 pub(crate) struct Memory {
-    /// Tails, and behind them the cache of what the segments hold already.
+    /// Tails, including their cached data.
     pub(crate) tails: BufferPool,
     /// What reads returned, and what was copied or decompressed for them.
     pub(crate) reads: BufferPool,
     pub(crate) compaction: BufferPool,
-    /// Groups of the journal have a pool of their own: writing one must never wait for a tail, which
-    /// waits for that write.
+    /// A separate pool for journal groups. Tail memory is freed only after journal writes, so
+    /// sharing it could deadlock.
     pub(crate) journal: BufferPool,
-    /// One permit for each byte that berths may still take of the tails' memory.
+    /// One permit per byte of tail memory that is available to append reservations.
     berths: Semaphore,
-    /// How many wait for each number of bytes.
+    /// The number of waiters, by requested size.
     waiters: RefCell<BTreeMap<usize, usize>>,
     end: Rc<End>,
     write_outs: Rc<WriteOuts>,
@@ -59,7 +61,7 @@ impl Memory {
         (budget - budget / BERTHS_SHARE).saturating_sub(2 * BLOCK)
     }
 
-    /// Somebody waits for more than can become free while `held` bytes are kept.
+    /// Whether some waiter can never be served while `held` bytes stay allocated.
     pub(crate) fn blocks_a_waiter(&self, held: usize) -> bool {
         let largest = self.waiters.borrow().keys().next_back().copied();
         held > 0 && largest.is_some_and(|bytes| !self.could_fit(bytes + held))
@@ -71,12 +73,13 @@ impl Memory {
         bytes + in_berths <= budget
     }
 
-    /// Room for a tail. While there is none, caches are dropped and tails written out. `None` once the logs have ended.
+    /// Waits for tail memory, which triggers cache eviction and write-outs. Returns `None` once the
+    /// logs have stopped.
     pub(crate) async fn charge_append(&self, bytes: usize) -> Option<Charge> {
         self.charge(&self.tails, bytes).await
     }
 
-    /// Memory for a berth, if it is free and nobody waits for any.
+    /// Memory for an append reservation, unless there is memory pressure.
     pub(crate) fn for_berth(&self, bytes: usize) -> Option<(AppendBuffer, Permit)> {
         if self.write_outs.memory_is_wanted() {
             return None;
@@ -85,8 +88,8 @@ impl Memory {
         Some((self.tails.append_buffer(bytes).ok()?, counted))
     }
 
-    /// Room for what a read holds. `None` once the logs have ended: what the tails hold then may never be
-    /// given back, and reads go on.
+    /// Acquires memory for a read. On `None` the read proceeds uncharged: it is small, or the logs
+    /// have stopped and the tails may never be freed.
     pub(crate) async fn charge_read(&self, bytes: usize) -> Option<Charge> {
         match bytes <= SMALL_READ {
             true => self.reads.charge(bytes).ok(),
@@ -97,7 +100,8 @@ impl Memory {
         }
     }
 
-    /// Room for what a compaction holds. `None` once the logs have ended, or if it has to give back what it has.
+    /// Waits for compaction memory. Returns `None` if the logs have stopped, or the compaction must
+    /// abort to free memory.
     pub(crate) async fn charge_compaction(&self, bytes: usize) -> Option<Charge> {
         let held = self.compaction.in_share();
         if self.blocks_a_waiter(held) || !self.could_fit(held + bytes) {

@@ -1,9 +1,7 @@
-//! What all logs of a shard draw on: the disk, the memory, the counters, and the lines in which they wait
-//! for the tasks behind them.
+//! Resources shared by a shard's logs: disk, memory, stats, and the queues of the background tasks.
 //!
-//! Lowest of the modules: nothing here knows a segment or a partition's log. A log that wants something of
-//! a task leaves word here ([`Commits`], [`WriteOuts`], [`Checkpoints`]) and is told here how far the task
-//! has come.
+//! This is the lowest layer and knows neither segments nor logs. Logs submit work and observe its
+//! progress through [`CommitQueue`], [`WriteOutQueue`] and [`CheckpointRequests`].
 
 mod append_rate;
 mod checkpoints;
@@ -44,7 +42,7 @@ pub use stats::LogStats;
 pub(crate) use under_way::UnderWay;
 pub(crate) use write_out_queue::WriteOuts;
 
-/// What all logs of a shard draw on.
+/// Resources shared by a shard's logs.
 pub(crate) struct Resources {
     pub(crate) shard: ShardId,
     pub(crate) generation: Generation,
@@ -63,11 +61,11 @@ pub(crate) struct Resources {
     pub(crate) producers: ProducerCount,
     pub(crate) progress: AppendProgress,
     stats: Cell<LogStats>,
-    /// Held by who takes over a folder without memory for it.
+    /// Serializes adoptions that run outside the memory budget.
     pub(crate) adopting: Semaphore,
-    /// Held by who compresses batches anew.
+    /// Serializes recompression of produced batches.
     pub(crate) rewriting: Semaphore,
-    /// Held by the search for a timestamp that takes memory for what it decompresses.
+    /// Serializes timestamp lookups, which need memory to decompress.
     pub(crate) searching: Semaphore,
 }
 
@@ -106,12 +104,12 @@ impl Resources {
     }
 
     /// # Errors
-    /// The logs take nothing any more.
+    /// The logs have failed or were closed.
     pub(crate) fn check(&self) -> Result<(), LogFailure> {
         self.end.check()
     }
 
-    /// Stops the log directory for good.
+    /// Fails the log directory permanently.
     pub(crate) fn fail(&self, failure: LogFailure) {
         self.end.fail(failure);
     }
@@ -126,7 +124,7 @@ impl Resources {
         self.stats.set(stats);
     }
 
-    /// Wakes whoever waits here for what will not come any more.
+    /// Wakes all waiters after the logs have stopped.
     pub(crate) fn wake_all(&self) {
         self.commits.wake_all();
         self.write_outs.wake_all();

@@ -1,18 +1,19 @@
-//! How many idempotent producers the logs of a shard remember.
+//! Counts a shard's producer state entries and open transactions.
 
 use std::cell::Cell;
 
-/// At the bound, one producer in so many goes at once: finding the oldest looks at all of them.
+/// At the limit, 1/16 of the producers are evicted at once, because finding the oldest scans them
+/// all.
 const SHARE_FORGOTTEN: usize = 16;
 
 /// Counts a producer once for each partition it writes to.
 pub(crate) struct ProducerCount {
     most: usize,
-    /// No less than there are: logs that go, and producers that are forgotten for their age, are
-    /// counted until the bound seems reached.
+    /// An upper bound. Deleted logs and expired producers are subtracted only by a recount at the
+    /// limit.
     at_most: Cell<usize>,
     forgotten: Cell<u64>,
-    /// No less than have a transaction open: those that ended are counted until the bound seems reached.
+    /// An upper bound of the open transactions, also recounted at the limit.
     open_at_most: Cell<usize>,
 }
 
@@ -26,7 +27,7 @@ impl ProducerCount {
         }
     }
 
-    /// A log got to know so many more.
+    /// Counts new producers.
     pub(crate) fn add(&self, more: usize) {
         self.at_most.set(self.at_most.get() + more);
     }
@@ -35,38 +36,38 @@ impl ProducerCount {
         self.most
     }
 
-    /// How many stay when the bound is reached.
+    /// The number of producers that remain after an eviction.
     pub(crate) fn kept(&self) -> usize {
         self.most - self.most / SHARE_FORGOTTEN
     }
 
-    /// So many more have a transaction open.
+    /// Counts newly opened transactions.
     pub(crate) fn add_transactions(&self, more: usize) {
         self.open_at_most.set(self.open_at_most.get() + more);
     }
 
-    /// They were counted: so many have a transaction open.
+    /// Sets the exact number of open transactions after a recount.
     pub(crate) fn counted_transactions(&self, open: usize) {
         self.open_at_most.set(open);
     }
 
-    /// One more may open a transaction, and all who have one would still be among those who stay.
+    /// Whether another transaction can open, with all open ones still fitting within `kept`.
     pub(crate) fn has_room_for_transaction(&self) -> bool {
         self.open_at_most.get() < self.kept()
     }
 
-    /// There may be more than the bound allows.
+    /// Whether a recount is needed.
     pub(crate) fn may_exceed_bound(&self) -> bool {
         self.at_most.get() > self.most
     }
 
-    /// They were counted: so many are left, and so many were forgotten because there were too many.
+    /// Records a recount: the producers that remain, and those that were evicted.
     pub(crate) fn counted(&self, left: usize, forgotten: usize) {
         self.at_most.set(left);
         self.forgotten.set(self.forgotten.get() + forgotten as u64);
     }
 
-    /// Producers that went because there were too many.
+    /// The total of producers evicted at the limit.
     pub(crate) fn forgotten(&self) -> u64 {
         self.forgotten.get()
     }

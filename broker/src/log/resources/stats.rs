@@ -1,6 +1,6 @@
-//! What a shard's logs count.
+//! The stats of a shard's logs.
 
-/// Counters of one shard's logs, since the start.
+/// Counters of one shard's logs, since startup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogStats {
     /// Groups written to the journal.
@@ -17,26 +17,26 @@ pub struct LogStats {
     pub segment_bytes: u64,
     /// Bytes that bypassed the journal.
     pub bypass_bytes: u64,
-    /// Appends that were received in the memory that is written, and those that were copied after all.
+    /// Append reservations that joined the tail without a copy, and those that had to be copied.
     pub berths_adopted: u64,
     pub berths_copied: u64,
     /// Checkpoints written.
     pub checkpoints: u64,
-    /// Segments that left their log, and the bytes they held.
+    /// Deleted segments, and their total size.
     pub segments_removed: u64,
     pub segment_bytes_removed: u64,
-    /// Compactions that ended.
+    /// Completed compactions.
     pub compactions: u64,
-    /// Compactions that met a batch they could not read, or no room.
+    /// Compactions that failed, for example on an unreadable batch or a full disk.
     pub compaction_failures: u64,
     /// Bytes that compactions read, and wrote.
     pub compaction_read_bytes: u64,
     pub compaction_written_bytes: u64,
     /// Time that compactions took, in microseconds.
     pub compaction_micros: u64,
-    /// How full the last key map became, in percent.
+    /// How full the last offset map became, in percent.
     pub compaction_map_fill_percent: u64,
-    /// The share of the dirtiest log that was not compacted, when last looked, in percent.
+    /// The highest dirty ratio at the last scan, in percent.
     pub compaction_dirtiest_percent: u64,
     /// Partitions that are not compacted any more because a batch could not be read.
     pub uncleanable_partitions: u64,
@@ -46,20 +46,20 @@ pub struct LogStats {
     pub cached_read_bytes: u64,
     /// Journal files that hold groups no checkpoint covers.
     pub journal_files_in_use: u64,
-    /// Bytes of tails and of the cache behind them.
+    /// Bytes of tails, including their cached data.
     pub tail_memory_bytes: u64,
-    /// Those of them that wait for their segment.
+    /// Tail bytes not yet written to a segment.
     pub dirty_tail_bytes: u64,
     /// Bytes that reads hold, and what was decompressed or copied for them.
     pub read_memory_bytes: u64,
-    /// Bytes that compaction holds: its key map, what it reads and what it writes.
+    /// Bytes that compaction holds: its offset map, what it reads and what it writes.
     pub compaction_memory_bytes: u64,
     /// Bytes of closed segments' indexes.
     pub index_bytes: u64,
     /// Segment files that are open.
     pub open_files: u64,
-    /// Idempotent producers that logs remember, each once for every partition it writes to.
+    /// Producer state entries, one per producer and partition.
     pub producers: u64,
-    /// Producers forgotten because there were too many.
+    /// Producers evicted at the limit.
     pub producers_forgotten: u64,
 }

@@ -1,4 +1,4 @@
-//! What is under way on a shard's log, so that a close can wait for its end.
+//! Tracks running tasks and calls, so that shutdown can wait for them.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::runtime::{Notify, spawn};
 
-/// Counts tasks and calls. A clone counts the same ones.
+/// Counts running tasks and calls. Clones share the count.
 #[derive(Clone, Default)]
 pub(crate) struct UnderWay(Rc<Count>);
 
@@ -16,7 +16,7 @@ struct Count {
     ended: Notify,
 }
 
-/// One of them; it has ended when this is dropped.
+/// Counts as running until dropped.
 pub(crate) struct Step(Rc<Count>);
 
 impl Drop for Step {
@@ -32,7 +32,7 @@ impl UnderWay {
         Step(Rc::clone(&self.0))
     }
 
-    /// Starts a task that runs to its end on its own.
+    /// Spawns a detached, tracked task.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + 'static) {
         let step = self.begin();
         let task = async move {
@@ -42,7 +42,7 @@ impl UnderWay {
         spawn(task).detach();
     }
 
-    /// Waits until nothing is under way.
+    /// Waits until nothing is running.
     pub(crate) async fn ended(&self) {
         while self.0.under_way.get() > 0 {
             self.0.ended.notified().await;

@@ -1,4 +1,4 @@
-//! Logs that are to be written out, and who waits for the memory that this gives back.
+//! The queue of logs to write out, and the memory pressure signal.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -9,17 +9,17 @@ use crate::runtime::Notify;
 #[derive(Default)]
 pub(crate) struct WriteOuts {
     line: RefCell<VecDeque<TopicPartition>>,
-    /// Those that stand in line.
+    /// The queued logs, for deduplication.
     waiting: RefCell<BTreeSet<TopicPartition>>,
-    /// Someone began to wait for memory since this was last asked.
+    /// Memory pressure has started since the last check.
     memory_newly_wanted: Cell<bool>,
-    /// How many wait for memory.
+    /// The number of tasks waiting for memory.
     waiting_for_memory: Cell<usize>,
     work: Notify,
 }
 
 impl WriteOuts {
-    /// Has a log written out.
+    /// Queues a log for a write-out.
     pub(crate) fn ask(&self, log: TopicPartition) {
         if self.waiting.borrow_mut().insert(log) {
             self.line.borrow_mut().push_back(log);
@@ -37,7 +37,7 @@ impl WriteOuts {
         self.line.borrow().is_empty()
     }
 
-    /// Has caches dropped and tails written out, for as long as the guard is held.
+    /// Signals memory pressure while the guard is held, which evicts caches and writes out tails.
     pub(super) fn want_memory(&self) -> MemoryWanted<'_> {
         let waiting = self.waiting_for_memory.get();
         self.waiting_for_memory.set(waiting + 1);
@@ -52,7 +52,7 @@ impl WriteOuts {
         self.waiting_for_memory.get() > 0
     }
 
-    /// Whether someone began to wait for memory since this was last asked.
+    /// Whether memory pressure has started since the last call.
     pub(crate) fn take_memory_wish(&self) -> bool {
         self.memory_newly_wanted.replace(false)
     }
@@ -72,7 +72,7 @@ impl WriteOuts {
     }
 }
 
-/// Held by who waits for memory.
+/// Held by a task that waits for memory.
 pub(super) struct MemoryWanted<'a>(&'a WriteOuts);
 
 impl Drop for MemoryWanted<'_> {

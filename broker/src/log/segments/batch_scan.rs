@@ -1,8 +1,8 @@
-//! Walking the batches of a segment file: to find where its valid bytes end, to rebuild an index,
-//! to tell which epochs it holds.
+//! Scans and validates a segment's batches, to find its valid end, rebuild its index or collect its
+//! epochs.
 //!
-//! A batch's CRC leaves out its base offset, length, epoch and magic, so those are checked here:
-//! offsets follow each other without a gap, epochs never fall, lengths stay inside the file.
+//! The batch CRC does not cover base offset, length, epoch or magic, so these are checked
+//! separately: offsets increase, epochs never decrease, and lengths stay within the file.
 
 use std::io;
 use std::ops::Range;
@@ -20,16 +20,16 @@ use super::index::SegmentIndex;
 use crate::runtime::File;
 
 const WINDOW_BYTES: usize = 1 << 20;
-/// Where the bytes of batches need not be read, and these are at least so long, only headers are.
+/// After a trusted batch of at least this size, only the next header is read.
 const LONG_BATCH: usize = 128 << 10;
 const HEADER_WINDOW_BYTES: usize = 8 << 10;
 
-/// What a walk found.
+/// The result of a scan.
 #[derive(Debug)]
 pub(crate) struct Walked {
-    /// The position behind the last good batch.
+    /// The position after the last good batch.
     pub(crate) position: u64,
-    /// The offset behind it.
+    /// The offset after it.
     pub(crate) next_offset: Offset,
     /// Epochs that began in the walked part, with the offset they began at.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
@@ -39,41 +39,40 @@ pub(crate) struct Walked {
     pub(crate) first_crc: Option<FirstCrc>,
     /// An index of the walked part.
     pub(crate) index: SegmentIndex,
-    /// Why the walk ended before the end it was given.
+    /// Why the scan stopped early.
     pub(crate) stopped: Option<String>,
 }
 
-/// Where a walk starts and what it expects there.
+/// Where a scan starts and what it expects there.
 pub(crate) struct WalkFrom {
     pub(crate) position: u64,
     pub(crate) next_offset: Offset,
     pub(crate) epoch: Option<LeaderEpoch>,
-    /// Whether offsets must follow each other without a gap, as they do where nothing was
-    /// compacted away.
+    /// Whether offset gaps are errors, as they are in an uncompacted log.
     pub(crate) dense: bool,
 }
 
-/// A segment whose end is not in its file yet.
+/// The bytes to scan: a segment file, optionally followed by an in-memory end.
 pub(crate) struct Source<'a> {
     /// `None` when no byte of it was written.
     pub(crate) file: Option<&'a File>,
     /// The bytes from `rest_at` on, whatever the file holds there.
     pub(crate) rest: &'a [u8],
     pub(crate) rest_at: u64,
-    /// Parts of the file that are what they should be, in order: of a batch with bytes in them, only the
-    /// header is looked at.
+    /// Sorted file ranges that are trusted. For a batch that overlaps one, only the header is
+    /// checked.
     pub(crate) known: &'a [Range<u64>],
 }
 
 impl Source<'_> {
-    /// Bytes of this batch lie in a known part.
+    /// Whether the batch overlaps a trusted range.
     fn knows(&self, position: u64, size: usize) -> bool {
         let behind = self.known.partition_point(|part| part.end <= position);
         let part = self.known.get(behind);
         part.is_some_and(|part| part.start < position + size as u64)
     }
 
-    /// At most `length` bytes at `position`; none behind the end.
+    /// At most `length` bytes at `position`; none after the end.
     async fn read_at(&self, position: u64, length: usize) -> io::Result<Vec<u8>> {
         if let Some(into) = position.checked_sub(self.rest_at) {
             let from = usize::try_from(into).unwrap_or(usize::MAX);
@@ -89,7 +88,7 @@ impl Source<'_> {
     }
 }
 
-/// A sliding part of a segment in memory.
+/// A sliding read buffer over a segment.
 struct Window<'a> {
     source: &'a Source<'a>,
     end: u64,
@@ -147,7 +146,7 @@ pub(crate) async fn walk(
     .await
 }
 
-/// As [`walk`], with a look at the header of each good batch and at the marker that it holds.
+/// Like [`walk`], and calls `look` with each valid batch's header and marker.
 pub(crate) async fn walk_with(
     source: &Source<'_>,
     segment_base: Offset,
@@ -232,7 +231,7 @@ pub(crate) async fn walk_with(
     Ok(walked)
 }
 
-/// What a batch's header says, when it may stand where it stands.
+/// Parses a batch header and validates its length, offset and epoch.
 fn check(
     head: &[u8],
     left: usize,
@@ -266,7 +265,7 @@ fn check(
     Ok(header.clone())
 }
 
-/// The CRC that the bytes of a batch give; `None` when the file ends inside it.
+/// Computes a batch's CRC. Returns `None` if the file ends inside it.
 async fn checksum(window: &mut Window<'_>, position: u64, size: usize) -> io::Result<Option<u32>> {
     let (mut crc, mut done) = (0, CRC_COVERS_FROM);
     while done < size {
@@ -281,7 +280,7 @@ async fn checksum(window: &mut Window<'_>, position: u64, size: usize) -> io::Re
     Ok(Some(crc))
 }
 
-/// The position of a whole batch, whatever its offsets, anywhere in these bytes of the file.
+/// Searches every position in `within` for a batch with a valid CRC, regardless of its offsets.
 pub(crate) async fn find_batch(file: &File, within: Range<u64>) -> io::Result<Option<u64>> {
     let source = Source {
         file: Some(file),
@@ -321,9 +320,9 @@ pub(crate) async fn find_batch(file: &File, within: Range<u64>) -> io::Result<Op
     Ok(None)
 }
 
-/// A header in which everything is as a batch would have it.
+/// Parses a header if all of its fields are plausible.
 fn plausible(bytes: &[u8], left: usize) -> Option<&BatchHeader> {
-    /// Attributes behind bit 6 mean nothing yet.
+    /// Attribute bits above bit 6 are unused.
     const UNUSED: i16 = !0x7f;
     let (header, _) = BatchHeader::ref_from_prefix(bytes).ok()?;
     let sane = header.check(left).is_ok() && header.attributes.get() & UNUSED == 0;

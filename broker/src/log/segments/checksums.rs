@@ -1,13 +1,12 @@
-//! The checksums that a closed segment has beside it, in `<base>.checksums`.
+//! A closed segment's `<base>.checksums` file, which protects the batch headers.
 //!
-//! A batch's own CRC leaves out what Kafka's brokers set: base offset, length, leader epoch and magic,
-//! which are, with the CRC itself, its first 21 bytes. A flipped bit there gives a batch that is whole
-//! and says something else. So a CRC-32C runs over the first bytes of all batches of a segment, as they
-//! are appended, and is written beside the segment when it is closed: together with the batches' own it
-//! covers every byte. There is one for each [`PIECE_BYTES`] or so, which ends with a batch.
+//! The batch CRC does not cover the first 21 bytes: base offset, length, leader epoch, magic and
+//! the CRC itself. A bit flip there can yield a valid but different batch. So a CRC-32C over these
+//! bytes is accumulated on append and written when the segment is closed. There is one per roughly
+//! [`PIECE_BYTES`], ending at a batch boundary.
 //!
-//! Nothing is read back for this. Of a segment that was begun before the last start, what lies before
-//! that start has no checksum here; the file says where it begins to know.
+//! Nothing is read back to compute them, so data appended before the last startup is not covered.
+//! The file records where coverage starts.
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::CRC_COVERS_FROM;
@@ -23,15 +22,15 @@ pub(crate) const FORMAT_VERSION: u16 = 1;
 pub(crate) const HEADER_BYTES: usize = 28;
 /// End and checksum.
 pub(crate) const PIECE_ENTRY_BYTES: usize = 8;
-/// A piece ends with the first batch that makes it at least so long.
+/// A piece ends with the first batch that brings it to this size.
 pub(crate) const PIECE_BYTES: u32 = 1 << 20;
 
 /// A run of batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Piece {
-    /// The position behind its last batch.
+    /// The position after its last batch.
     end: u32,
-    /// Of the first bytes of its batches, one behind the other.
+    /// The CRC of its batches' concatenated header prefixes.
     crc: u32,
 }
 
@@ -40,7 +39,7 @@ struct Piece {
 pub struct Checksums {
     covered_from: u32,
     pieces: Vec<Piece>,
-    /// The piece that more batches may join.
+    /// The current, incomplete piece.
     begun: Option<Piece>,
 }
 
@@ -54,7 +53,7 @@ impl Checksums {
         }
     }
 
-    /// The next batch, which ends at `end`. Of its bytes at least the header is needed.
+    /// Adds the next batch, which ends at position `end`. `batch` must include at least the header.
     pub fn observe(&mut self, end: u64, batch: &[u8]) {
         let end = position(end);
         let crc = self.begun.map_or(0, |begun| begun.crc);
@@ -113,13 +112,14 @@ impl Checksums {
         bytes
     }
 
-    /// The file was written by a later version, and says nothing to this one.
+    /// Whether the file has a newer format, which this version cannot read.
     pub fn is_of_later_format(bytes: &[u8]) -> bool {
         let version = bytes.get(4..6).map(|it| u16::from_le_bytes([it[0], it[1]]));
         bytes.starts_with(&MAGIC) && version.is_some_and(|it| it > FORMAT_VERSION)
     }
 
-    /// Reads the file of the segment that begins at `base_offset`; the error says what is wrong with it.
+    /// Reads the file of the segment that begins at `base_offset`; the error says what is wrong
+    /// with it.
     pub fn decode(bytes: &[u8], base_offset: Offset) -> Result<Checksums, String> {
         let mut fields = FieldReader::new(bytes);
         let cut = || format!("{} bytes, which is no header", bytes.len());
@@ -162,8 +162,8 @@ impl Checksums {
         Ok(checksums)
     }
 
-    /// The first piece that is not the same in `found`, which is what the segment's batches say: from
-    /// where to where. Batches behind the last piece are not compared.
+    /// The byte range of the first piece that differs from `found`, the checksums computed from the
+    /// segment. Batches after the last piece are not compared.
     pub fn first_difference(&self, found: &Checksums) -> Option<(u64, u64)> {
         let mut others = found.all();
         let mut from = self.covered_from;
@@ -176,7 +176,7 @@ impl Checksums {
         None
     }
 
-    /// Begins where this one does, to be compared with it.
+    /// Empty checksums with the same start position, for comparison.
     pub fn begin_same(&self) -> Checksums {
         Checksums::new(self.covered_from.into())
     }

@@ -1,5 +1,5 @@
-//! The CRC of a segment's first batch. A batch does not name its partition, so only this tells a segment from another
-//! partition's of the same offsets. The manifest keeps it.
+//! The CRC of a segment's first batch, stored in the manifest. Batches do not identify their
+//! partition, so only this detects another partition's segment with the same offsets.
 
 use crate::field_reader::FieldReader;
 use crate::log::canary::{Canary, is_planted};
@@ -7,7 +7,8 @@ use crate::log::canary::{Canary, is_planted};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FirstCrc {
     pub(crate) written: u32,
-    /// Of the cleaned segment that compaction is about to put in its place; else the same. A crash leaves either file.
+    /// The CRC after a pending compaction swap, otherwise equal to `written`. A crash may leave
+    /// either file.
     pub(crate) cleaned: u32,
 }
 

@@ -1,10 +1,9 @@
-//! The sparse indexes of one segment: offset to position and timestamp to offset, in memory and
-//! as the bytes of Kafka's `.index` and `.timeindex`.
+//! A segment's sparse offset and time indexes, in memory and in Kafka's `.index` and `.timeindex`
+//! formats.
 //!
-//! Indexes are caches. A lookup only says where to start hopping from batch to batch, so a missing
-//! or short one costs time, never an answer; it is rebuilt from the batches when the segment is first
-//! looked into. Entries follow Kafka's rule: one for the first
-//! batch behind every `index.interval.bytes`, naming the batch's *last* offset and its position.
+//! An index only gives the starting point of a scan, so a missing or short one affects speed but
+//! not results. It is rebuilt on the first lookup. As in Kafka, the first batch after every
+//! `index.interval.bytes` gets an entry with its *last* offset and its position.
 
 use corelog_protocol::Offset;
 
@@ -36,7 +35,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Takes note of a batch appended at `position`.
+    /// Records a batch appended at `position`.
     pub(crate) fn observe(
         &mut self,
         position: u64,
@@ -74,7 +73,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Drops the entries, which the files hold, and goes on counting where it was.
+    /// Frees the entries, which are in the files, but keeps the state needed for further appends.
     pub(crate) fn forget_entries(&mut self) {
         self.offsets = Vec::new();
         self.times = Vec::new();
@@ -86,22 +85,22 @@ impl SegmentIndex {
             + self.times.capacity() * size_of::<(i64, u32)>()
     }
 
-    /// Adds what `older`, read from the files, knows about the bytes before the first one here.
+    /// Prepends `older`, the index of the preceding part of the segment.
     pub(crate) fn prepend(&mut self, older: &SegmentIndex) {
         let newer = std::mem::replace(self, older.clone());
-        // Its last records may have the largest time, of which no entry speaks yet.
+        // Its last records may have the maximum timestamp, which has no entry yet.
         self.add_time_entry();
         self.append(&newer);
     }
 
-    /// Adds what `newer` knows about the bytes behind the last entry here.
+    /// Appends the entries of `newer` that follow the last entry here.
     pub(crate) fn append(&mut self, newer: &SegmentIndex) {
         let last = self.offsets.last().copied();
         let behind =
             |entry: &&(u32, u32)| last.is_none_or(|last| entry.0 > last.0 && entry.1 > last.1);
         self.offsets.extend(newer.offsets.iter().filter(behind));
-        // A part that began anew took its first timestamps for the largest; those below the ones
-        // before it say nothing, and a lookup must never skip a record.
+        // `newer` tracked its maximum timestamp from scratch. Drop its entries below the earlier
+        // maximum, or a lookup could skip records.
         let last = self.times.last().copied();
         let behind =
             |entry: &&(i64, u32)| last.is_none_or(|last| entry.0 > last.0 && entry.1 >= last.1);
@@ -128,14 +127,16 @@ impl SegmentIndex {
         entry.map_or(0, |(_, position)| position)
     }
 
-    /// Where to start looking for `offset`: the last offset and the position of a batch that ends before it.
+    /// Where to start looking for `offset`: the last offset and the position of a batch that ends
+    /// before it.
     pub(crate) fn entry_below(&self, offset: Offset) -> Option<(Offset, u64)> {
         let below = |entry: &(u32, u32)| self.absolute(entry.0) < offset;
         let (relative, position) = self.offsets[..self.offsets.partition_point(below)].last()?;
         Some((self.absolute(*relative), u64::from(*position)))
     }
 
-    /// The positions between which the batch with the largest timestamp lies, in a segment of `end` bytes.
+    /// The positions between which the batch with the largest timestamp lies, in a segment of `end`
+    /// bytes.
     pub(crate) fn around_largest_timestamp(&self, end: u64) -> Option<(u64, u64)> {
         let (_, relative) = self.largest_timestamp?;
         let before = self.offsets.partition_point(|entry| entry.0 <= relative);
@@ -144,7 +145,7 @@ impl SegmentIndex {
         Some((from.unwrap_or(0), position(before + 1).unwrap_or(end)))
     }
 
-    /// The largest timestamp that the index gives the batch which holds `offset`, if an entry names that offset.
+    /// The timestamp of the time index entry for exactly `offset`, if there is one.
     pub(crate) fn timestamp_at(&self, offset: Offset) -> Option<i64> {
         let named = |entry: &&(i64, u32)| self.absolute(entry.1) == offset;
         self.times.iter().find(named).map(|entry| entry.0)
@@ -235,7 +236,7 @@ impl SegmentIndex {
             index.times.push((timestamp, relative));
         }
         if index.times.is_empty() && !index.offsets.is_empty() {
-            return None; // the first entry of one comes with the first of the other
+            return None; // both indexes get their first entry together
         }
         index.largest_timestamp = index.times.last().copied();
         index.bytes_since_entry =
@@ -314,7 +315,7 @@ mod tests {
             index.observe(batch as u64 * 3000, 3000, last_offset, 500 + batch);
         }
         index.prepend(&older);
-        // The record of 50,050 stands at 1025; everything behind 1050 is older than it.
+        // Timestamp 50,050 is at offset 1025. Everything after offset 1050 is older.
         assert!(index.offset_before_timestamp(50_050).get() <= 1025);
         assert_eq!(index.largest_timestamp(), Some(50_090));
         assert_eq!(index.last_entry(), Some((Offset::new(1094), 54_000)));
@@ -325,7 +326,7 @@ mod tests {
         let mut older = SegmentIndex::new(Offset::new(0), 0);
         older.observe(0, 100, Offset::new(5), 100);
         older.observe(100, 100, Offset::new(6), 100);
-        // No entry speaks of it: the next batch would make one.
+        // This batch has no entry yet; the next batch would add one.
         older.observe(200, 100, Offset::new(9), 150);
         older.times.retain(|entry| entry.0 < 150);
         let mut newer = SegmentIndex::new(Offset::new(0), 0);

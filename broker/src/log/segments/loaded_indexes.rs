@@ -1,9 +1,7 @@
-//! The indexes of closed segments that are in memory: at most so many bytes of a shard.
+//! A per-shard LRU cache, bounded in bytes, of closed segments' indexes and of transaction indexes.
 //!
-//! An index is read when a lookup needs it. At the bound, the one that was used the longest ago is
-//! forgotten; the next lookup there reads it again from its files. The index of the segment that a log
-//! appends to stays in memory until its partition rests (see `checkpoint`). Lists of aborted transactions
-//! count for the same bound.
+//! Indexes are loaded on demand. The active segment's index stays in memory until its partition is
+//! idle (see `checkpoint`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,7 +37,7 @@ impl LoadedIndexes {
         self.bytes.get()
     }
 
-    /// Has a segment's index in memory, for a lookup.
+    /// Loads a segment's index for a lookup.
     pub(crate) async fn load(&self, segment: &Rc<Segment>) {
         segment.load_index(&self.storage).await;
         self.note_use(segment);
@@ -54,9 +52,8 @@ impl LoadedIndexes {
         segment.index.borrow().largest_timestamp()
     }
 
-    /// Notes that a closed segment's index was used, or has just been written to its files, and
-    /// forgets others beyond the bound. One that is not in its file yet is not among them: whoever read
-    /// its index again would find what the file held before.
+    /// Marks a closed segment's index as recently used, and evicts others beyond the limit. Ignores
+    /// a segment that is not fully written out, whose index would be reloaded from stale data.
     pub(crate) fn note_use(&self, segment: &Rc<Segment>) {
         if !segment.may_forget_index() {
             return;
@@ -66,7 +63,7 @@ impl LoadedIndexes {
         self.note(loaded, &segment.index_used, bytes);
     }
 
-    /// The same for a list of aborted transactions. What its file lacks is never forgotten.
+    /// Marks a transaction index as recently used. Unpersisted entries are never evicted.
     pub(crate) fn note_list(&self, list: &Rc<AbortedList>) {
         let loaded = Loaded::List(Rc::downgrade(list));
         self.note(loaded, &list.used, list.memory_bytes());
@@ -98,7 +95,7 @@ impl Loaded {
     fn forget(self) {
         match self {
             Loaded::Index(segment) => {
-                // It may have been cut back since, and take appends again.
+                // A truncation may have made it the active segment again.
                 if let Some(segment) = segment.upgrade().filter(|it| it.may_forget_index()) {
                     segment.forget_index();
                 }

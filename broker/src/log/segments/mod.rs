@@ -1,7 +1,7 @@
-//! Segments: runs of a partition's batches, with a file, indexes and checksums each.
+//! Log segments, with their files, indexes and checksums.
 //!
-//! Knows which files of a shard are open, which indexes are in memory, and how files go that left their
-//! log; not which segments a log consists of.
+//! Also manages the shard's open files, cached indexes and file deletion. Does not know which
+//! segments make up a log.
 
 mod batch_scan;
 pub(crate) mod checksums;

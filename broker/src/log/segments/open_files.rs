@@ -1,13 +1,12 @@
-//! The segment files that a shard has open: at most so many, whatever the number of partitions.
+//! An LRU cache that bounds a shard's open segment files.
 //!
-//! A file is opened when it is needed. At the limit, the file that was used the longest ago and is
-//! not in use now is closed for it. While all are in use, who needs another one waits in line: what
-//! a shard may open is counted out at the start, and one file more could be one that a connection, or
-//! the journal, does not get. So nobody holds a file while it waits for something that takes another
-//! one, but for a compaction, which leaves half of them to the others.
+//! Files are opened on demand. At the limit, the least recently used idle file is closed; if all
+//! are in use, the caller waits. The limit is strict because descriptors are budgeted at startup,
+//! and an extra one could starve a connection or the journal. To avoid deadlock, no task holds a
+//! file while waiting for another, except compaction, which uses at most half of them.
 //!
-//! What was written through a file closed since is synced through the next one: a sync is the
-//! file's and not the descriptor's (fsync(2)), and a direct write tells its own errors.
+//! A file may be closed and reopened before its fsync: fsync(2) applies to the file rather than the
+//! descriptor, and direct writes report their own errors.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -18,21 +17,21 @@ use std::rc::{Rc, Weak};
 use crate::log::options::OPENED_AT_ONCE;
 use crate::runtime::{File, Notify, OpenMode, Semaphore, Storage};
 
-/// With fewer, a compaction would leave none to the others.
+/// The minimum limit, so that a compaction leaves files for other tasks.
 const LEAST: usize = 4;
 
 /// The open segment files of one shard.
 pub(crate) struct OpenFiles {
     limit: usize,
-    /// The places of files that are open or being opened; those of dropped segments until the next
-    /// look.
+    /// The slots of files that are open or being opened. Those of dropped segments are pruned
+    /// lazily.
     places: RefCell<Vec<Weak<Place>>>,
     /// Counts uses.
     clock: Cell<u64>,
-    /// Held by the one who looks for a place.
+    /// Serializes the wait for a slot.
     looking: Semaphore,
     opening: Semaphore,
-    /// A place may have become free, or its file unused.
+    /// Notified when a slot may be free, or a file idle.
     released: Notify,
 }
 
@@ -92,7 +91,7 @@ impl OpenFiles {
         places.iter().filter(open).count()
     }
 
-    /// The files that nobody is using, to be closed: others need their descriptors.
+    /// Takes all idle files, for the caller to close when descriptors run out.
     pub(crate) fn give_up_unused(&self) -> Vec<File> {
         let mut given_up = Vec::new();
         self.places.borrow_mut().retain(|place| {
@@ -110,8 +109,8 @@ impl OpenFiles {
         place.last_use.set(self.clock.get());
     }
 
-    /// Enters a file that is about to be opened, and returns those to close for it. Waits while all
-    /// are in use.
+    /// Admits a file that is about to be opened, and returns the evicted file to close, if any.
+    /// Waits while all files are in use.
     async fn admit(&self, admitted: &Rc<Place>) -> Option<File> {
         let _only_one = self.looking.acquire(1).await;
         loop {
@@ -176,7 +175,7 @@ impl Deref for FileInUse {
 
 impl Drop for FileInUse {
     fn drop(&mut self) {
-        // Who waits looks once this is gone.
+        // Waiters run after this drop has completed.
         self.open_files.released.notify_waiters();
     }
 }
@@ -245,7 +244,7 @@ impl SegmentFile {
         self.place.file.borrow().is_some()
     }
 
-    /// Closes the file unless someone is using it.
+    /// Closes the file unless it is in use.
     pub(crate) async fn close(&self) -> io::Result<()> {
         match self.take() {
             None => Ok(()),
@@ -253,7 +252,7 @@ impl SegmentFile {
         }
     }
 
-    /// The file, which is not this one's any more, unless it is closed or someone is using it.
+    /// Takes ownership of the file, unless it is closed or in use.
     pub(crate) fn take(&self) -> Option<File> {
         let file = self.place.take_unused()?;
         self.open_files.forget(&self.place);
@@ -263,12 +262,12 @@ impl SegmentFile {
 
 impl Drop for SegmentFile {
     fn drop(&mut self) {
-        // Its place is free once this is gone.
+        // The slot is free once this drop has completed.
         self.open_files.released.notify_waiters();
     }
 }
 
-/// Gives the place back when the file could not be opened, or nobody waits for it any more.
+/// Releases the slot if opening fails or is cancelled.
 struct Admission<'a> {
     file: &'a SegmentFile,
     is_open: bool,
@@ -418,7 +417,8 @@ mod tests {
     #[test]
     fn a_thousand_segments_hold_no_more_descriptors_than_the_limit() {
         const LIMIT: usize = 64;
-        // Beside the test binary: the system's temporary directory may be memory, without direct I/O.
+        // Beside the test binary: the system's temporary directory may be memory, without direct
+        // I/O.
         let binary = std::env::current_exe().unwrap();
         let folder = tempfile::tempdir_in(binary.parent().unwrap()).unwrap();
         let root = folder.path().to_owned();

@@ -1,8 +1,8 @@
-//! Where each reader of a log goes on, and the reads of those bytes, already under way.
+//! Read-ahead for sequential consumers.
 //!
-//! What is read ahead follows without a gap in the file, in reads of one size, and does not care
-//! where batches begin: what is left of one read is the beginning of the next. The more a reader
-//! takes in a row, the more reads are under way for it, so that the disk is never without one.
+//! Reads are contiguous, equally sized and independent of batch boundaries; leftover bytes start
+//! the next result. The depth grows as a consumer keeps reading sequentially, to keep the disk
+//! busy.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,15 +16,14 @@ use super::segment::Segment;
 use crate::log::resources::Resources;
 use crate::runtime::{BLOCK, ReadBuffer, Task, spawn};
 
-/// Readers of one partition whose place is remembered.
+/// The number of reader positions tracked per partition.
 const READERS: usize = 4;
-/// Bytes of one read ahead, at most.
+/// The maximum size of one read-ahead I/O.
 const LARGEST_STEP: usize = 512 << 10;
-/// Reads under way for one reader, at most, beside those of a window: enough for the disk to work at
-/// several at a time.
+/// The most reads in flight per reader beyond its window, enough for the disk to work in parallel.
 const STEPS: usize = 16;
 
-/// Bytes that follow each other in a file, in the buffers they were read into.
+/// Contiguous file bytes in a series of read buffers.
 #[derive(Default)]
 pub(crate) struct Pieces {
     buffers: VecDeque<ReadBuffer>,
@@ -96,24 +95,24 @@ impl Pieces {
     }
 }
 
-/// A read under way.
+/// A read in progress.
 struct Coming {
     length: usize,
     task: Task<io::Result<ReadBuffer>>,
 }
 
-/// Where a reader goes on, and what was read for it.
+/// One reader's position and prefetched data.
 pub(crate) struct ReadAhead {
     offset: Offset,
-    /// The position is one in this segment's file; the segment may have been replaced since.
+    /// The segment that `position` refers to. It may have been replaced since.
     segment: Weak<Segment>,
     pub(crate) position: u64,
-    /// The offset behind the batch that ends there.
+    /// The end offset of the batch before `position`.
     pub(crate) follows: Offset,
-    /// The bytes from there on.
+    /// The completed reads, starting at `position`.
     pub(crate) here: Pieces,
     coming: VecDeque<Coming>,
-    /// Bytes to have here or under way: more for a reader that takes one read after the other.
+    /// The target of buffered plus in-flight bytes. Grows with sequential reads.
     wanted: usize,
 }
 
@@ -136,8 +135,8 @@ impl ReadAhead {
         }
     }
 
-    /// Waits for what is under way until `length` bytes are here. Fewer are where nothing more is
-    /// under way, or a read of it failed: then whoever reads again meets the error.
+    /// Waits for reads in flight until `length` bytes are buffered. Stops early if none is left or
+    /// one failed; the caller's own read then reports the error.
     pub(crate) async fn gather(&mut self, length: usize) {
         while self.here.len() < length
             && let Some(next) = self.coming.pop_front()
@@ -150,14 +149,14 @@ impl ReadAhead {
         }
     }
 
-    /// Gives up what was read ahead.
+    /// Discards the prefetched data.
     pub(crate) fn forget(&mut self) {
         self.here = Pieces::default();
         self.coming.clear();
     }
 
-    /// Goes on `taken` bytes farther, at `offset`, and starts the reads that are missing up to `end`
-    /// while there is memory for them: `window` bytes at first, and twice as many each time.
+    /// Advances by `taken` bytes to `offset`, and starts reads up to `end` as memory allows. The
+    /// depth starts at `window` and doubles with each call.
     pub(crate) fn advance(
         &mut self,
         resources: &Resources,
@@ -174,12 +173,12 @@ impl ReadAhead {
         let step = step(window);
         self.wanted = (2 * self.wanted).clamp(window, window + STEPS * step);
         let reads = &resources.memory.reads;
-        // Readers that take much leave room for those that begin.
+        // Deep read-ahead must leave memory for new readers.
         let is_scarce = reads.in_share() > reads.budget() / 4;
         let target = if is_scarce { window } else { self.wanted };
         let under_way: usize = self.coming.iter().map(|read| read.length).sum();
         let mut ahead = self.here.len() + under_way;
-        // Some at once, not one after each window: the disk is asked less often.
+        // Refill in batches rather than after every window, to submit I/O less often.
         if ahead >= window.max(target - target / 8) {
             return;
         }
@@ -207,12 +206,12 @@ impl ReadAhead {
     }
 }
 
-/// What the reads of one log teach its later ones.
+/// A log's read-ahead state.
 #[derive(Default)]
 pub(crate) struct ReadAheads {
     /// Newest last.
     places: RefCell<VecDeque<ReadAhead>>,
-    /// Of the batch that was appended or read last: those nearby are about as large.
+    /// The size of the last batch appended or read, as an estimate for its neighbours.
     batch_bytes: Cell<usize>,
 }
 
@@ -232,7 +231,7 @@ impl ReadAheads {
         aheads.push_back(ahead);
     }
 
-    /// Forgets the places, with the memory they hold.
+    /// Discards all reader positions and their buffers.
     pub(crate) fn clear(&self) {
         self.places.borrow_mut().clear();
     }
@@ -241,15 +240,14 @@ impl ReadAheads {
         self.batch_bytes.set(bytes);
     }
 
-    /// Bytes to be read, `window` or more, so that a whole batch is likely among them: less than one
-    /// is read for nothing.
+    /// The read size: at least `window`, and likely to hold a whole batch, since a smaller read is
+    /// wasted.
     pub(crate) fn window(&self, window: usize) -> usize {
         let batch = self.batch_bytes.get();
         window.max(batch + batch / 16 + BLOCK)
     }
 
-    /// Bytes of memory that a read of `window` holds, nearly always: it may begin in one buffer and
-    /// end in another.
+    /// Estimates the memory that a read of `window` pins. It may span two buffers.
     pub(crate) fn held_by(&self, window: usize) -> usize {
         let window = self.window(window);
         window + step(window)

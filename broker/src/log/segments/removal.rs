@@ -1,12 +1,12 @@
-//! Removing the files of segments that left their log.
+//! Deletes the files of segments that were removed from their log.
 //!
-//! Kafka's way: the files are renamed to `.deleted` at once and removed `file.delete.delay.ms` later,
-//! so that whoever still reads them may finish. One file at a time, a large one in steps from its end,
-//! with pauses between: giving back many extents at once keeps the device busy (the more so where the
-//! file system discards them), and appends share it. When the disk is full nothing is kept any longer.
+//! As in Kafka, files are renamed to `.deleted` immediately and unlinked after
+//! `file.delete.delay.ms`, so that readers can finish. They are processed one at a time, and large
+//! ones are truncated in throttled steps: freeing many extents at once, especially with discard,
+//! would delay appends. On a full disk there is no delay.
 //!
-//! Nothing here is needed for a log to be right: its log start, or the segments it consists of, say
-//! what it holds. What a crash leaves behind is found when the log is opened again.
+//! Correctness does not depend on this module. Files left by a crash are found when the log is next
+//! opened.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,34 +27,35 @@ use crate::runtime::{File, Instant, Notify, OpenMode, Permit, Semaphore, now, sl
 
 /// What Kafka calls a file that is about to be removed.
 pub(crate) const DELETED_SUFFIX: &str = "deleted";
-/// Behind a whole step: 5 ms and 1 MiB are 200 MB/s. Behind less, its share.
+/// The pause after a full step (200 MB/s with 1 MiB steps), and proportionally less after a shorter
+/// one.
 const PAUSE: Duration = Duration::from_millis(5);
-/// However much is appended, this many times as much is given back.
+/// Pauses are shortened to free space at this multiple of the append rate.
 const TIMES_APPENDED: f64 = 2.0;
-/// At least so long behind every file and every step.
+/// The minimum pause after each file and step.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 
-/// What is to be removed on one shard.
+/// A shard's queue of files to delete.
 pub(crate) struct Removal {
     resources: Rc<Resources>,
     retired: RefCell<VecDeque<Retired>>,
     waiting: RefCell<Waiting>,
-    /// Files without a name whose bytes are being given back.
+    /// Unlinked files that are being truncated in steps.
     emptied: RefCell<VecDeque<File>>,
-    /// Files that are held open to be emptied; more go at once.
+    /// The limit of `emptied`. Further files are freed at once.
     most_emptied: usize,
     work: Notify,
-    /// Held while files are renamed, removed or emptied, and while a folder is removed.
+    /// Held while files are renamed, removed or emptied, and while a directory is removed.
     at_work: Semaphore,
 }
 
-/// A segment whose files still have their names.
+/// A segment whose files are not yet renamed.
 struct Retired {
     segment: Rc<Segment>,
     delay: Duration,
 }
 
-/// Renamed files that wait for their time.
+/// Renamed files whose delay has not expired.
 #[derive(Default)]
 struct Waiting {
     by_time: BTreeSet<(Instant, Rc<Path>)>,
@@ -63,12 +64,12 @@ struct Waiting {
 
 struct Renamed {
     remove_at: Instant,
-    /// Whose file it is. One found at the start is nobody's.
+    /// The file's segment, or `None` for a file found at startup.
     segment: Option<Weak<Segment>>,
 }
 
 impl Waiting {
-    /// A file of this name that waited was replaced by this one.
+    /// Adds a file, replacing any entry with the same path.
     fn insert(&mut self, path: PathBuf, file: Renamed) {
         self.remove(&path);
         let path: Rc<Path> = path.into();
@@ -84,7 +85,7 @@ impl Waiting {
 }
 
 impl Renamed {
-    /// Someone has the file open.
+    /// Whether a reader still has the file open.
     async fn is_read(&self) -> bool {
         let Some(segment) = self.segment.as_ref().and_then(Weak::upgrade) else {
             return false;
@@ -109,8 +110,8 @@ impl Removal {
         }
     }
 
-    /// Takes over the files of a segment that is no longer part of its log; no file is opened or
-    /// created under its name any more.
+    /// Schedules the deletion of a segment that was removed from its log, and prevents its file
+    /// from being reopened.
     pub(crate) fn retire(&self, segment: Rc<Segment>, delay: Duration) {
         segment.retire();
         self.retired
@@ -119,13 +120,13 @@ impl Removal {
         self.work.notify_waiters();
     }
 
-    /// Takes over files that an earlier run renamed, or left behind.
+    /// Schedules the deletion of a file left by an earlier run.
     pub(crate) fn take_over(&self, path: PathBuf) {
         self.remove_at(now(), path, None);
     }
 
-    /// Takes over a file that was removed and that nobody uses. One that an operator has linked keeps
-    /// its bytes.
+    /// Queues an unlinked, unused file for gradual truncation. A file with another hard link is
+    /// only closed.
     pub(crate) async fn empty(&self, file: File) -> io::Result<()> {
         let is_linked = file.links().await.map_or(true, |links| links > 0);
         let has_room = self.emptied.borrow().len() < self.most_emptied;
@@ -137,12 +138,12 @@ impl Removal {
         Ok(())
     }
 
-    /// What is there goes without waiting for its time: the disk is full.
+    /// Whether delays are skipped because the disk is full.
     fn is_hurried(&self) -> bool {
         self.resources.disk_room.is_hurried()
     }
 
-    /// Has the task look whether the logs have ended.
+    /// Wakes the task, so that it notices that the logs have stopped.
     pub(crate) fn wake(&self) {
         self.work.notify_waiters();
     }
@@ -158,7 +159,8 @@ impl Removal {
         self.at_work.acquire(1).await
     }
 
-    /// Forgets everything in a folder that is removed as a whole, for as long as the guard is held.
+    /// Cancels pending deletions in a directory that is being removed, and pauses all others while
+    /// the guard is held.
     pub(crate) async fn leave(&self, folder: &Path) -> Permit {
         let permit = self.at_rest().await;
         self.retired
@@ -174,7 +176,7 @@ impl Removal {
         permit
     }
 
-    /// The next file whose time has come, or the time of the next one.
+    /// The next file that is due, or else the next deadline.
     fn next_due(&self) -> Result<Rc<Path>, Option<Instant>> {
         let waiting = self.waiting.borrow();
         let Some((due, path)) = waiting.by_time.first() else {
@@ -187,16 +189,16 @@ impl Removal {
     }
 }
 
-/// The task, and what it is made of.
+/// The background task.
 impl Removal {
-    /// Renames and removes, until the logs end.
+    /// Renames and removes, until the logs stop.
     pub(crate) async fn run(self: Rc<Self>) {
         let end = &self.resources.end;
         let mut pace = Pace::default();
         while !end.has_come() {
             let permit = self.at_rest().await;
             if end.has_come() {
-                break; // while this waited
+                break; // it happened while this task waited for the lock
             }
             let retired = self.retired.borrow_mut().pop_front();
             if let Some(Retired { segment, delay }) = retired {
@@ -231,13 +233,13 @@ impl Removal {
                 }
             }
         }
-        // The process may go on without this log.
+        // The process may outlive the logs, so close the remaining files.
         for file in self.emptied.take() {
             report(Path::new("a removed segment"), "close", file.close().await);
         }
     }
 
-    /// Until there is work, the time has come, or somebody finds the disk full.
+    /// Waits for new work, the deadline or a full disk.
     async fn wait(&self, due: Option<Instant>) {
         let (work, hurried) = (self.work.notified(), self.resources.disk_room.hurried());
         let mut hurried = pin!(hurried);
@@ -252,8 +254,7 @@ impl Removal {
         }
     }
 
-    /// Gives the files of a segment the name under which they wait for their removal. A segment of the
-    /// same name may be created afterwards.
+    /// Renames a segment's files to `.deleted`, which frees their names for a new segment.
     pub(crate) async fn rename(&self, segment: &Rc<Segment>, remove_at: Instant) -> io::Result<()> {
         let storage = &self.resources.storage;
         segment.retire();
@@ -266,7 +267,7 @@ impl Removal {
             match storage.rename(&path, &renamed).await {
                 Ok(()) => self.remove_at(remove_at, renamed, Some(Rc::downgrade(segment))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                // A longer name may need another block for the folder.
+                // A longer name may need another block for the directory.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     storage.remove_file(&path).await?;
                 }
@@ -280,7 +281,8 @@ impl Removal {
         Ok(())
     }
 
-    /// Renames the files of a folder's retired segments before their turn. By whoever holds [`Removal::at_rest`].
+    /// Immediately renames the files of a directory's retired segments. The caller holds
+    /// [`SegmentDeleter::pause_deletions`].
     pub(crate) async fn rename_retired_in(&self, folder: &Path) -> io::Result<()> {
         let is_here = |retired: &Retired| retired.segment.path().parent() == Some(folder);
         let (here, others): (VecDeque<_>, _) = self.retired.take().into_iter().partition(is_here);
@@ -291,11 +293,11 @@ impl Removal {
         Ok(())
     }
 
-    /// Removes a renamed file; a long one that nobody reads is emptied afterwards.
+    /// Unlinks a renamed file. A large one without readers is then truncated in steps.
     async fn remove(&self, path: &Path) -> io::Result<()> {
         let taken = self.waiting.borrow_mut().remove(path);
         let Some(renamed) = taken else { return Ok(()) };
-        // Who reads an open file can go on when it has no name, but not when it has no bytes.
+        // Unlinking does not disturb a reader, but truncating would.
         let at_once = self.is_hurried() || !is_log(path) || renamed.is_read().await;
         let opened = match at_once {
             true => None,
@@ -314,12 +316,12 @@ impl Removal {
         }
     }
 
-    /// Opens a file of more than one step, to be emptied once it has no name: after a power cut it must
-    /// not be there as a segment of its log with a part of its bytes.
+    /// Opens a file larger than one step for gradual truncation. Fsyncs the rename first, so that a
+    /// power loss cannot bring it back as a shortened segment.
     async fn open_to_empty(&self, path: &Path) -> Result<Option<File>, LogFailure> {
         let storage = &self.resources.storage;
         let Ok(file) = storage.open(path, OpenMode::ReadWrite).await else {
-            return Ok(None); // its space goes at once
+            return Ok(None); // its space is freed in one step
         };
         let length = file.len().await.unwrap_or(0);
         if length <= self.resources.options.removal_step_bytes {
@@ -330,7 +332,7 @@ impl Removal {
         match storage.sync_dir(folder).await {
             Ok(()) => Ok(Some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                // A partition that could not be opened went as a whole, and this file with it.
+                // The whole directory of an unopened partition was removed, including this file.
                 report(path, "close", file.close().await);
                 Ok(None)
             }
@@ -338,19 +340,20 @@ impl Removal {
         }
     }
 
-    /// Removes a file that nobody uses of a folder that goes as a whole, and empties it afterwards.
+    /// Unlinks an unused file of a directory that is being removed, and queues it for gradual
+    /// truncation.
     pub(crate) async fn remove_and_empty(&self, path: &Path) -> io::Result<()> {
         let storage = &self.resources.storage;
         let opened = storage.open(path, OpenMode::ReadWrite).await;
         storage.remove_file(path).await?;
         match opened {
             Ok(file) => self.empty(file).await,
-            Err(_) => Ok(()), // its space goes at once
+            Err(_) => Ok(()), // its space is freed in one step
         }
     }
 
-    /// Takes a step from the end of the next file without a name, and closes it when no more than a step
-    /// is left or the disk is full. Returns how many bytes went.
+    /// Truncates the next unlinked file by one step. Closes it instead if at most one step is left
+    /// or the disk is full. Returns the bytes freed.
     async fn give_back(&self) -> Option<u64> {
         let file = self.emptied.borrow_mut().pop_front()?;
         let step = self.resources.options.removal_step_bytes;
@@ -382,7 +385,8 @@ fn is_log(path: &Path) -> bool {
     name.and_then(Path::extension) == Some(OsStr::new("log"))
 }
 
-/// Gives back twice as fast as appends take, at least: a log at its retention deletes what it is given.
+/// Throttles deletion, but not below twice the append rate: a log at its retention limit deletes as
+/// much as it receives.
 #[derive(Default)]
 struct Pace {
     rate: AppendRate,
@@ -390,8 +394,8 @@ struct Pace {
 }
 
 impl Pace {
-    /// How long to wait after so many bytes went: [`PAUSE`] for a step, and less where that would be
-    /// slower than [`TIMES_APPENDED`].
+    /// The pause after freeing `bytes`: [`PAUSE`] per step, reduced as needed to sustain
+    /// [`APPEND_RATE_FACTOR`].
     fn pause_behind(&mut self, resources: &Resources, bytes: u64) -> Duration {
         let allowed = self
             .rate
@@ -412,7 +416,7 @@ fn appended(resources: &Resources) -> u64 {
     stats.journal_bytes + stats.bypass_bytes + stats.compaction_written_bytes
 }
 
-/// What fails stays on the disk until the next start.
+/// Logs a failure. The file stays until the next startup.
 fn report<T>(path: &Path, operation: &str, result: io::Result<T>) {
     match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -1,8 +1,7 @@
-//! One segment: a run of a partition's batches in one `.log` file, opened when it is needed.
+//! One log segment: a `.log` file that is opened on demand, and its indexes.
 //!
-//! The file is extended in steps ahead of the bytes in memory, so that an append is acknowledged
-//! only when the file system has already given room for it; it is cut to its exact length when
-//! the segment is closed.
+//! The file is preallocated in steps, so an append is acknowledged only after its disk space is
+//! allocated. It is trimmed to its exact length once the segment is closed.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -30,12 +29,12 @@ const LARGEST_STEP: u64 = 16 << 20;
 pub(crate) const LARGEST_SEGMENT: u64 = i32::MAX as u64;
 /// Fewer segments are synced one by one.
 const WORTH_SYNCING_TOGETHER: usize = 32;
-/// An index file is refused, and rebuilt, beyond this size.
+/// An index file is rejected, and rebuilt, beyond this size.
 const LARGEST_INDEX_FILE: u64 = 64 << 20;
-/// A shorter segment is read in one go, whatever its index says.
+/// Rebuilding the index of a segment up to this size is not logged.
 const LONGEST_WITHOUT_INDEX: u64 = 64 << 10;
 
-/// The extensions of the files that may lie beside a segment's `.log`, and go with it.
+/// The extensions of a segment's sidecar files, which are deleted with it.
 pub(crate) const COMPANIONS: [&str; 4] = [
     "index",
     "timeindex",
@@ -57,8 +56,8 @@ pub fn base_offset_of(file_name: &str) -> Option<Offset> {
         .and_then(Offset::from_sentinel)
 }
 
-/// A file of so many bytes was made for a segment that never got a batch: it is empty, or whole blocks
-/// of zeros. A closed segment has neither.
+/// Whether a segment file never received a batch: it is empty, or consists of whole blocks of
+/// zeros.
 pub(crate) async fn was_never_used(
     storage: &Storage,
     path: &Path,
@@ -81,33 +80,33 @@ pub(crate) async fn was_never_used(
     Ok(true)
 }
 
-/// A segment of one partition. Shared by the tail, the reader and the write-out of one core.
+/// A segment of one partition, shared by its tail, readers and write-outs.
 pub(crate) struct Segment {
     base_offset: Offset,
     path: PathBuf,
     file: SegmentFile,
     /// Bytes appended, those still in memory included.
     size: Cell<u64>,
-    /// The file's length: bytes the file system has given.
+    /// The file's length, including preallocated space.
     allocated: Cell<u64>,
-    /// It was found on disk with room for more, which a copy may have lost.
+    /// The file was loaded with preallocated space, which copying may have made sparse.
     may_have_holes: Cell<bool>,
     /// When its first record was appended, in wall-clock milliseconds.
     pub(crate) first_append_ms: Cell<Option<i64>>,
-    /// How much of `segment.jitter.ms` this segment is closed earlier, in 1/2^32.
+    /// This segment's fraction of `segment.jitter.ms`, in units of 2^-32.
     jitter: u32,
-    /// The largest timestamp of its first batch, once someone looked.
+    /// The maximum timestamp of the first batch, read lazily.
     first_timestamp: Cell<Option<i64>>,
     /// `None` if it was found on disk without a manifest.
     pub(crate) first_crc: Cell<Option<FirstCrc>>,
     /// No more appends.
     sealed: Cell<bool>,
-    /// It left its log: no file is opened or created under its name any more.
+    /// The segment was removed from its log, so its path must not be opened or created.
     retired: Cell<bool>,
-    /// Counts what changed the file, and how much of that is durable.
+    /// The number of modifications of the file, and how many of them are fsynced.
     changes: Cell<u64>,
     synced_changes: Cell<u64>,
-    /// The folder entry is not known to be durable.
+    /// The directory entry is not known to be durable.
     folder_unsynced: Cell<bool>,
     syncing: Semaphore,
     pub(crate) checksums: RefCell<Checksums>,
@@ -120,9 +119,9 @@ pub(crate) struct Segment {
     is_partly_in_memory: Cell<bool>,
     /// The index covers the segment from its start; `false` until an old segment's index was read.
     index_loaded: Cell<bool>,
-    /// The index's largest timestamp is the segment's: that stays when its entries are forgotten.
+    /// The index's maximum timestamp covers the whole segment. Stays true after eviction.
     largest_timestamp_known: Cell<bool>,
-    /// How often the index was forgotten or begun anew: what was read before belongs to another.
+    /// Incremented when the index is evicted or reset, to invalidate concurrent loads.
     index_revision: Cell<u64>,
     loading: Semaphore,
 }
@@ -181,14 +180,14 @@ impl Segment {
         segment.allocated.set(allocated);
         segment.may_have_holes.set(allocated > size);
         segment.sealed.set(sealed);
-        // An empty file may be all that a process left which ended before it wrote to it.
+        // An empty file may be left from a crash before its directory entry was fsynced.
         segment.folder_unsynced.set(size == 0);
         segment.index_loaded.set(size == 0);
         segment.largest_timestamp_known.set(size == 0);
         segment
     }
 
-    /// The segment that follows this one in its folder; it does not exist yet.
+    /// The segment that follows this one in its directory; it does not exist yet.
     pub(crate) fn successor(&self, base_offset: Offset, index_interval_bytes: u64) -> Segment {
         let folder = self.folder();
         Segment::create(
@@ -233,12 +232,12 @@ impl Segment {
         self.is_partly_in_memory.set(false);
     }
 
-    /// Its index can be made anew from its files.
+    /// Whether the index can be reloaded from disk.
     pub(crate) fn may_forget_index(&self) -> bool {
         self.is_sealed() && !self.is_partly_in_memory.get()
     }
 
-    /// Takes note of the next batch, which begins with `header`.
+    /// Records the next batch, which begins with `header`.
     pub(crate) fn note_batch(
         &self,
         header: &[u8],
@@ -260,13 +259,14 @@ impl Segment {
         }
     }
 
-    /// Checks the CRC of the intact batch at the start of the file against the one that was written there.
+    /// Checks the CRC of the intact batch at the start of the file against the one that was written
+    /// there.
     pub(crate) fn check_first_crc(&self, found: u32) -> Result<(), String> {
         self.first_crc.get().map_or(Ok(()), |it| it.check(found))
     }
 
-    /// The open file; opens it when it is not, and creates it unless the segment is closed. Of a
-    /// segment that left its log only a file that is still open: the name may be another's now.
+    /// Returns the open file, opening it if needed and creating it unless the segment is closed. A
+    /// retired segment is never reopened, because its path may have been reused.
     pub(crate) async fn file(&self, storage: &Storage) -> io::Result<FileInUse> {
         if self.retired.get() {
             return self.file.if_open().ok_or_else(|| {
@@ -285,7 +285,7 @@ impl Segment {
         self.retired.get()
     }
 
-    /// The segment left its log. Who reads it goes on as long as its file is open.
+    /// Marks the segment as removed from its log. Readers continue while its file is open.
     pub(crate) fn retire(&self) {
         self.retired.set(true);
     }
@@ -296,12 +296,12 @@ impl Segment {
         age.saturating_sub(jitter.min(age / 2).mul_f64(share))
     }
 
-    /// Closes the file unless someone is using it.
+    /// Closes the file unless it is in use.
     pub(crate) async fn close(&self) -> io::Result<()> {
         self.file.close().await
     }
 
-    /// The file of a segment that left its log, unless it is closed or someone is using it.
+    /// The file of a segment that was retired, unless it is closed or it is in use.
     pub(crate) fn take_file(&self) -> Option<File> {
         self.file.take()
     }
@@ -310,18 +310,18 @@ impl Segment {
         self.file.is_open()
     }
 
-    /// The file system has given room for every byte below `end`.
+    /// Whether disk space is allocated up to `end`.
     pub(crate) fn has_reserved(&self, end: u64) -> bool {
         end <= self.allocated.get() && !self.may_have_holes.get()
     }
 
-    /// Makes sure that the file system has given room for every byte below `end`.
+    /// Allocates disk space up to at least `end`.
     pub(crate) async fn reserve(&self, storage: &Storage, end: u64, limit: u64) -> io::Result<()> {
         if self.has_reserved(end) {
             return Ok(());
         }
         let allocated = self.allocated.get();
-        // A file that was found with enough room only has its holes filled: else each crash would add a step.
+        // If the file is long enough, only fill its holes. Otherwise each crash would add a step.
         let step = match end > allocated {
             true => allocated.clamp(SMALLEST_STEP, LARGEST_STEP),
             false => 0,
@@ -343,7 +343,7 @@ impl Segment {
                 self.allocated.set(target);
             }
         }
-        // Room is asked for from the file's start on.
+        // Allocation always covers the file from its start.
         self.may_have_holes.set(false);
         self.note_change();
         Ok(())
@@ -362,10 +362,10 @@ impl Segment {
         self.synced_changes.set(known.max(changes));
     }
 
-    /// Makes everything written so far durable, the folder entry included. Names the device if that took a
-    /// flush of its whole cache, which then began after this call.
+    /// Fsyncs the file and its directory entry as needed. Returns the device if its whole cache was
+    /// flushed by an fsync that started during this call.
     pub(crate) async fn sync(&self, storage: &Storage) -> io::Result<Option<Device>> {
-        // One at a time: who waits for the same bytes finds them synced.
+        // Serialized, so that concurrent callers share one fsync.
         let _permit = self.syncing.acquire(1).await;
         let changes = self.changes.get();
         let mut flushed = None;
@@ -382,13 +382,13 @@ impl Segment {
         Ok(flushed)
     }
 
-    /// A segment that took the place of an idle one has no file before its first append.
+    /// A segment created by an idle roll has no file until its first append.
     fn has_unsynced_name(&self) -> bool {
         self.folder_unsynced.get() && self.allocated.get() > 0
     }
 
-    /// Does what [`Segment::sync`] does for many segments at once, where that is possible and takes less
-    /// time. The others stay for it to do.
+    /// Syncs many segments in one operation, if that is supported and faster. The caller must still
+    /// call [`Segment::sync`] on each.
     pub(crate) async fn sync_together(
         segments: &[Rc<Segment>],
         storage: &Storage,
@@ -416,7 +416,7 @@ impl Segment {
         self.allocated.get() > self.size.get()
     }
 
-    /// Cuts the file to the bytes appended; what was allocated beyond goes back.
+    /// Trims the file to the bytes appended.
     pub(crate) async fn cut(&self, storage: &Storage) -> io::Result<()> {
         if self.has_surplus() {
             let file = self.file(storage).await?;
@@ -427,8 +427,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Ends the segment at `size` bytes and lets it take appends again. Its index and its checksums
-    /// begin anew: the files of the old ones must be gone.
+    /// Truncates the in-memory state to `size` and makes the segment active again. Resets its index
+    /// and checksums, whose files must already be removed.
     pub(crate) fn reopen_at(&self, size: u64) {
         let interval = self.index.borrow().interval_bytes();
         *self.index.borrow_mut() = SegmentIndex::new(self.base_offset, interval);
@@ -441,8 +441,8 @@ impl Segment {
         self.sealed.set(false);
     }
 
-    /// Gives back what the file holds behind the segment's end, in whole blocks: cutting inside a
-    /// block would make the file system rewrite it.
+    /// Frees the whole blocks after the segment's end. Truncating inside a block would make the
+    /// file system rewrite it.
     pub(crate) async fn give_back_blocks(&self, storage: &Storage) -> io::Result<()> {
         let kept = self.size.get().next_multiple_of(BLOCK as u64);
         if self.allocated.get() > kept {
@@ -468,14 +468,14 @@ impl Segment {
         Some(timestamp)
     }
 
-    /// When the segment was begun, as far as that is known, in wall-clock milliseconds: of one found
-    /// on disk its first record's time, once that was read.
+    /// The segment's creation time in wall-clock milliseconds, if known. For a loaded segment this
+    /// is its first batch's timestamp, once read.
     pub(crate) fn begun_ms(&self) -> Option<i64> {
         let first = self.first_timestamp.get().filter(|first| *first >= 0);
         first.or(self.first_append_ms.get())
     }
 
-    /// Batches lay in it when it was found on disk, and none of their times was read yet.
+    /// Whether the segment was loaded with data and its first timestamp has not been read.
     pub(crate) fn has_unknown_age(&self) -> bool {
         self.found_size.get() > 0 && self.first_timestamp.get().is_none()
     }
@@ -485,7 +485,7 @@ impl Segment {
         self.first_append_ms.get().is_some()
     }
 
-    /// The index files and what belongs into them.
+    /// The paths and contents of the index files.
     pub(crate) fn index_files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let index = self.index.borrow();
         [
@@ -505,7 +505,7 @@ impl Segment {
     }
 
     /// Writes the checksums of a closed segment, if any of it was appended since it was opened, and
-    /// gives back their memory.
+    /// releases their memory.
     pub(crate) async fn write_checksums(&self, storage: &Storage) -> io::Result<()> {
         let checksums = self.checksums.replace(Checksums::new(self.size.get()));
         if checksums.is_empty() {
@@ -516,7 +516,7 @@ impl Segment {
         storage.replace_if_room(&path, &bytes).await
     }
 
-    /// Takes an index that was made from the whole of the segment.
+    /// Installs an index that covers the whole segment.
     pub(crate) fn set_index(&self, index: SegmentIndex) {
         *self.index.borrow_mut() = index;
         self.index_revision.set(self.index_revision.get() + 1);
@@ -524,7 +524,7 @@ impl Segment {
         self.largest_timestamp_known.set(true);
     }
 
-    /// Gives back the memory of an index whose segment is in its file whole. The next lookup reads it again.
+    /// Frees the index of a fully written segment. The next lookup reloads it.
     pub(crate) fn forget_index(&self) {
         self.index.borrow_mut().forget_entries();
         self.index_revision.set(self.index_revision.get() + 1);
@@ -532,22 +532,21 @@ impl Segment {
         self.index_loaded.set(self.size.get() == 0);
     }
 
-    /// Reads the index files of an old segment, once, and goes on from their last entry to the end
-    /// of the file: what they lack, and files that are missing or wrong, are made up for by reading
-    /// the batches. A segment that cannot be read keeps an index that makes lookups slower and no
-    /// less right.
+    /// Loads the index files and extends them by scanning to the end of the segment, or rebuilds
+    /// them if they are missing or invalid. If the segment is unreadable, the index stays
+    /// incomplete, which only slows lookups.
     pub(crate) async fn load_index(&self, storage: &Storage) {
         if self.index_loaded.get() {
             return;
         }
-        // One at a time: who comes second finds it read.
+        // Concurrent callers wait here and then find the index loaded.
         let _permit = self.loading.acquire(1).await;
         if self.index_loaded.get() {
             return;
         }
         let revision = self.index_revision.get();
         let read = self.rebuild_index(storage).await;
-        // Of a retired segment, what was read may belong to the one that took the name.
+        // If the segment was retired, the files may belong to its replacement.
         if self.retired.get() || revision != self.index_revision.get() {
             return;
         }
@@ -563,12 +562,12 @@ impl Segment {
         self.index_loaded.set(true);
     }
 
-    /// As long as this is held, nobody takes what is in the file for the segment's batches.
+    /// Blocks index loading while the file's contents are stale.
     pub(crate) async fn keep_from_loading(&self) -> Permit {
         self.loading.acquire(1).await
     }
 
-    /// Its index is being loaded, or kept from it.
+    /// Whether the index is being loaded, or loading is blocked.
     pub(crate) fn is_kept_from_loading(&self) -> bool {
         self.loading.available() == 0
     }
@@ -617,13 +616,13 @@ impl Segment {
             };
             let base = self.base_offset;
             let behind = walk_with(&source, base, interval, from, end, &mut look).await?;
-            // Retention goes by the last entry of the time index, so a batch must bear it out.
+            // Retention relies on the last time index entry, so verify it against a batch.
             if let Some((from, to)) = known.around_largest_timestamp(end)
                 && Some(from) < position
             {
                 walk_with(&source, base, interval, self.walk_from(from), to, look).await?;
             }
-            // The entry is right when a batch of that last offset begins there.
+            // The last entry is valid if it points to a batch with that last offset.
             if has_largest && (entry.is_none() || behind.first_last_offset == entry) {
                 known.append(&behind.index);
                 if self.is_sealed() {

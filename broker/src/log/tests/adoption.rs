@@ -1,4 +1,4 @@
-//! Folders whose segments somebody else wrote, and folders of ours that nothing durable speaks of.
+//! Adoption of another broker's segments, and of our own that no checkpoint or journal mentions.
 
 use std::path::{Path, PathBuf};
 
@@ -43,8 +43,7 @@ fn run_of_batches(from: i64, to: i64, epoch: i32) -> Vec<u8> {
         .collect()
 }
 
-/// A broker ran here, so that a start is no first one, and Kafka's segments were laid beside: from
-/// offset 1000 on, with a gap in the second one.
+/// An initialized data directory with two Kafka segments from offset 1000. The second has a gap.
 fn two_foreign_segments(simulator: &mut Simulator) -> SimulatedDisk {
     let disk = storage(simulator);
     simulator.run(async { start_any(disk, small_options(), &[]).await });
@@ -174,7 +173,8 @@ fn segments_of_another_broker_are_served_and_appended_to() {
     });
 }
 
-/// A batch of a lower epoch behind a higher one would pass for damage at the next start.
+/// A batch of a lower epoch after a higher one would be mistaken for corruption at the next
+/// startup.
 #[test]
 fn epochs_do_not_fall_behind_those_of_an_adopted_log() {
     let mut simulator = Simulator::new(2);
@@ -304,9 +304,8 @@ fn a_folder_of_another_topic_is_refused_until_its_metadata_is_removed() {
     });
 }
 
-/// A crash before the first flush leaves segments of which nothing was acknowledged, in any state. A
-/// simulated one left the second segment and not the first: the log began at its offset 14, although
-/// nobody had moved the log start.
+/// A crash before the first fsync may keep the second segment and lose the first. That must not
+/// advance the log start offset.
 #[test]
 fn what_was_never_acknowledged_is_set_aside_when_its_beginning_is_missing() {
     let mut simulator = Simulator::new(6);
@@ -339,7 +338,7 @@ fn a_bad_or_missing_index_is_rebuilt_when_it_is_needed() {
     let damages: [Damage; 4] = [
         |disk, index| disk.put(index, b"not an index").unwrap(),
         |disk, index| disk.put(index, &[]).unwrap(),
-        // It ascends, and names no batch.
+        // Well-formed, but it points to no batch.
         |disk, index| disk.put(index, &[0, 0, 0, 77, 0, 0, 0x10, 0]).unwrap(),
         |disk, index| {
             let whole = disk.contents(index).unwrap();
@@ -370,8 +369,8 @@ fn a_bad_or_missing_index_is_rebuilt_when_it_is_needed() {
     }
 }
 
-/// The metadata is restored a start too late: what the journals held is set aside, so the segments
-/// are not all there was.
+/// The metadata is restored one startup too late. The journals were not replayed, so the segments
+/// are incomplete.
 #[test]
 fn a_partition_that_the_metadata_forgot_for_one_start_is_not_opened_as_if_it_were_new() {
     let mut simulator = Simulator::new(8);

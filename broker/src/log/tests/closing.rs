@@ -1,4 +1,4 @@
-//! A clean stop ends whatever the shard still does.
+//! A clean shutdown ends all of the shard's background work.
 
 use std::future::pending;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn nothing_is_written_after_a_clean_stop() {
             ..small_options()
         };
         let rig = simulator.run(start(storage, options, &[LogConfig::default()]));
-        // The journal's files behind the first are still being made: the stop comes at any moment.
+        // Shut down at varying points while journal files are still being prepared.
         simulator.run_until(Duration::from_micros(seed * 100), pending::<()>());
         simulator.run(rig.shard.close()).unwrap();
         let (files, counters) = (disk.files(), disk.counters());

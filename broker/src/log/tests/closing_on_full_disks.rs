@@ -1,8 +1,8 @@
-//! A clean stop at whatever moment, on a disk that is full, fills up or gets room meanwhile.
+//! Clean shutdown at any time, on a disk that is full, fills up or regains space.
 //!
-//! The story: a checkpoint of the background had waited for room. It came in the moment of the stop,
-//! and the checkpoint, whose turn was behind the last one, found a log that was closed: it wrote down
-//! that everything was in the segments, and no partition. The next start believed it.
+//! Scenario: a background checkpoint waits for space, gets it during shutdown, and runs after the
+//! final checkpoint. The logs are closed, so it covers the whole journal but lists no partition,
+//! and the next startup trusts it.
 
 use std::cell::{Cell, RefCell};
 use std::future::pending;
@@ -46,9 +46,8 @@ fn a_checkpoint_behind_the_last_one_is_caught() {
     assert_eq!(run_seed(seed), Ok(()), "without the bug");
 }
 
-/// The file of the next segment is made and there is no room for it, so the log goes on in the one
-/// before, past the offset that the file is named after. Once the next start took it for a closed
-/// segment, and what the log held from there on could not be read.
+/// The next segment's file is created but cannot be allocated, and the previous segment grows past
+/// its base offset. Loading that file at startup would hide all later records.
 #[test]
 fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
     for has_bytes in [false, true] {
@@ -93,7 +92,7 @@ fn a_file_that_got_no_room_does_not_pass_for_a_closed_segment() {
     }
 }
 
-/// A process made the file and ended before it wrote to it, and nobody had made its name durable.
+/// A crash left an empty segment file whose directory entry was never fsynced.
 #[test]
 fn the_name_of_a_file_that_was_found_empty_is_made_durable() {
     for seed in 0..20 {
@@ -191,7 +190,7 @@ impl Load {
         platter: &SimulatedDisk,
         seed: u64,
     ) -> Load {
-        // The files of the journal get their room once.
+        // Wait until the journal files are allocated.
         let journal = &plan.options.journal;
         let prepared = || {
             let files = platter.files().into_iter();
@@ -222,7 +221,7 @@ impl Load {
                     let log = logs.iter().find(|log| log.id() == id)?;
                     Some(log.end_offset_at(Durability::Sync))
                 };
-                // A log that has stopped is none to compact.
+                // Compaction fails once the logs have stopped.
                 let _compacted = shard.compact_next(readable).await;
                 sleep(Duration::from_millis(3)).await;
             }
@@ -291,7 +290,7 @@ async fn append_until(
     }
 }
 
-/// Takes room away and gives it back.
+/// Repeatedly fills and frees the disk.
 async fn change_room(platter: SimulatedDisk, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     loop {

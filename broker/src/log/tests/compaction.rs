@@ -1,10 +1,8 @@
-//! Compaction while records are appended and read, and the power goes, or the process dies, at any
-//! moment.
+//! Compaction under concurrent appends and reads, with power losses and process crashes.
 //!
-//! The story behind the two canaries: sources that are removed before what replaces them is on the
-//! platter are lost with the power; and a log that remembers how far it was compacted before it was
-//! has older records of a key in its clean part for good. When the key's tombstone has served its
-//! time and goes, the deleted value is back.
+//! The canaries' scenarios: removing the sources before their replacement is durable loses records.
+//! Persisting the first dirty offset too early leaves old values in the clean section, which
+//! reappear when their tombstone expires.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -109,7 +107,7 @@ async fn read(
     Ok(present)
 }
 
-/// What a start found must be what was acknowledged, as far as compaction leaves it.
+/// Checks that all acknowledged records were recovered, except those that compaction may remove.
 async fn check(log: &PartitionLog, model: &RefCell<Model>, context: &str) -> Result<(), Fault> {
     let end = usize::try_from(log.log_end_offset().get()).unwrap();
     {
@@ -184,7 +182,7 @@ async fn check_lookups(
     Ok(())
 }
 
-/// What a seed decides before anything runs.
+/// The parameters derived from a seed.
 struct Plan {
     configs: Vec<LogConfig>,
     options: LogOptions,
@@ -379,8 +377,8 @@ fn no_crash_during_a_compaction_loses_a_value_or_brings_one_back() {
     assert!(removed > 0, "nothing was compacted");
 }
 
-/// The process died when the new segment had just got its name, which no sync had covered. The next start removed
-/// the sources, and the power went: the removals stayed and the name did not.
+/// The process dies after the rename to `.swap` and before its fsync. Recovery removes the sources,
+/// and a power loss then keeps the removals but undoes the rename.
 #[test]
 fn a_start_makes_the_new_segment_durable_before_it_removes_the_sources() {
     let mut interrupted = 0;
@@ -417,7 +415,7 @@ fn a_start_makes_the_new_segment_durable_before_it_removes_the_sources() {
                 sleep(Duration::from_millis(2)).await;
                 log.roll_if_due().await;
             }
-            // A replay would sync the folder for reasons of its own.
+            // A replay would sync the directory for reasons of its own.
             synced(log).await;
             rig.shard.checkpoint_now().await.unwrap();
             let compact = async { while compact_once(&rig).await {} };

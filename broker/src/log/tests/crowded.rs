@@ -1,6 +1,5 @@
-//! Several partitions share a journal that is nearly always full, so that groups, checkpoints,
-//! write-outs and deletions wait for each other. None of them may wait for ever, and none may write
-//! to what another has taken away.
+//! Several partitions share a nearly full journal, so groups, checkpoints, write-outs and deletions
+//! wait for each other. None may deadlock or write to a removed file.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -158,7 +157,8 @@ fn a_deletion_beside_a_checkpoint_harms_neither_the_shard_nor_the_successor() {
     }
 }
 
-/// So many partitions that a checkpoint syncs their segments together; or it cannot, and syncs each.
+/// So many partitions that a checkpoint syncs their segments together; or it cannot, and syncs
+/// each.
 #[test]
 fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
     for seed in 0..20 {
@@ -202,7 +202,7 @@ fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
     }
 }
 
-/// The disk is full where a segment would end; a checkpoint comes by; then there is room again.
+/// The disk is full where a segment would end; a checkpoint comes by; then there is space again.
 #[test]
 fn a_disk_that_fills_at_the_end_of_a_segment_leaves_the_log_as_it_was() {
     for seed in seeds(15) {

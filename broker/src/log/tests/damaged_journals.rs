@@ -1,14 +1,12 @@
-//! Something damages the journal: a bit rots, a block holds other bytes, a file is gone. The bytes
-//! were flushed and the records in them acknowledged.
+//! Corruption of fsynced, acknowledged journal data: a flipped bit, a wrong block or a missing
+//! file.
 //!
-//! The story: a start found a flushed group damaged, logged it, went on with the next one, and wrote
-//! a checkpoint that voided the journal. The partition whose last records stood in that group had no
-//! gap that anything could notice. It was served without them, and the next append took their
-//! offsets.
+//! Scenario: recovery skips a corrupt group that held a partition's last records. No gap shows the
+//! loss, so the partition is served without them and their offsets are reused.
 //!
-//! So whatever is damaged where a later header or the checkpoint says that it was flushed: every
-//! partition is suspect or holds every acknowledged record, the suspect ones stay so and are not
-//! touched, and the others are served and take appends. The canaries take away one check each.
+//! After any corruption of data known to be fsynced, each partition must be suspect or hold every
+//! acknowledged record. Suspect partitions stay suspect and unmodified, and the others accept
+//! appends. Each canary disables one check.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -45,7 +43,7 @@ fn damage_to_flushed_groups_loses_nothing_silently() {
         suspect += usize::from(end.suspects > 0);
         served += usize::from(end.suspects > 0 && end.served > 0);
     }
-    // The test tests something: most seeds find a group to damage, and every outcome is there.
+    // Guard against a vacuous test: most seeds corrupt a group, and every outcome occurs.
     assert!(damaged * 2 > count, "{damaged} were damaged");
     assert!(suspect > 0, "no seed made a partition suspect");
     assert!(
@@ -88,7 +86,7 @@ struct Served {
     served: usize,
 }
 
-/// How the broker ends before its journal is damaged.
+/// How the broker ends before its journal is corrupted.
 #[derive(Debug, Clone, Copy)]
 enum End {
     PowerCut,
@@ -204,7 +202,7 @@ enum Damage {
 }
 
 impl Damage {
-    /// A place that was flushed, as another group's header or the checkpoint says.
+    /// A place that was fsynced, as another group's header or the checkpoint says.
     fn choose(disk: &SimulatedDisk, random: &mut StdRng) -> Option<Damage> {
         let decode = |path: &Path| Checkpoint::decode(&disk.contents(path)?).ok();
         let start = decode(&start_checkpoint_path())?;
@@ -212,7 +210,7 @@ impl Damage {
             .filter(|overlay| overlay.generation == start.generation);
         let checkpointed = overlay.map_or(0, |overlay| overlay.flushed_sequence);
         let groups = groups(disk, &start);
-        // What is known to be flushed without the groups that are about to be damaged.
+        // What is known to be fsynced without the groups that are about to be damaged.
         let flushed_without = |gone: &dyn Fn(&Found) -> bool| {
             let left = groups.iter().filter(|group| !gone(group));
             let told = left.map(|group| group.header.flushed_sequence).max();
@@ -239,7 +237,7 @@ impl Damage {
                 group.header.sequence <= flushed_without(&this)
             })
             .collect();
-        // The last ones more often: behind them nothing shows a gap.
+        // Prefer the last groups, whose loss leaves no visible gap.
         let recent = candidates.len().min(3);
         let among = if random.random() {
             recent

@@ -12,7 +12,7 @@ use crate::runtime::{BufferPool, Simulator};
 
 const SEGMENT: &str = "data/topic-0/00000000000000000000.log";
 const BATCHES: i64 = 24;
-/// Of each batch.
+/// Records per batch.
 const RECORDS: i64 = 3;
 
 /// Looks at a log of several segments, none of which is in memory, and at its bytes.
@@ -40,7 +40,7 @@ fn with_log(look: impl AsyncFnOnce(&PartitionLog, &SimulatedDisk, &[u8])) {
     });
 }
 
-/// What a consumer gets from an offset on, and whether it is told of damage then.
+/// What a consumer gets from an offset on, and whether it is told of corruption then.
 async fn read_from(log: &PartitionLog, from: i64) -> (Vec<u8>, bool) {
     log.forget_read_aheads();
     let (mut bytes, mut at) = (Vec::new(), Offset::new(from));
@@ -58,7 +58,8 @@ async fn read_from(log: &PartitionLog, from: i64) -> (Vec<u8>, bool) {
     (bytes, false)
 }
 
-/// How many bits of a batch's header, and of its first records, change what a consumer gets unnoticed.
+/// How many bits of a batch's header, and of its first records, change what a consumer gets
+/// unnoticed.
 fn bits_that_pass() -> usize {
     let mut passed = 0;
     with_log(async |log, files, written| {
@@ -132,7 +133,8 @@ fn a_damaged_index_costs_no_record_and_is_no_damage_of_the_log() {
     });
 }
 
-/// The story: a read of the first segment went on in the third, and its consumer skipped records without an error.
+/// Scenario: a read of the first segment went on in the third, and its consumer skipped records
+/// without an error.
 #[test]
 fn a_read_does_not_step_over_segments_that_are_deleted_meanwhile() {
     with_log(async |log, _, written| {
@@ -148,7 +150,8 @@ fn a_read_does_not_step_over_segments_that_are_deleted_meanwhile() {
     });
 }
 
-/// The story: after a restart with less memory, a fetch made each replica in turn give itself up.
+/// Scenario: after a restart with less memory, one fetch makes each replica in turn report itself
+/// as corrupt.
 #[test]
 fn a_batch_larger_than_the_memory_is_damage_only_if_its_crc_is_wrong() {
     let mut simulator = Simulator::new(2);

@@ -1,8 +1,7 @@
-//! A partition leaves the broker while its topic lives on, and may come back.
+//! A replica is reassigned away from the broker, and may return.
 //!
-//! The story: `start.checkpoint` and the journal still tell of its old log. A start that takes that for lost
-//! records keeps the partition suspect for good, and one that goes on from there loses what the new log has
-//! acknowledged.
+//! `start.checkpoint` and the journal still describe its old log. Treating that as data loss would
+//! leave the partition suspect forever, and resuming from it would lose the new log's records.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -35,7 +34,7 @@ async fn start_both(disk: &Storage) -> Rig {
     start(disk.clone(), small_options(), &configs).await
 }
 
-/// A start whose metadata has only partition 0 here.
+/// A startup whose metadata has only partition 0 here.
 async fn recover_without_it(disk: &Storage, absence: fn() -> Absence) -> Recovered {
     let (topics, progress) = (known(1), Progress::default());
     let absence = |_| Some(absence());
@@ -122,7 +121,7 @@ fn a_start_finishes_a_departure_wherever_the_power_was_cut() {
 
 #[test]
 fn a_partition_that_comes_back_in_the_same_run_keeps_what_it_acknowledges() {
-    // The first goes straight to its segment, where the old log's journal must not overwrite it.
+    // The first goes directly to its segment, where the old log's journal must not overwrite it.
     let values = [vec![2; 100_000], vec![3; 10]];
     for steps in 1.. {
         let (mut simulator, disk, rig) = running(steps);
@@ -268,7 +267,7 @@ fn a_replica_that_is_set_aside_keeps_its_records_and_begins_anew() {
     }
 }
 
-/// Its folder would keep its name from a later topic.
+/// Its directory would block the name for a later topic.
 #[test]
 fn a_partition_of_a_topic_that_the_cluster_does_not_know_goes_to_quarantine() {
     let (mut simulator, disk, rig) = running(5);

@@ -1,4 +1,5 @@
-//! Another partition's batches, with the same offsets, lengths and epochs, do not pass for a log's own.
+//! Another partition's batches, with the same offsets, lengths and epochs, are not mistaken for a
+//! log's own.
 
 use std::path::{Path, PathBuf};
 
@@ -54,7 +55,7 @@ fn misplace(disk: &SimulatedDisk, base: i64) {
     disk.overwrite(&segment(0, base), 0, &bytes).unwrap();
 }
 
-/// The offsets at which a read is refused.
+/// The offsets at which a read is rejected.
 async fn refused(log: &PartitionLog) -> Vec<i64> {
     let (mut refused, end) = (Vec::new(), log.log_end_offset());
     for from in 0..end.get() {
@@ -76,7 +77,8 @@ async fn compact(rig: &Rig) {
     assert!(rig.shard.compact_next(|_| Some(end)).await.unwrap());
 }
 
-/// The checkpoint knows segments 0 and 5. After a kill, only the replay knows 10 and the active one.
+/// The checkpoint knows segments 0 and 5. After a kill, only the replay knows 10 and the active
+/// one.
 #[test]
 fn a_foreign_segment_is_refused_at_every_offset_after_a_stop_and_after_a_kill() {
     for (base, end) in [(0, 5), (5, 10), (10, 15), (15, 19)] {
@@ -166,7 +168,8 @@ fn a_segment_that_was_compacted_just_before_a_kill_is_checked() {
     });
 }
 
-/// The story: compaction stamps a delete horizon on the first batch, which keeps its length, and the broker is killed.
+/// Scenario: compaction stamps a delete horizon on the first batch, which keeps its length, and the
+/// broker is killed.
 #[test]
 fn a_compaction_that_keeps_the_length_of_a_segment_is_no_damage() {
     let mut simulator = Simulator::new(5);

@@ -1,7 +1,7 @@
-//! The page of the formats says what the code does, and files written by earlier versions are read.
+//! Checks that the format documentation matches the code, and that older files stay readable.
 //!
-//! `CORELOG_WRITE_FIXTURES=1` writes the fixtures anew; a changed one is a changed format, which
-//! needs a new version number and a reader of the old one.
+//! `CORELOG_WRITE_FIXTURES=1` regenerates the fixtures. A changed fixture is a changed format,
+//! which needs a new version number and a reader for the old one.
 
 use std::mem::offset_of;
 use std::path::{Path, PathBuf};
@@ -205,7 +205,7 @@ fn checkpoint_with(producers: Bytes, transactions: Checkpointed) -> Checkpoint {
         position: 8191,
         next_offset: Offset::new(190),
         log_start: Offset::new(50),
-        // What the formats without them stand for.
+        // The defaults for formats without these fields.
         high_watermark: Offset::new(190),
         dropped_tombstones_end: Offset::ZERO,
         block_crc: 99,

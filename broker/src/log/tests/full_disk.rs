@@ -1,6 +1,5 @@
-//! The disk fills up while records are appended, logs cut, trimmed and compacted; it may be full when the
-//! machine stops, and is then when it starts. No acknowledged record is lost, and whoever deletes
-//! something gets room for it.
+//! The disk fills up during appends, truncation, retention and compaction, and may stay full across
+//! a restart. No acknowledged record is lost, and deletions free space.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -47,7 +46,7 @@ fn run_seed(seed: u64, stop: Stop) -> Result<(), Fault> {
     let models = new_models(&plan);
     for round in 0..plan.rounds {
         let context = format!("seed {seed}, {stop:?}, round {round}");
-        // A shard looks once in a second whether there is room again.
+        // A shard looks once in a second whether there is space again.
         let millis = match random.random_range(0..10) {
             0 => 1500,
             _ => random.random_range(1..200),
@@ -70,9 +69,9 @@ fn run_seed(seed: u64, stop: Stop) -> Result<(), Fault> {
     })
 }
 
-/// The story: a batch needs a new segment, whose file is made and then gets no room. A smaller batch still
-/// fits the old segment, and the log grows past the name of that file. The next start took it for a
-/// segment, and served nothing from there on.
+/// Scenario: a batch needs a new segment, whose file is made and then gets no space. A smaller
+/// batch still fits the old segment, and the log grows past the name of that file. The next startup
+/// took it for a segment, and served nothing from there on.
 #[test]
 fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
     for seed in 0..20 {
@@ -121,8 +120,8 @@ fn a_segment_that_was_never_begun_does_not_come_between_the_others() {
     }
 }
 
-/// The story: a neighbour took the last byte. The operator deletes records, or a topic, and expects to
-/// produce again, on a broker that runs or on one that was restarted.
+/// Scenario: another process fills the disk. The operator deletes records or a topic and expects
+/// produces to succeed again, with or without a restart.
 #[test]
 fn whoever_deletes_on_a_full_disk_gets_room() {
     for seed in seeds(SEEDS) {
@@ -160,7 +159,7 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
             while append(log, model, &mut random).await {}
         }
         platter.leave_room(Some(0));
-        // What waited for a flush is durable a moment later.
+        // What waited for an fsync is durable a moment later.
         sleep(Duration::from_secs(random.random_range(1..4))).await;
         for model in &mut models {
             model.acknowledged = model.sent.len();
@@ -188,7 +187,7 @@ fn delete_on_a_full_disk(seed: u64) -> Result<(), String> {
     })
 }
 
-/// Appends a batch; `false` when there is no room for it.
+/// Appends a batch; `false` when there is no space for it.
 async fn append(log: &PartitionLog, model: &mut Model, random: &mut StdRng) -> bool {
     let values = vec![vec![random.random(); random.random_range(1..60_000)]];
     let bytes = batch(&values, 1);
@@ -245,8 +244,8 @@ async fn start_shard(disk: Storage, journal: JournalOptions) -> Result<ShardLog,
     ShardLog::start(disk, pool, options, ShardId::new(0), recovered.generation).await
 }
 
-/// The room of all journal files is taken at the start: what fits is used, and a disk that fills up while
-/// they are filled with zeros is nothing to them.
+/// Journal files are allocated at startup. Those that fit are used, even if the disk fills up
+/// during zero-filling.
 #[test]
 fn a_journal_works_with_the_files_that_fit() {
     for (megabytes, expected) in [(8, Ok(4)), (3, Ok(3)), (2, Ok(2)), (1, Err(()))] {

@@ -1,4 +1,4 @@
-//! A checkpoint that names fewer partitions than there are is not believed.
+//! Recovery does not trust a checkpoint that omits partitions.
 
 use std::future::pending;
 use std::path::{Path, PathBuf};

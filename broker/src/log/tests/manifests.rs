@@ -1,4 +1,4 @@
-//! A start knows which segments a log must have, and notices a checkpoint that is lost.
+//! Startup detects missing segments and lost checkpoints.
 
 use std::path::{Path, PathBuf};
 
@@ -135,7 +135,8 @@ fn a_closed_segment_that_was_shortened_is_found_also_where_a_batch_ends() {
     }
 }
 
-/// The story: the start restored the last segment from its saved block, and took it for the whole log.
+/// Scenario: the start restored the last segment from its saved block, and took it for the whole
+/// log.
 #[test]
 fn a_lost_folder_is_found_although_its_last_segment_can_be_restored() {
     for has_manifest in [true, false] {

@@ -1,5 +1,5 @@
-//! Many partitions are created at once, written to, and found again by a start: they share their syncs
-//! and lose nothing by it, wherever the power goes.
+//! Creating, writing and recovering many partitions with shared fsyncs loses nothing in a power
+//! loss.
 
 use std::time::Duration;
 
@@ -114,7 +114,7 @@ fn partitions_share_the_syncs_of_their_creation_and_of_a_start() {
     });
 }
 
-/// What a crash left of a creation, or another broker's folder: opening it finds out.
+/// The directory may be a crash leftover or another broker's; only opening it can tell.
 #[test]
 fn a_folder_that_is_there_already_is_left_alone() {
     let mut simulator = Simulator::new(1);
@@ -129,7 +129,7 @@ fn a_folder_that_is_there_already_is_left_alone() {
     });
 }
 
-/// Files that a failed sync left may pass for durable when they are looked at again.
+/// Files that a failed sync left may be mistaken for durable when they are looked at again.
 #[test]
 fn a_sync_that_fails_leaves_no_partition_to_be_opened() {
     let mut simulator = Simulator::new(1);

@@ -1,5 +1,5 @@
-//! What happens when the shard's memory is used up: caches give way and tails are written out, for
-//! appends and for reads, and nobody waits for memory that cannot come.
+//! Memory pressure: caches are evicted and tails written out for appends and reads, and no wait
+//! deadlocks.
 
 use std::future::Future;
 use std::time::Duration;
@@ -38,14 +38,14 @@ async fn until_written(log: &PartitionLog) {
     }
 }
 
-/// Takes all that nobody has: from here on memory only comes from tails and caches.
+/// Takes all free memory, so that more can only come from tails and caches.
 fn take_the_rest(pool: &BufferPool) -> Charge {
     let rest = pool.charge(pool.budget() - pool.in_use()).unwrap();
     assert!(pool.charge(1).is_err());
     rest
 }
 
-/// In virtual time: whatever ends at all ends long before.
+/// Fails if `future` hangs. The timeout is in virtual time.
 async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(600), future)
         .await
@@ -78,8 +78,8 @@ fn an_append_gets_memory_from_what_others_have_not_written_out() {
     }
 }
 
-/// Each partition ends in a begun block, which no write-out brings to the segment, and which keeps the
-/// chunk that its batch begins in.
+/// Each partition ends in a partial block, which no write-out brings to the segment, and which
+/// keeps the chunk that its batch begins in.
 #[test]
 fn appends_to_more_partitions_than_memory_holds_go_on() {
     let mut simulator = Simulator::new(4);
@@ -144,7 +144,7 @@ fn who_waits_for_memory_is_told_when_the_log_stops() {
             in_time("an append", task).await;
         }
         assert!(rig.shard.failure().is_some());
-        // Tails that will never be written out hold the memory; reads go on without it.
+        // Tails that will never be written out hold the memory; reads continue without it.
         let end = rig.logs[&0].log_end_offset();
         let read = rig.logs[&0].read(Offset::ZERO, end, 1 << 20);
         assert!(!in_time("a read", read).await.unwrap().is_empty());
@@ -253,7 +253,7 @@ fn readers_wait_for_each_other_at_their_bound_and_for_nobody_else() {
         }
         assert!((1..8).contains(&held.len()), "{} reads", held.len());
         assert!(rig.shard.lending().lent() <= lent_bytes);
-        // Whoever does not want to wait gets nothing, and appends go on.
+        // Whoever does not want to wait gets nothing, and appends continue.
         let log = &rig.logs[&7];
         let end = Offset::new(1);
         let portion = Portion {
@@ -397,7 +397,7 @@ fn the_largest_batches_are_appended_read_and_searched_side_by_side_and_larger_on
     });
 }
 
-/// Under memory pressure every partition puts its begun block into the journal at the same time.
+/// Under memory pressure every partition puts its partial block into the journal at the same time.
 #[test]
 fn more_begun_blocks_than_a_journal_file_holds_are_recorded_in_several_groups() {
     let mut simulator = Simulator::new(11);

@@ -1,4 +1,4 @@
-//! What the tests believe a partition holds.
+//! A model of a partition's expected contents.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -9,8 +9,8 @@ use corelog_protocol::{Durability, Offset};
 use super::rig::EPOCH;
 use crate::log::PartitionLog;
 
-/// What a log did that it must not do. The canaries demand the first, so that no other failure
-/// passes for it.
+/// A violation of the log's guarantees. Canary tests require `Lost`, so that an unrelated failure
+/// does not count.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Fault {
     /// Acknowledged records are not there, cannot be read, or have other bytes, and the log serves
@@ -23,7 +23,7 @@ pub(super) enum Fault {
     /// The log start is below what was acknowledged, or above what was asked for.
     #[error("the log start is wrong: {0}")]
     LogStart(String),
-    /// The log holds what was never sent, or it cannot be read behind what was acknowledged.
+    /// The log holds what was never sent, or it cannot be read after what was acknowledged.
     #[error("the log is wrong: {0}")]
     Wrong(String),
 }
@@ -33,16 +33,16 @@ pub(super) enum Fault {
 #[derive(Clone, Default)]
 pub(super) struct Model {
     pub(super) sent: Vec<Rc<Vec<u8>>>,
-    /// The key of each record, where the partition is compacted: a record may be gone when a later one
-    /// has its key.
+    /// The key of each record, where the partition is compacted: a record may be gone when a later
+    /// one has its key.
     pub(super) keys: Option<Vec<u8>>,
     pub(super) acknowledged: usize,
     /// The log start that was acknowledged, and the highest that was asked for.
     pub(super) log_start: usize,
     pub(super) log_start_asked: usize,
-    /// Where a cut that is under way would end the log.
+    /// Where a truncation that is in progress would end the log.
     pub(super) cutting_to: Option<usize>,
-    /// How often the log was cut.
+    /// How often the log was truncated.
     pub(super) cuts: usize,
 }
 
@@ -99,7 +99,7 @@ impl Model {
         Ok(())
     }
 
-    /// The log was cut to end here.
+    /// The log was truncated to end here.
     pub(super) fn cut(&mut self, end: usize) {
         self.truncate(end);
         self.acknowledged = self.acknowledged.min(end);
@@ -114,7 +114,7 @@ impl Model {
         }
     }
 
-    /// Compares what one read from the record `at` on gives, and returns the record behind it.
+    /// Compares what one read from the record `at` on gives, and returns the record after it.
     async fn check_from(&self, at: usize, log: &PartitionLog) -> Result<usize, (usize, String)> {
         let from = Offset::new(i64::try_from(at).unwrap());
         let read = log.read(from, log.log_end_offset(), 64 << 10).await;
@@ -125,8 +125,8 @@ impl Model {
         self.compare(at, &read.to_bytes())
     }
 
-    /// Compares what a read from the record `at` on gave, and returns the record behind it. The first
-    /// batch comes whole, with what is in it before that record.
+    /// Compares what a read from the record `at` on gave, and returns the record after it. The
+    /// first batch comes whole, with what is in it before that record.
     pub(super) fn compare(&self, at: usize, bytes: &[u8]) -> Result<usize, (usize, String)> {
         let mut next = at;
         for (number, batch) in split_batches(bytes).enumerate() {

@@ -1,10 +1,9 @@
-//! The power goes while records are appended, again and again. A record that was acknowledged at
-//! `sync` must be there afterwards, once, in order, with its bytes; nothing must be there that was
-//! never sent. The same for the death of the process, where `written` counts too.
+//! Repeated power losses during appends. Every record acknowledged at `sync` must survive exactly
+//! once, in order and unchanged, and no unsent record may appear. After a process crash, the same
+//! holds for `written`.
 //!
-//! The story behind the canaries: a broker that acknowledges before the flush, and one that recycles
-//! its journal before the segments are synced, pass every test that does not cut the power at the
-//! right moment. These seeds do. So does one that forgets a log start it acknowledged.
+//! The canaries acknowledge before the fsync, recycle the journal before the segments are fsynced,
+//! or lose an acknowledged log start offset. Only a power loss at the right moment exposes them.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -51,20 +50,21 @@ fn no_death_of_the_process_takes_a_written_record() {
     }
 }
 
-/// What the seeds behind the usual ones found, when the first 1,000, and then the first 100,000, were run
-/// with everything that rearranges a log in the workload. Each has a test of its own too, because a seed
-/// finds nothing any more once the workload has changed.
+/// What the seeds after the usual ones found, when the first 1,000, and then the first 100,000,
+/// were run with everything that rearranges a log in the workload. Each has a test of its own too,
+/// because a seed finds nothing any more once the workload has changed.
 ///
-/// * 2129: a checkpoint came between the closing of an idle segment and the group that says so, when the
-///   segment's last block had left the memory. See `rearranging`.
-/// * 7006: a reader was reading the index of a segment when the log was cut back inside it, and put what
-///   the cut had removed into the new index. See `rearranging`.
+/// * 2129: a checkpoint came between the closing of an idle segment and the group that says so,
+///   when the segment's last block had left the memory. See `rearranging`.
+/// * 7006: a reader was reading the index of a segment when the log was truncated inside it, and
+///   put what the truncation had removed into the new index. See `rearranging`.
 /// * 212, death of the process: as 2129.
-/// * 57371, 80802: a replay ended at an extent whose segment had left the log since, and forgot the log
-///   start that had been acknowledged behind it. See `rearranging`.
-/// * 64766: an index was read from a part of the file that a cut had yet to overwrite. See `rearranging`.
-/// * 2080800555: the index of a segment just closed was forgotten, and read again from the file before the segment's last
-///   bytes were there.
+/// * 57371, 80802: a replay ended at an extent whose segment had left the log since, and forgot the
+///   log start that had been acknowledged after it. See `rearranging`.
+/// * 64766: an index was read from a part of the file that a truncation had yet to overwrite. See
+///   `rearranging`.
+/// * 2080800555: the index of a segment just closed was forgotten, and read again from the file
+///   before the segment's last bytes were there.
 #[test]
 fn seeds_that_failed_once() {
     for (seed, stop) in [
@@ -107,9 +107,9 @@ fn a_start_that_reads_no_extents_is_caught() {
     assert_is_caught(Canary::ExtentsNotRead, |_| true);
 }
 
-/// One flush of a segment may stand for the journal's too. But the flush for one group may cover the next one's
-/// write to the segment and miss its write to the journal. That shows only until something else is flushed, so
-/// here the power goes right behind the acknowledgement.
+/// A segment's fsync may replace the journal's. But one group's fsync may cover the next group's
+/// segment write and miss its journal write. Any later fsync hides that, so the power is cut right
+/// after the acknowledgement.
 #[test]
 fn one_flush_saves_a_large_append_and_what_the_journal_says_of_it() {
     const APPENDS: i64 = 4;
@@ -122,7 +122,8 @@ fn one_flush_saves_a_large_append_and_what_the_journal_says_of_it() {
             let rig = start(disk.clone(), small_options(), &configs).await;
             for offset in (0..APPENDS).map(Offset::new) {
                 if offset.get() == APPENDS - 2 {
-                    // The segment has room for the last two by now, so they follow each other closely.
+                    // The segment has space for the last two by now, so they follow each other
+                    // closely.
                     synced(&rig.logs[&0]).await;
                 }
                 rig.logs[&0]
@@ -178,8 +179,8 @@ fn a_berth_that_is_taken_wherever_the_log_ends_is_caught() {
     assert_is_caught(Canary::GuessNotChecked, |_| true);
 }
 
-/// After the death of the process a start trusts what was written and not flushed. If the power goes before it
-/// has flushed that, the next one must not. The seeds above cut some starts at one step; these cut one at every step.
+/// After a process crash, recovery trusts unsynced writes. If the power fails before it has fsynced
+/// them, the next recovery must not. This test interrupts recovery at every step.
 #[test]
 fn a_start_may_lose_its_power_between_any_two_steps() {
     // An odd stride meets both kinds of disk.
@@ -222,8 +223,8 @@ fn a_start_may_lose_its_power_between_any_two_steps() {
     }
 }
 
-/// The process died while it created a partition, and the next one served it. Then a power cut took the file that
-/// says whose the folder is, and a torn first append made the partition suspect.
+/// The process dies while creating a partition, and the next run serves it. A power loss must not
+/// then remove `partition.metadata`, or a torn first append would make the partition suspect.
 #[test]
 fn a_folder_is_claimed_for_good_before_its_partition_is_served() {
     let loses_claim = |seed| {
@@ -282,7 +283,8 @@ fn a_flush_that_is_asked_for_covers_more_than_the_next_group() {
     }
 }
 
-/// Whatever the durability of their topics, no power cut takes records for longer than `flush_age`.
+/// Whatever the durability of their topics, no power loss takes records for longer than
+/// `flush_age`.
 #[test]
 fn what_was_written_for_long_is_durable() {
     let lost = |seed| {
@@ -301,7 +303,7 @@ fn what_was_written_for_long_is_durable() {
                 let appended = log.append(&batch, Offset::ZERO, EPOCH, None).await;
                 appended.unwrap();
             }
-            // A flush takes a while as well.
+            // An fsync takes a while as well.
             sleep(Duration::from_secs(40)).await;
             rig.logs.len()
         });
@@ -392,7 +394,7 @@ impl Machine {
         ended.unwrap_or(Ok(()))
     }
 
-    /// Whether so many steps were enough for a start.
+    /// Whether startup completes within `steps` steps.
     fn start_for(&mut self, steps: u64) -> bool {
         let Plan {
             options, configs, ..

@@ -1,10 +1,9 @@
-//! The machine stops while idempotent producers append, again and again, at every durability. What the
-//! log remembers of them afterwards must be exactly what it holds.
+//! Repeated crashes while idempotent producers append, at every durability. The recovered producer
+//! state must match the log exactly.
 //!
-//! The story behind the canaries: a broker whose checkpoint speaks of batches that were in memory only
-//! answers their retries as if they were in the log, and they are lost; one whose start forgets the
-//! batches behind the checkpoint appends their retries once more. Both pass every test that does not
-//! stop the machine between an append and its flush.
+//! The canaries' scenarios: checkpointing batches that are only in memory makes their retries look
+//! like duplicates, which loses them. Ignoring replayed batches duplicates their retries. Only a
+//! crash between an append and its fsync exposes either.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -61,14 +60,14 @@ impl Taken {
     }
 }
 
-/// Each producer's epoch, and its last runs: sequence, offset, and offset behind it.
+/// Each producer's epoch, and its last runs: sequence, offset, and offset after it.
 type Remembered = BTreeMap<i64, (i16, Vec<(i32, i64, i64)>)>;
 
 /// What was sent to one partition, and is or may be in its log.
 #[derive(Default)]
 struct History {
     batches: Vec<Taken>,
-    /// The log was cut back, or may have been: of some producers it may remember fewer batches.
+    /// The log was truncated, or may have been: of some producers it may remember fewer batches.
     was_cut: bool,
 }
 
@@ -101,7 +100,7 @@ impl History {
             }
             *epoch = batch.epoch;
             match runs.last_mut() {
-                // Of an epoch the sequences go on anyway.
+                // Of an epoch the sequences continue anyway.
                 Some((_, _, end)) if *end == batch.offset => *end = batch.end(),
                 _ => runs.push((batch.sequence, batch.offset, batch.end())),
             }
@@ -167,11 +166,11 @@ fn is_end_of(all: &[(i32, i64, i64)], found: &[(i32, i64, i64)]) -> bool {
 
 type World = Vec<RefCell<History>>;
 
-/// What a seed decides before anything runs.
+/// The parameters derived from a seed.
 struct Plan {
     configs: Vec<LogConfig>,
     options: LogOptions,
-    /// Logs are cut back, too.
+    /// Logs are truncated, too.
     cuts: bool,
 }
 
@@ -351,8 +350,8 @@ fn known_ids(log: &PartitionLog) -> Vec<i64> {
     ids
 }
 
-/// A shard remembers so many producers and no more. Those that were idle the longest go, whatever
-/// their partition, and a start does not bring them back.
+/// At the shard's limit, the longest idle producers of any partition are evicted, and a restart
+/// does not restore them.
 #[test]
 fn beyond_the_bound_the_producers_idle_the_longest_are_forgotten() {
     let mut simulator = Simulator::new(1);
@@ -371,7 +370,7 @@ fn beyond_the_bound_the_producers_idle_the_longest_are_forgotten() {
             log.append(&batch, end, EPOCH, None).await.unwrap();
             sleep(Duration::from_millis(1)).await;
         }
-        // A sixteenth of the bound goes beside the one too many.
+        // A sixteenth of the limit is evicted in addition to the excess.
         assert_eq!(
             known_ids(&rig.logs[&0]),
             (4..33).step_by(2).collect::<Vec<_>>()
@@ -444,7 +443,7 @@ fn a_producer_idle_for_too_long_is_forgotten_also_by_a_start() {
     });
 }
 
-/// Retention takes records away, and with them nothing of what is remembered.
+/// Retention does not remove producer state.
 #[test]
 fn what_left_the_log_is_still_remembered() {
     let mut simulator = Simulator::new(1);
@@ -467,8 +466,8 @@ fn what_left_the_log_is_still_remembered() {
     });
 }
 
-/// The journal says nothing of the partition, and no checkpoint does: all there is are the segment's
-/// bytes, and a retry of them is about to come.
+/// The journal says nothing of the partition, and no checkpoint does: all there is are the
+/// segment's bytes, and a retry of them is about to come.
 #[test]
 fn batches_that_only_their_segment_holds_are_remembered() {
     let mut simulator = Simulator::new(1);

@@ -1,4 +1,4 @@
-//! How much a read brings: as much as is at hand, wherever the pieces end.
+//! The size of a read does not depend on segment, chunk or buffer boundaries.
 
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{Durability, Offset};
@@ -28,7 +28,7 @@ async fn append(log: &PartitionLog, batches: usize) {
     synced(log).await;
 }
 
-/// Reads once and returns the offset behind what came. Less than half of `max_bytes` comes only
+/// Reads once and returns the offset after what came. Less than half of `max_bytes` comes only
 /// where the log ends.
 async fn read_much(log: &PartitionLog, from: i64, max_bytes: usize) -> i64 {
     let end = log.log_end_offset();
@@ -40,7 +40,7 @@ async fn read_much(log: &PartitionLog, from: i64, max_bytes: usize) -> i64 {
     next
 }
 
-/// Reads once and returns the offset behind what came, and the bytes.
+/// Reads once and returns the offset after what came, and the bytes.
 async fn read_some(log: &PartitionLog, from: i64, max_bytes: usize) -> (i64, usize) {
     let end = log.log_end_offset();
     let read = log.read(Offset::new(from), end, max_bytes).await.unwrap();
@@ -64,7 +64,7 @@ fn a_read_goes_on_across_segments_and_into_the_cache() {
         let rig = start(disk, small_options(), &[config()]).await;
         let log = &rig.logs[&0];
         append(log, 200).await;
-        // The write-out goes on behind the last append, and the cache shrinks with it.
+        // The write-out continues after the last append, and the cache shrinks with it.
         sleep(std::time::Duration::from_secs(1)).await;
         append(log, 5).await;
         for max_bytes in [8 << 10, 32 << 10, 64 << 10] {
@@ -125,8 +125,8 @@ fn a_batch_larger_than_a_direct_read_comes_whole_and_only_where_it_fits() {
     });
 }
 
-/// The story: what was left of one read was the beginning of a batch's header, there was no memory to
-/// read the rest ahead, and the reader was told that the log was damaged.
+/// Scenario: what was left of one read was the beginning of a batch's header, there was no memory
+/// to read the rest ahead, and the reader was told that the log was damaged.
 #[test]
 fn a_reader_goes_on_where_there_is_no_memory_to_read_ahead() {
     let mut simulator = Simulator::new(4);
@@ -206,7 +206,7 @@ fn a_base_offset_that_is_damaged_upwards_is_not_taken_for_a_gap() {
     });
 }
 
-/// Whether the read brings the batch behind it or not, and wherever the search for it begins.
+/// Whether the read brings the batch after it or not, and wherever the search for it begins.
 #[test]
 fn no_flipped_bit_of_a_base_offset_passes_for_a_gap() {
     let mut simulator = Simulator::new(1);

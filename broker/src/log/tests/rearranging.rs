@@ -1,5 +1,5 @@
-//! The log start moves up, idle segments are closed, the end is cut back; and what was asked for holds
-//! after a power cut, or did not happen.
+//! Advancing the log start offset, rolling idle segments and truncating are atomic across a power
+//! loss.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -23,8 +23,8 @@ fn config() -> LogConfig {
     }
 }
 
-/// Appends batches of one record of 12,000 bytes, each with its offset as first byte, and waits until
-/// they are durable.
+/// Appends batches of one record of 12,000 bytes, each with its offset as first byte, and waits
+/// until they are durable.
 async fn append(log: &PartitionLog, count: usize) {
     for _ in 0..count {
         let offset = log.log_end_offset();
@@ -97,9 +97,8 @@ fn a_log_start_that_was_acknowledged_survives_a_power_cut() {
     }
 }
 
-/// A checkpoint may know more of a log than of the journal: that an extent is in its segment, and not
-/// that the group which tells of it was flushed. When the segment has left the log, the group is none
-/// the less whole. Seed 57371 of the power cuts found a replay that ended there.
+/// A checkpoint may cover an extent without knowing that its group was fsynced. Deleting that
+/// segment must not make the group look torn and end the replay.
 #[test]
 fn an_extent_that_left_its_log_does_not_end_the_replay() {
     let mut behind_the_journal = 0;
@@ -170,9 +169,8 @@ fn a_log_start_never_moves_back_nor_behind_the_end() {
     });
 }
 
-/// An idle segment was closed, its last block written and let go from memory, and a checkpoint came
-/// before the group that says so: it named the place inside that block with the checksum of none, and
-/// the next start called the partition suspect. Seed 2129 of the power cuts found it.
+/// An idle segment is rolled and written out, and a checkpoint runs before the roll is journaled.
+/// The last block must still be in memory for its CRC, or the partition becomes suspect.
 #[test]
 fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_block() {
     let mut simulator = Simulator::new(1);
@@ -193,9 +191,8 @@ fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_b
     });
 }
 
-/// A reader was reading the index files of a segment found on disk when the log was cut back inside it:
-/// positions that the cut had removed came into the new index, and later reads began in the middle of a
-/// batch. Seed 7006 of the power cuts found it.
+/// The log is truncated while a reader loads the segment's index. Stale positions must not enter
+/// the new index, or later reads start inside a batch.
 #[test]
 fn an_index_that_was_read_across_a_cut_says_nothing_of_what_was_cut_off() {
     for seed in 0..30 {
@@ -242,9 +239,8 @@ fn an_index_that_was_read_across_a_cut_says_nothing_of_what_was_cut_off() {
     }
 }
 
-/// A log is cut back to a batch that its segment does not hold yet, and where that batch will be, the
-/// file has what a power cut left of an earlier one. An index that was read from there named batches
-/// that never were. Seed 64766 of the power cuts found it.
+/// The log is truncated to a batch that is only in the tail, while the file holds stale data from a
+/// power loss there. An index built from the file would point to nonexistent batches.
 #[test]
 fn an_index_is_not_read_from_what_a_cut_has_yet_to_overwrite() {
     for seed in 0..30 {
@@ -283,7 +279,7 @@ fn an_index_is_not_read_from_what_a_cut_has_yet_to_overwrite() {
     }
 }
 
-/// Batches of one record of so many bytes at these offsets.
+/// Batches of one record of the given size at these offsets.
 fn batches_of(offsets: std::ops::Range<i64>, length: usize) -> Vec<u8> {
     let at = |offset| {
         let mut bytes = batch(&[vec![1; length]], 1).to_vec();
@@ -293,7 +289,7 @@ fn batches_of(offsets: std::ops::Range<i64>, length: usize) -> Vec<u8> {
     offsets.flat_map(at).collect()
 }
 
-/// Writes these bytes behind the end of the log's only segment, where no batch is.
+/// Writes these bytes after the end of the log's only segment, where no batch is.
 async fn overwrite_from(disk: &Storage, log: &PartitionLog, bytes: Vec<u8>) {
     let segment = log.active_segment();
     let file = disk

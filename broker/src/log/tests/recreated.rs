@@ -1,9 +1,7 @@
-//! A topic is deleted and created again under its name, over and over, and the machine stops at any
-//! point in between.
+//! A topic is repeatedly deleted and recreated with the same name, with crashes at any point.
 //!
-//! The story: both topics' records lie in one journal and their segments under one path. A start that
-//! goes by the path gives the new topic the old one's records; one that removes what the old topic
-//! left too late, or twice, takes records of the new one along.
+//! Both topics share one journal and one directory path. Recovery by path would give the new topic
+//! the old records, and a late or repeated cleanup would delete new ones.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -81,7 +81,7 @@ pub(super) async fn start(simulated: Storage, options: LogOptions, configs: &[Lo
     start_with_pool(simulated, options, configs, BufferPool::new(MEMORY)).await
 }
 
-/// As [`start`], with the memory for tails, caches and reads.
+/// Like [`start`], with the memory for tails, caches and reads.
 pub(super) async fn start_with_pool(
     simulated: Storage,
     options: LogOptions,
@@ -113,7 +113,7 @@ async fn start_any_with_pool(
     started.unwrap()
 }
 
-/// As [`start_any`], where recovery may be refused.
+/// Like [`start_any`], where recovery may be rejected.
 pub(super) async fn start_if_recovered(
     simulated: Storage,
     options: LogOptions,
@@ -173,7 +173,7 @@ pub(super) fn batch(values: &[Vec<u8>], timestamp: i64) -> Bytes {
     keyed_batch(values, None, timestamp)
 }
 
-/// As [`batch`], with a key of one byte for each record.
+/// Like [`batch`], with a key of one byte for each record.
 pub(super) fn keyed_batch(values: &[Vec<u8>], keys: Option<&[u8]>, timestamp: i64) -> Bytes {
     let bytes: usize = values.iter().map(Vec::len).sum();
     let mut builder = BatchBuilder::new(Compression::None, bytes + 1024);

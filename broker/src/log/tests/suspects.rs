@@ -1,4 +1,4 @@
-//! What a start does about a journal that cannot be right, step by step.
+//! Recovery from a corrupt journal, case by case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -202,7 +202,7 @@ fn a_start_without_new_suspects_sets_nothing_aside_and_a_deleted_topic_is_no_lon
     );
 }
 
-/// Wherever a start that sets journals aside is cut short, the next one finds the same.
+/// Wherever a startup that sets journals aside is cut short, the next one finds the same.
 #[test]
 fn a_cut_at_any_step_of_setting_aside_changes_nothing() {
     let expected = {
@@ -252,8 +252,8 @@ fn a_journal_of_a_topic_that_nobody_knows_is_kept() {
     assert!(files_below(&disk, "journal/set-aside-2").is_empty());
 }
 
-/// After a kill a start looks only at the headers of large batches that were written. After a failed flush it
-/// reads them: what the disk had in its cache may be gone.
+/// After a kill a startup looks only at the headers of large batches that were written. After a
+/// failed flush it reads them: what the disk had in its cache may be gone.
 #[test]
 fn written_batches_are_read_after_a_failed_flush() {
     for fails in [false, true] {
@@ -295,8 +295,8 @@ fn written_batches_are_read_after_a_failed_flush() {
     }
 }
 
-/// A segment whose batches are not what was journaled is found when it is read back: nothing of it is
-/// padded, cut or removed before.
+/// A segment whose batches are not what was journaled is found when it is read back: nothing of it
+/// is padded, cut or removed before.
 #[test]
 fn nothing_of_a_segment_is_cut_before_it_was_read_back() {
     let mut simulator = Simulator::new(9);

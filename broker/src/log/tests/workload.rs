@@ -1,5 +1,5 @@
-//! Appends, reads, moves of the log start, cuts and compactions, from several tasks on several
-//! partitions, as a seed decides, until the machine stops.
+//! A seeded concurrent workload of appends, reads, log start moves, truncations and compactions on
+//! several partitions.
 
 use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
@@ -40,7 +40,7 @@ impl Stop {
     }
 }
 
-/// What a seed decides before anything runs.
+/// The parameters derived from a seed.
 pub(super) struct Plan {
     stop: Stop,
     pub(super) configs: Vec<LogConfig>,
@@ -48,8 +48,8 @@ pub(super) struct Plan {
     pub(super) rounds: usize,
     /// Chance, in percent, that an append is large enough to bypass the journal.
     pub(super) large_percent: u32,
-    /// Chance, in percent, that a segment is closed, the log start moved or the end cut back instead
-    /// of an append.
+    /// Chance, in percent, that a segment is closed, the log start moved or the end truncated
+    /// instead of an append.
     pub(super) rearranging_percent: u32,
     /// The disk, where it is full now and then, and may be when the machine stops.
     pub(super) filled: Option<SimulatedDisk>,
@@ -119,8 +119,8 @@ pub(super) async fn start_checked(
     Ok(rig)
 }
 
-/// Starts what the disk holds. Nothing but the loss of room that a segment had before a power cut may be
-/// in the way, when somebody else took it: who makes room then gets everything back.
+/// Recovers the disk. Recovery may fail only if a power loss undid a segment's allocation and the
+/// space is now taken; freeing space must then restore everything.
 async fn start_planned(disk: &Storage, plan: &Plan) -> Rig {
     let start = || {
         let pool = BufferPool::new(MEMORY);
@@ -251,7 +251,7 @@ pub(super) async fn round_of_appends(
     Err(Fault::Wrong(format!("{context}: {problem}")))
 }
 
-/// Someone else fills the disk, to the last byte or file or nearly so, and makes room again.
+/// Someone else fills the disk, to the last byte or file or nearly so, and makes space again.
 async fn fill_for_ever(disk: SimulatedDisk, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut wait = async || sleep(Duration::from_millis(random.random_range(1..60))).await;
@@ -341,7 +341,7 @@ async fn read_for_ever(
 
 async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdRng) {
     let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
-    // A cut below what superseded a record would leave its key without any.
+    // A truncation below what superseded a record would leave its key without any.
     let is_compacted = model.borrow().keys.is_some();
     match random.random_range(0..if is_compacted { 3 } else { 4 }) {
         0 => {
@@ -358,7 +358,7 @@ async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdR
             model.borrow_mut().log_start = usize::try_from(to).unwrap();
         }
         _ => {
-            // Batches hold up to 20 records: where the cut ends is known only afterwards.
+            // Batches hold up to 20 records: where the truncation ends is known only afterwards.
             let to = random.random_range(start.max(end - 100)..=end);
             let Some(to) = batch_start(log, to).await else {
                 return;
@@ -371,8 +371,8 @@ async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdR
     }
 }
 
-/// The first offset of the batch that holds `offset`; none at the log end, and where that batch begins
-/// before the log start.
+/// The first offset of the batch that holds `offset`; none at the log end, and where that batch
+/// begins before the log start.
 async fn batch_start(log: &PartitionLog, offset: i64) -> Option<usize> {
     let end = log.log_end_offset();
     let read = log.read(Offset::new(offset), end, 1).await.unwrap();
@@ -427,7 +427,7 @@ pub(super) async fn try_append_one(
             all.extend(new);
         }
     }
-    // Large ones come in a berth, in one that was made for another end of the log, or in none.
+    // Large batches use an aligned reservation, a misaligned one, or none.
     let ahead = [Some(0), Some(0), Some(bytes.len()), None][bytes.len() % 4];
     let appended = match ahead.and_then(|ahead| log.berth(ahead, bytes.len())) {
         Some(mut berth) => {

@@ -1,28 +1,28 @@
-//! An aborted transaction, in the bytes of Kafka's `.txnindex`. `broker/docs/on_disk_format.md` shows them.
+//! Transaction index entries in Kafka's `.txnindex` format. See `broker/docs/on_disk_format.md`.
 
 use corelog_protocol::{Offset, ProducerId};
 use crc32c::crc32c_append;
 
-/// Of the file beside a segment.
+/// The extension of a transaction index file.
 pub const EXTENSION: &str = "txnindex";
 /// A version, which is 0, and four numbers.
 pub(crate) const ENTRY_BYTES: usize = 34;
 
-/// One entry of a list.
+/// An aborted transaction: one entry of a transaction index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Aborted {
-    /// Whose it was.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
-    /// Of its first batch.
+    /// The offset of its first batch.
     pub first_offset: Offset,
-    /// Of its marker.
+    /// The offset of its abort marker.
     pub last_offset: Offset,
     /// No transaction that ends later begins below this.
     pub last_stable_offset: Offset,
 }
 
 impl Aborted {
-    /// Its bytes in a list.
+    /// Encodes the entry.
     pub fn encode(&self) -> [u8; ENTRY_BYTES] {
         let numbers = [
             self.producer_id.get(),
@@ -48,29 +48,29 @@ impl Aborted {
     }
 }
 
-/// What a checkpoint says of a list: enough to know whether a file holds it, who needs it, and from
-/// which batches it can be made anew. The default is that of a list without entries.
+/// A checkpoint's summary of a transaction index: enough to validate the file, to tell which reads
+/// need it, and to rebuild it. The default describes an empty index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// How many it has.
+    /// The number of entries.
     pub entries: u32,
     /// CRC-32C of their bytes.
     pub crc: u32,
     /// No transaction that was open at one of its markers begins below this.
     pub since: Offset,
-    /// Of the last marker.
+    /// The offset of the last marker.
     pub last_offset: Offset,
 }
 
 impl Summary {
-    /// Of a list with these entries.
+    /// Summarizes these entries.
     pub fn of(entries: &[Aborted]) -> Summary {
         let mut summary = Summary::default();
         entries.iter().for_each(|aborted| summary.push(aborted));
         summary
     }
 
-    /// Takes the next entry in.
+    /// Adds the next entry.
     pub(crate) fn push(&mut self, aborted: &Aborted) {
         if self.entries == 0 {
             self.since = aborted.first_offset.min(aborted.last_stable_offset);
@@ -85,7 +85,7 @@ impl Summary {
         u64::from(self.entries) * ENTRY_BYTES as u64
     }
 
-    /// The entries in these bytes, if they are the ones that this speaks of.
+    /// Decodes `bytes` if their length and CRC match this summary.
     pub(crate) fn entries_in(&self, bytes: &[u8]) -> Option<Vec<Aborted>> {
         if bytes.len() as u64 != self.bytes() || crc32c::crc32c(bytes) != self.crc {
             return None;

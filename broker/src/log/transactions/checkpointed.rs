@@ -1,4 +1,4 @@
-//! What a checkpoint says of a log's transactions. `broker/docs/journal.md` shows the bytes.
+//! A log's transaction state in a checkpoint. See `broker/docs/journal.md` for the format.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +7,18 @@ use corelog_protocol::Offset;
 use super::Summary;
 use crate::field_reader::FieldReader;
 
-/// The open ones stand with their producers.
+/// Checkpointed transaction state. Open transactions are stored with their producers instead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Checkpointed {
-    /// Nothing at or behind it belongs to a transaction.
+    /// No batch at or after this offset is transactional.
     pub end: Offset,
-    /// The lists of aborted transactions, by the base offset of their segment.
+    /// Transaction index summaries, by segment base offset.
     pub lists: BTreeMap<Offset, Summary>,
 }
 
 impl Checkpointed {
-    /// Of a log that a checkpoint of format 3 spoke of, until it is opened: any batch may belong to a
-    /// transaction of another broker's.
+    /// The state of a log from a version 3 checkpoint until it is opened: any batch may belong to
+    /// an imported transaction.
     pub(crate) fn unknown() -> Checkpointed {
         Checkpointed {
             end: Offset::MAX,

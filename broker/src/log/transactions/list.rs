@@ -1,12 +1,13 @@
-//! The aborted transactions whose markers lie in one segment, in the order of the markers.
+//! A segment's transaction index: the aborted transactions whose markers it contains, in marker
+//! order.
 //!
 //! ```text
-//! |<------------ filed ------------>|
-//! |<--- forgotten --->|<------------ held ------------>|
+//! |<---------- persisted ---------->|
+//! |<---- evicted ---->|<------------ held ------------>|
 //! ```
 //!
-//! New entries are held in memory until a checkpoint has appended them to the file. What is filed may be
-//! forgotten, and is loaded again when a reader needs it.
+//! New entries are held in memory until a checkpoint appends them to the file. Persisted entries
+//! may be evicted, and are reloaded on demand.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -17,36 +18,36 @@ use corelog_protocol::Offset;
 use super::{Aborted, EXTENSION, Summary};
 use crate::runtime::{Permit, Semaphore};
 
-/// The list of one segment.
+/// The transaction index of one segment.
 pub(crate) struct AbortedList {
     path: PathBuf,
     /// The first entries, which only the file holds.
     forgotten: Cell<Summary>,
-    /// Those behind them.
+    /// The remaining entries, in memory.
     held: RefCell<Vec<Aborted>>,
     /// The first entries, which the file holds.
     filed: Cell<Summary>,
-    /// The file holds something else than those.
+    /// The file does not match `persisted` and must be rewritten.
     is_misfiled: Cell<bool>,
-    /// It left its log: the name of its file may be another's now.
+    /// The index was removed from its log, and its path may have been reused.
     retired: Cell<bool>,
     loading: Semaphore,
     /// When it was last used, on the clock of `LoadedIndexes`.
     pub(crate) used: Cell<u64>,
 }
 
-/// What the file of a list lacks.
+/// Entries to append to an index file.
 pub(crate) struct Unfiled {
     pub(crate) list: Rc<AbortedList>,
-    /// Where in the file the bytes belong. It ends behind them.
+    /// The file position of `bytes`. The file is truncated after them.
     pub(crate) position: u64,
     pub(crate) bytes: Vec<u8>,
-    /// What the file holds then.
+    /// The file's summary after the write.
     pub(crate) summary: Summary,
 }
 
 impl AbortedList {
-    /// Of the segment with this path. Its file is said to hold `filed`.
+    /// The index of the segment at this path, whose file is expected to match `persisted`.
     pub(crate) fn new(segment: &Path, filed: Summary) -> Rc<AbortedList> {
         Rc::new(AbortedList {
             path: segment.with_extension(EXTENSION),
@@ -64,7 +65,7 @@ impl AbortedList {
         &self.path
     }
 
-    /// Entries, wherever they are.
+    /// The number of entries, including evicted ones.
     pub(crate) fn len(&self) -> u64 {
         u64::from(self.forgotten.get().entries) + self.held.borrow().len() as u64
     }
@@ -81,7 +82,7 @@ impl AbortedList {
         self.retired.get()
     }
 
-    /// It may name a transaction with something from `from` up to `until`.
+    /// Whether any entry may overlap `from..until`.
     pub(super) fn may_overlap(&self, from: Offset, until: Offset) -> bool {
         let (forgotten, held) = (self.forgotten.get(), self.held.borrow());
         let since = match (forgotten.entries, held.first()) {
@@ -95,13 +96,13 @@ impl AbortedList {
         since < until && last >= from
     }
 
-    /// The entries that only the file holds, if a marker of theirs lies at `from` or behind it.
+    /// The summary of the evicted entries, if any has its marker at or after `from`.
     pub(crate) fn forgotten_from(&self, from: Offset) -> Option<Summary> {
         let forgotten = self.forgotten.get();
         (forgotten.entries > 0 && forgotten.last_offset >= from).then_some(forgotten)
     }
 
-    /// Adds those of the held entries that have something from `from` up to `until`.
+    /// Collects the in-memory entries that overlap `from..until`.
     pub(crate) fn collect(&self, from: Offset, until: Offset, into: &mut Vec<Aborted>) {
         let held = self.held.borrow();
         let first = held.partition_point(|it| it.last_offset < from);
@@ -115,19 +116,19 @@ impl AbortedList {
         }
     }
 
-    /// Nothing is forgotten, and nobody else loads it, as long as this is held.
+    /// Blocks eviction and other loads while the permit is held.
     pub(crate) async fn begin_loading(&self) -> Permit {
         self.loading.acquire(1).await
     }
 
-    /// Takes the forgotten entries back, as the file holds them.
+    /// Restores the evicted entries from the file.
     pub(crate) fn loaded(&self, mut entries: Vec<Aborted>) {
         entries.append(&mut self.held.borrow_mut());
         self.held.replace(entries);
         self.forgotten.take();
     }
 
-    /// Takes the forgotten entries back, as the batches tell them: the file is wrong.
+    /// Restores the evicted entries from a scan of the batches, and marks the file as invalid.
     pub(crate) fn rebuilt(&self, entries: Vec<Aborted>) {
         self.loaded(entries);
         self.filed.take();
@@ -138,7 +139,7 @@ impl AbortedList {
         self.held.borrow().capacity() * size_of::<Aborted>()
     }
 
-    /// Gives back the memory of what the file holds.
+    /// Evicts the persisted entries.
     pub(crate) fn forget(&self) {
         if self.loading.available() > 0 {
             let unfiled = self.held.borrow()[self.held_and_filed()..].to_vec();
@@ -151,8 +152,8 @@ impl AbortedList {
         (self.filed.get().entries - self.forgotten.get().entries) as usize
     }
 
-    /// Looks at the entries that the file lacks, as far as their markers lie below `end`. Returns what it
-    /// would hold with them.
+    /// Calls `look` for each unpersisted entry with a marker below `end`. Returns the summary
+    /// including them.
     fn each_unfiled(&self, end: Offset, mut look: impl FnMut(&Aborted)) -> Summary {
         let (mut summary, held) = (self.filed.get(), self.held.borrow());
         let unfiled = held[self.held_and_filed()..].iter();
@@ -163,12 +164,12 @@ impl AbortedList {
         summary
     }
 
-    /// Of the entries whose markers lie below `end`. The file holds no others.
+    /// The summary of the entries with markers below `end`. The file holds no later ones.
     pub(super) fn summary_before(&self, end: Offset) -> Summary {
         self.each_unfiled(end, |_| {})
     }
 
-    /// What the file lacks of the entries whose markers lie below `end`.
+    /// The write that persists the entries with markers below `end`, if one is needed.
     pub(crate) fn unfiled(self: &Rc<Self>, end: Offset) -> Option<Unfiled> {
         let mut bytes = Vec::new();
         let summary = self.each_unfiled(end, |aborted| bytes.extend(aborted.encode()));
@@ -180,7 +181,7 @@ impl AbortedList {
         })
     }
 
-    /// The file holds this now, durably.
+    /// Records that the file durably matches `summary`.
     pub(crate) fn is_filed(&self, summary: Summary) {
         self.filed.set(summary);
         self.is_misfiled.set(false);

@@ -1,13 +1,12 @@
-//! What a log holds of transactions (KIP-98): which are open, which have ended with a marker that is
-//! not flushed yet, and which were aborted.
+//! A log's transaction state (KIP-98): open transactions, markers that are not yet fsynced, and
+//! aborted transactions.
 //!
-//! Facts only, and no I/O: they follow from the batches, in the order of appends. Who may open a
-//! transaction and what a marker may end is the partition's to say. Which producer has one open is
-//! kept with the producer (`producers`).
+//! The state is derived from the batches in append order, without I/O. The replica validates who
+//! may open or end a transaction, and `producers` tracks each producer's open one.
 //!
-//! The aborted ones are listed with the segment that holds their marker. A list is no cache: without
-//! it a reader would take aborted records for committed ones. So a checkpoint names every list, and one
-//! that does not match is made anew from the batches
+//! Aborted transactions are indexed by the segment that holds their marker. Unlike other indexes,
+//! this one is required for correctness: without it, `read_committed` would return aborted records.
+//! So checkpoints summarize each index, and one that does not match is rebuilt
 //! (`broker/docs/decisions/0021-lists-of-aborted-transactions-are-no-cache.md`).
 
 mod aborted;
@@ -33,21 +32,21 @@ pub(crate) use open::{Ended, OpenTransactions, ending};
 #[cfg(test)]
 pub(crate) use tests::example_transactions;
 
-/// The transactions of one log, but for the open ones. A log without any costs no allocation.
+/// A log's completed transactions. Allocates nothing while empty.
 #[derive(Default)]
 pub(crate) struct Transactions {
-    /// Nothing at or behind it belongs to a transaction.
+    /// No batch at or after this offset is transactional.
     end: Offset,
-    /// Markers that are not flushed, in order, each with where the log was stable up to before it.
+    /// The offsets of unsynced markers in order, each with the last stable offset before it.
     unflushed: VecDeque<(Offset, Offset)>,
-    /// By the base offset of their segment.
+    /// The transaction indexes, by segment base offset.
     lists: BTreeMap<Offset, Rc<AbortedList>>,
-    /// How often lists lost entries, or went: bytes read before may need them.
+    /// Incremented when index entries are dropped, which invalidates concurrent reads.
     losses: u64,
 }
 
 impl Transactions {
-    /// `lists` are those of the segments that there are.
+    /// `lists` holds the indexes of the existing segments.
     pub(crate) fn new(end: Offset, lists: BTreeMap<Offset, Rc<AbortedList>>) -> Transactions {
         Transactions {
             end,
@@ -56,23 +55,23 @@ impl Transactions {
         }
     }
 
-    /// Nothing at or behind it belongs to a transaction.
+    /// No batch at or after this offset is transactional.
     pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
-    /// See [`Checkpointed::unknown`]. Such a log takes nothing but the markers that abort what another broker
-    /// left open.
+    /// See [`Checkpointed::unknown`]. In this state, only abort markers for imported transactions
+    /// are appended.
     pub(crate) fn are_unknown(&self) -> bool {
         self.end == Offset::MAX
     }
 
-    /// A batch or a marker of a transaction was appended, and the log ends here.
+    /// Records the end offset of a transactional batch or marker.
     pub(crate) fn reach(&mut self, end: Offset) {
         self.end = end;
     }
 
-    /// A marker ended a transaction, in the segment of this base offset and path.
+    /// Records a transaction that ended in the segment with this base offset and path.
     pub(crate) fn note_ended(&mut self, ended: Ended, base: Offset, segment: &Path) {
         self.unflushed
             .push_back((ended.marker_offset, ended.stable_before));
@@ -82,7 +81,7 @@ impl Transactions {
         }
     }
 
-    /// The log is flushed up to `end`.
+    /// The log is fsynced up to `end`.
     pub(crate) fn flushed(&mut self, end: Offset) {
         while let Some((marker_offset, _)) = self.unflushed.front()
             && *marker_offset < end
@@ -91,19 +90,19 @@ impl Transactions {
         }
     }
 
-    /// Where the log was stable up to before the first marker that is not flushed. Whatever was open
-    /// then is open still, or has such a marker too.
+    /// The last stable offset before the first unsynced marker. Every transaction open then is
+    /// still open or also has an unsynced marker.
     pub(crate) fn stable_before_unflushed(&self) -> Option<Offset> {
         let first = self.unflushed.front().map(|(_, stable)| *stable);
         first.filter(|_| !is_planted(Canary::StablePastUnflushedMarker))
     }
 
-    /// By the base offset of their segment.
+    /// The transaction indexes, by segment base offset.
     pub(crate) fn lists(&self) -> &BTreeMap<Offset, Rc<AbortedList>> {
         &self.lists
     }
 
-    /// The lists that may name a transaction with something from `from` up to `until`, in order.
+    /// The indexes that may have entries overlapping `from..until`, in order.
     pub(crate) fn lists_for(&self, from: Offset, until: Offset) -> Vec<Rc<AbortedList>> {
         let holding = self.lists.range(..=from).next_back();
         let behind = self.lists.range(holding.map_or(from, |(base, _)| *base)..);
@@ -112,18 +111,18 @@ impl Transactions {
         overlapping.cloned().collect()
     }
 
-    /// The list of the segment at `base` has no room for another entry.
+    /// Whether another entry would make the index of the segment at `base` exceed `most_bytes`.
     pub(crate) fn list_is_full(&self, base: Offset, most_bytes: u64) -> bool {
         let list = self.lists.get(&base);
         list.is_some_and(|list| (list.len() + 1) * ENTRY_BYTES as u64 > most_bytes)
     }
 
-    /// How often lists lost entries, or went.
+    /// How often index entries were dropped.
     pub(crate) fn losses(&self) -> u64 {
         self.losses
     }
 
-    /// The segment at `base` left the log. Whether it had a list.
+    /// Drops the index of the segment at `base`. Returns whether it had one.
     pub(crate) fn drop_list(&mut self, base: Offset) -> bool {
         let Some(list) = self.lists.remove(&base) else {
             return false;
@@ -133,8 +132,8 @@ impl Transactions {
         true
     }
 
-    /// The log was cut back to `end`, in the segment of this base offset and path, and is flushed. `kept`
-    /// is what is left of that segment's list, whose file is gone.
+    /// Truncates to `end`, within the segment with this base offset and path. The log must be
+    /// fsynced. `kept` holds the remaining entries of that segment's index, whose file was removed.
     pub(crate) fn cut_back(&mut self, end: Offset, base: Offset, segment: &Path, kept: &[Aborted]) {
         self.end = self.end.min(end);
         self.unflushed.clear();
@@ -149,7 +148,7 @@ impl Transactions {
         }
     }
 
-    /// What a checkpoint says of a log that is written up to `end`.
+    /// The state to checkpoint for log end offset `end`.
     pub(crate) fn checkpointed_at(&self, end: Offset) -> Checkpointed {
         if self.are_unknown() {
             return Checkpointed::unknown();
@@ -165,7 +164,7 @@ impl Transactions {
         }
     }
 
-    /// What the files lack of the lists, as far as the markers lie below `end`.
+    /// The writes that persist all entries with markers below `end`.
     pub(crate) fn unfiled(&self, end: Offset) -> Vec<Unfiled> {
         if is_planted(Canary::AbortedListLostAtCheckpoint) {
             return Vec::new();

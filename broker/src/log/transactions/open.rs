@@ -1,4 +1,4 @@
-//! The transactions that are open, and what the end of one leaves.
+//! Tracks open transactions and their completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use super::Aborted;
 #[derive(Debug, Default)]
 pub(crate) struct OpenTransactions(BTreeSet<Offset>);
 
-/// A marker has ended a transaction.
+/// A transaction that a marker has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ended {
     pub(crate) marker_offset: Offset,
-    /// The first offset of the earliest one that was open until then, this one included.
+    /// The last stable offset before the marker.
     pub(crate) stable_before: Offset,
     pub(crate) aborted: Option<Aborted>,
 }
@@ -34,7 +34,7 @@ impl OpenTransactions {
         self.0.insert(first_offset);
     }
 
-    /// It was never there, as far as the log tells.
+    /// Removes a transaction without completing it.
     pub(crate) fn forget(&mut self, first_offset: Offset) {
         self.0.remove(&first_offset);
     }
@@ -62,8 +62,8 @@ impl OpenTransactions {
     }
 }
 
-/// The marker that a batch stands for: the one it holds, or one that compaction has emptied. Nothing is
-/// left of that one's transaction that a list would have to hide.
+/// A batch's marker: `held`, or a synthetic commit if compaction has emptied the control batch. No
+/// records of such a transaction remain, so its outcome does not matter.
 pub(crate) fn ending(header: &BatchHeader, held: Option<&EndMarker>) -> Option<EndMarker> {
     let is_control = Attributes::from_bits(header.attributes.get()).is_control();
     if !is_control || header.records_count.get() != 0 {
@@ -77,17 +77,17 @@ pub(crate) fn ending(header: &BatchHeader, held: Option<&EndMarker>) -> Option<E
     })
 }
 
-/// Finds the transactions in batches that are read in order, without remembering any other producer.
+/// Finds the transactions in a sequential scan, without building full producer state.
 #[derive(Debug, Default)]
 pub struct Scan {
-    /// The epoch of each one's last batch, and the offset of its first.
+    /// For each open transaction: its latest producer epoch and its first offset.
     by_producer: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
     open: OpenTransactions,
     end: Offset,
 }
 
 impl Scan {
-    /// Takes the next batch, and the marker that it holds. Returns the transaction that it aborts.
+    /// Applies the next batch and its marker, if any. Returns the transaction that it aborts.
     pub fn note(&mut self, header: &BatchHeader, marker: Option<&EndMarker>) -> Option<Aborted> {
         let attributes = Attributes::from_bits(header.attributes.get());
         if !attributes.is_transactional() {
@@ -109,12 +109,12 @@ impl Scan {
         None
     }
 
-    /// Nothing at or behind it belongs to a transaction.
+    /// No batch at or after this offset is transactional.
     pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
-    /// Producer, epoch and first offset of those that no marker has ended, by producer.
+    /// The producer id, epoch and first offset of each open transaction, ordered by producer id.
     pub fn open(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch, Offset)> {
         let open = self.by_producer.iter();
         open.map(|(id, (epoch, first_offset))| (*id, *epoch, *first_offset))

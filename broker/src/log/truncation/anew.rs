@@ -1,8 +1,9 @@
-//! Emptying a log, so that it begins anew: what a follower does whose leader no longer has what it needs.
+//! Full truncation, like Kafka's `truncateFullyAndStartAt`: for a follower whose leader no longer
+//! has the records that it needs.
 //!
-//! Three steps, each durable before the next. A crash leaves the log cut back, or empty where it ended, or
-//! empty where it is to begin; never a part of its old records with a part missing. The cut comes first, for
-//! whatever lies below a log's start counts as committed.
+//! Three steps, each durable before the next. A crash leaves the log truncated, empty at its old
+//! end, or empty at the new offset, but never with a hole. Truncation comes first, because
+//! everything below the log start offset counts as committed.
 
 use std::time::Duration;
 
@@ -12,14 +13,17 @@ use crate::log::partition::{LogState, PartitionLog};
 use crate::log::{LogFailure, RearrangeError};
 
 impl PartitionLog {
-    /// Deletes all records and forgets their producers, epochs and dropped tombstones; the log's start, its
-    /// end and its high watermark are `offset` then, durably, be that higher or lower. Only between appends.
+    /// Durably deletes all records, producer state, epochs and the dropped tombstone offset. The
+    /// log start offset, log end offset and high watermark become `offset`, which may be higher or
+    /// lower. No append may be running.
     ///
-    /// The next batch must not begin before `offset`. Where the start of the log that is copied lies within
-    /// a batch, begin with that batch, and [move the start](PartitionLog::advance_log_start) afterwards.
+    /// The next batch must not start before `offset`. If the leader's log start offset is inside a
+    /// batch, pass that batch's base offset and [advance the
+    /// start](PartitionLog::advance_log_start) afterwards.
     ///
     /// # Errors
-    /// The log directory has stopped, the partition was deleted, or the place of the cut could not be read.
+    /// The log directory has stopped, the partition was deleted, or the truncation point could not
+    /// be read.
     pub async fn start_anew_at(&self, offset: Offset) -> Result<(), RearrangeError> {
         let _permit = self.rearranging.acquire(1).await;
         self.state_mut().set_appending(true);
@@ -46,11 +50,12 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Of an empty log that will have their offsets again: their names must be free, durably.
+    /// Durably frees the file names of an empty log's closed segments, because their offsets will
+    /// be reused.
     async fn remove_closed_segments(&self) -> Result<(), RearrangeError> {
         let (resources, folder) = (&self.resources, self.folder());
         self.flush().await?;
-        // No replay asks for them then.
+        // After a checkpoint, recovery no longer needs them.
         resources.checkpoints.anew().await?;
         let removal = &self.shard_segments.removal;
         let _lists = self.hold_lists().await;

@@ -1,9 +1,8 @@
-//! Looking in a log for what a cut takes from the memory of its producers: all their remembered runs, or the
-//! marker of a transaction, which is open again then.
+//! Rebuilds the state of producers that lose all their retained runs in a truncation, or lose a
+//! marker, which reopens its transaction.
 //!
-//! What the log keeps of them lies before the cut, usually not far: the segments are read backwards
-//! from there, until each was found or the log begins. A cut is rare, and its cost is that of the
-//! records read.
+//! Segments are scanned backwards from the truncation point until each producer is found or the log
+//! start is reached. The distance is usually short, and truncations are rare.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +16,8 @@ use crate::runtime::unix_millis;
 type Ids = BTreeSet<ProducerId>;
 
 impl PartitionLog {
-    /// What the log would keep of the producers whom its memory cannot take back to `end`, where a batch
-    /// begins.
+    /// Rebuilds the state at the batch boundary `end` for producers whose in-memory state cannot be
+    /// rolled back to it.
     pub(super) async fn producers_before_cut(&self, end: Offset) -> Result<BeforeCut, ReadError> {
         let mut in_transactions = self.in_transactions_from(end).await?;
         let emptied = self.with_producers(|producers| {
@@ -31,7 +30,7 @@ impl PartitionLog {
         });
         let since = self.last_transactions_since(&in_transactions, end).await?;
         let (mut found, _) = self.producers_within(since, end, &in_transactions).await?;
-        // Of the others, the batches in the last segment that holds any.
+        // For non-transactional producers, the last segment with one of their batches is enough.
         let mut missing = &emptied - &in_transactions;
         for segment in self.segments().iter().rev() {
             if missing.is_empty() {
@@ -48,7 +47,7 @@ impl PartitionLog {
         })
     }
 
-    /// Who has a batch or a marker of a transaction at `from` or behind it.
+    /// The producers with a transactional batch or marker at or after `from`.
     async fn in_transactions_from(&self, from: Offset) -> Result<Ids, ReadError> {
         let until = self.state().transactions().end();
         let mut ids = Ids::new();
@@ -59,8 +58,9 @@ impl PartitionLog {
         Ok(ids)
     }
 
-    /// From where on the batches below `end` tell what these producers were there: each has a marker behind
-    /// it, which whatever is open follows, and records, which its sequences go on from.
+    /// The offset from which to replay to get these producers' state at `end`. The range must
+    /// include a marker of each, to find its open transaction, and a data batch, to find its
+    /// sequence.
     async fn last_transactions_since(&self, ids: &Ids, end: Offset) -> Result<Offset, ReadError> {
         let (mut without_marker, mut without_records) = (ids.clone(), ids.clone());
         let mut since = end;
@@ -85,8 +85,8 @@ impl PartitionLog {
         Ok(since)
     }
 
-    /// What these batches tell of the wanted producers, and who has one among them: also one of whom its
-    /// last marker leaves nothing.
+    /// Replays `from..until` for the `wanted` producers. Returns their state and all ids seen,
+    /// including those that a final marker removed.
     async fn producers_within(
         &self,
         from: Offset,

@@ -1,7 +1,8 @@
-//! Cutting a log back, so that it ends earlier: what a follower does after a change of leader.
+//! Log truncation, which a follower performs after a leader change.
 //!
-//! A cut is made durable by a checkpoint, not by an entry of the journal: a replay that began before the
-//! cut would need blocks that were cut off (`broker/docs/decisions/0003-a-truncation-is-a-checkpoint.md`).
+//! A truncation is made durable by a checkpoint rather than a journal entry, because a replay from
+//! before it would need the truncated blocks
+//! (`broker/docs/decisions/0003-a-truncation-is-a-checkpoint.md`).
 
 mod anew;
 mod lost_producers;
@@ -18,14 +19,16 @@ use super::{LogFailure, ReadError, RearrangeError};
 use crate::runtime::{AppendBuffer, BLOCK, now};
 
 impl PartitionLog {
-    /// Cuts the log back, so that it ends at `to`, or before the batch that holds `to`. A transaction whose
-    /// marker is cut off is open again. The high watermark, and a log start within that batch, move back to
-    /// the new end; an epoch that begins at `to` is forgotten, also if the log ends there. Only between appends.
-    /// When this returns the cut is durable; until then a crash leaves the log whole.
+    /// Truncates the log to `to`, or to the start of the batch that contains it. No append may be
+    /// running.
+    ///
+    /// A transaction whose marker is removed is open again. The high watermark, and a log start
+    /// offset inside that batch, move back to the new end. An epoch that starts at `to` is removed
+    /// even if the log already ends there. The truncation is atomic, and durable on return.
     ///
     /// # Errors
-    /// The log directory has stopped, the partition was deleted, `to` is below the log start, or the
-    /// place could not be read.
+    /// The log directory has stopped, the partition was deleted, `to` is below the log start
+    /// offset, or the truncation point could not be read.
     pub async fn truncate(&self, to: Offset) -> Result<Offset, RearrangeError> {
         let _permit = self.rearranging.acquire(1).await;
         self.state_mut().set_appending(true);
@@ -35,7 +38,7 @@ impl PartitionLog {
         cut
     }
 
-    /// Writes Kafka's file of epochs anew. It is a cache, so nothing depends on this.
+    /// Rewrites `leader-epoch-checkpoint`. Best effort, since the file is only a cache.
     pub(crate) async fn rewrite_epochs_file(&self) {
         let file = vec![self.epochs_file()];
         if let Err(error) = self.resources.storage.write_caches(file).await {
@@ -48,7 +51,7 @@ impl PartitionLog {
         if !(self.log_start_offset()..first_segment).contains(&to) {
             return self.cut_segments_back(to).await;
         }
-        // Offsets were left out before its first segment, which cannot hold lower ones.
+        // `to` is in a gap before the first segment, which cannot hold lower offsets.
         self.cut_segments_back(first_segment).await?;
         self.compacted_only_below(to).await?;
         self.go_on_at(to, LogState::forget_behind_end).await?;
@@ -73,7 +76,7 @@ impl PartitionLog {
                 return Ok(log_end);
             }
         }
-        // Nothing of the log is on its way any more, and nothing new comes: between appends.
+        // Drain the journal. No append is running, so nothing new arrives.
         self.flush().await?;
         let (base, end) = {
             let cut = self.find_cut(to).await?;
@@ -82,11 +85,11 @@ impl PartitionLog {
         let producers = self.producers_before_cut(end).await?;
         let aborted = self.aborted_before_cut(base, end).await?;
         let buffer = AppendBuffer::unpooled(BLOCK);
-        // A checkpoint under way has looked at the log as it was.
+        // A running checkpoint has a snapshot from before the truncation.
         let no_checkpoint = resources.checkpoints.turn().await;
         let writing = self.writing.acquire(1).await;
         let cut = self.find_cut(to).await?;
-        // What its last batches are only the memory knows, until the checkpoint wrote them.
+        // The file may be stale until the checkpoint writes the tail, so block index loading.
         let index_rests = match cut.place {
             CutPlace::InMemory { .. } => Some(cut.segment.keep_from_loading().await),
             CutPlace::InFile { .. } => None,
@@ -94,7 +97,7 @@ impl PartitionLog {
         let lists = self.hold_lists().await;
         self.remove_companions(&cut.segment).await?;
         self.compacted_only_below(cut.segment.base_offset()).await?;
-        // From here on there is no way back but a start: in memory the log ends at the cut.
+        // The point of no return: only a restart undoes the in-memory truncation.
         let cut_off = {
             let mut state = self.state_mut();
             if state.is_deleted() {
@@ -110,7 +113,7 @@ impl PartitionLog {
         self.announce_change();
         resources.checkpoints.anew().await?;
         drop(index_rests);
-        // The names must be free, durably, before the log grows into them again.
+        // Durably free the file names before the log reaches those offsets again.
         let removed = self.remove_cut_off(&cut.segment, cut_off).await;
         if let Err(failure) = removed {
             resources.fail(failure.clone());
@@ -120,7 +123,7 @@ impl PartitionLog {
         Ok(cut.next_offset)
     }
 
-    /// What a cut to `end` leaves of the list of the segment that begins at `base`.
+    /// The transaction index entries of the segment at `base` that survive a truncation to `end`.
     async fn aborted_before_cut(
         &self,
         base: Offset,
@@ -131,8 +134,8 @@ impl PartitionLog {
         Ok(aborted)
     }
 
-    /// The log is cut back into the segment that begins at `base`; what grows there then was not
-    /// compacted. Durably, before the cut is. By whoever holds `rearranging`.
+    /// Durably lowers the first dirty offset to `base` before a truncation, because data appended
+    /// afterwards is dirty. The caller holds `segments_lock`.
     async fn compacted_only_below(&self, base: Offset) -> Result<(), LogFailure> {
         if base >= self.compaction.first_dirty() {
             return Ok(());
@@ -148,8 +151,8 @@ impl PartitionLog {
         written.map_err(|error| LogFailure::new("write", folder, &error))
     }
 
-    /// Removes the files beside a segment that is to be cut back: the log will grow again,
-    /// and they would pass for its own. Durably, before the cut is.
+    /// Durably removes a segment's sidecar files before it is truncated, since they would not match
+    /// the data appended afterwards.
     async fn remove_companions(&self, segment: &Segment) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
         for extension in COMPANIONS {
@@ -183,14 +186,14 @@ impl PartitionLog {
         last.give_back_blocks(storage).await.map_err(failed)
     }
 
-    /// Where the log is cut to end at `to`.
+    /// Finds the truncation point for offset `to`.
     async fn find_cut(&self, to: Offset) -> Result<Cut, ReadError> {
         let in_memory = self.state().find_cut(to);
         if let Some(cut) = in_memory {
             return Ok(cut);
         }
         let in_file = self.find_cut_in_file(to).await?;
-        // Behind a gap the file may end within the header of the next batch.
+        // After a gap, the file may end inside the next batch's header.
         let is_earlier = |cut: &Cut| {
             Rc::ptr_eq(&cut.segment, &in_file.segment) && cut.position < in_file.position
         };
@@ -198,7 +201,7 @@ impl PartitionLog {
         Ok(in_memory.unwrap_or(in_file))
     }
 
-    /// The same, when the tail does not hold it.
+    /// Finds a truncation point that is not in the tail.
     async fn find_cut_in_file(&self, to: Offset) -> Result<Cut, ReadError> {
         let (segment, position, base_offset) = self.place_in_file(to).await?;
         let begun = usize::try_from(position % BLOCK as u64).expect("less than a block");

@@ -55,7 +55,7 @@ impl Log {
         self.compact_with(first_dirty, now, 1 << 20).0
     }
 
-    /// The same with so many bytes for the key map; also how far it came.
+    /// The same with so many bytes for the offset map; also how far it came.
     fn compact_with(&self, first_dirty: i64, now: i64, map_bytes: usize) -> (Log, i64) {
         let map = KeyMap::new(map_bytes, 0.9, HashKey(1, 2));
         let mut last_batches = LastBatches::default();
@@ -190,7 +190,7 @@ fn a_tombstone_that_is_superseded_goes_at_once() {
 
 #[test]
 fn a_tombstone_behind_what_is_compacted_gets_no_horizon() {
-    // Room for one key: the round ends before the second.
+    // Capacity for one key: the round ends before the second.
     let log = Log::with(&[&[("a", Some("1")), ("a", Some("2"))], &[("b", None)]]);
     let (compacted, end) = log.compact_with(0, NOW, 48);
     assert_eq!(end, 2);

@@ -64,7 +64,7 @@ fn segments_whose_newest_record_is_too_old_go() {
     assert_eq!(start_after(by_age, &four, &[50, 50, 50, 50]), (0, false));
 }
 
-/// A producer with a clock ahead must not have the log skip its segment and drop what is behind it.
+/// A segment with future timestamps must not be skipped to delete later ones.
 #[test]
 fn the_first_segment_that_stays_keeps_all_behind_it() {
     let four = segments(4);
@@ -113,7 +113,7 @@ fn the_active_segment_goes_when_all_of_it_is_to_go() {
         (20, true)
     );
     assert_eq!(start_after(rules(None, Some(0)), &two, &[0, 0]), (20, true));
-    // A new one, in which nothing is, stays.
+    // An empty active segment is retained.
     let mut emptied = segments(2);
     emptied[1].size_bytes = 0;
     emptied[1].end_offset = emptied[1].base_offset;
@@ -192,9 +192,9 @@ prop_compose! {
 }
 
 proptest! {
-    /// Whatever the log and the rules: the start never moves back, never beyond the high watermark,
-    /// only to the end of a segment; each segment that went was too old or too much; and doing it
-    /// once leaves nothing to do.
+    /// For any log and settings, the log start offset only advances, to a segment boundary at or
+    /// below the high watermark. Each deleted segment breached a limit, and retention is
+    /// idempotent.
     #[test]
     fn only_what_the_rules_name_goes(
         (segments, ages, log_start, high_watermark) in any_log(),

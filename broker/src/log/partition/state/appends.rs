@@ -1,4 +1,4 @@
-//! What an append does to a log.
+//! The state changes of an append.
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use crate::log::segments::LARGEST_SEGMENT;
 use crate::log::transactions::ending;
 use crate::runtime::AppendBuffer;
 
-/// What a run of batches did, beside making the log longer.
+/// The side effects of appending a run of batches.
 pub(crate) struct Appended {
     /// The largest timestamp of the batches.
     pub(crate) max_timestamp: Timestamp,
@@ -22,23 +22,23 @@ pub(crate) struct Appended {
     pub(crate) new_producers: usize,
     /// Transactions that were not open before.
     pub(crate) new_transactions: usize,
-    /// The topic's settings ask for a flush now.
+    /// The topic's settings ask for an fsync now.
     pub(crate) flush_due: bool,
 }
 
-/// Which offsets and epoch batches have in the log.
+/// How batches get their offsets and leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Placing {
-    /// The next offsets, and this leader's epoch.
+    /// Leader append: assign the next offsets and this epoch.
     Next(LeaderEpoch),
-    /// Those that they have. They were checked.
+    /// Follower append: keep the existing values, which the caller has validated.
     AsIs,
 }
 
 /// Offsets in Kafka's indexes are relative to the segment's, and 32-bit.
 const WIDEST_SEGMENT: i64 = i32::MAX as i64;
 
-/// A segment that begins at `base` cannot hold this batch as it is.
+/// Whether the batch's last offset exceeds the relative offset range of a segment at `base`.
 fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
     batch.next_offset().distance_from(base) - 1 > WIDEST_SEGMENT
 }
@@ -49,7 +49,7 @@ struct Run {
     max_timestamp: Timestamp,
     new_producers: usize,
     new_transactions: usize,
-    /// The time, once it was needed.
+    /// The wall-clock time, read lazily.
     now_ms: Option<i64>,
 }
 
@@ -59,8 +59,8 @@ impl LogState {
         self.config.segment_bytes.min(LARGEST_SEGMENT)
     }
 
-    /// So many offsets are left out before this batch that neither the active segment nor its successor can
-    /// hold it as it is.
+    /// Whether the offset gap before this batch is too large for both the active segment and its
+    /// successor.
     pub(crate) fn is_out_of_reach(&self, batch: &BatchView<'_>) -> bool {
         match self.active().size() {
             0 => is_too_far(batch, self.active().base_offset()),
@@ -68,8 +68,8 @@ impl LogState {
         }
     }
 
-    /// How many of these bytes, in whole batches, go to one segment, and whether it is a new one. `now_ms`
-    /// is in wall-clock milliseconds.
+    /// Returns how many bytes of whole batches go to one segment, and whether the log must roll
+    /// first. `now_ms` is wall-clock time.
     pub(crate) fn run_for_one_segment(
         &self,
         batches: &[u8],
@@ -105,19 +105,19 @@ impl LogState {
         Ok((run, roll))
     }
 
-    /// The memory that so many more bytes need.
+    /// Plans the chunks for `bytes` more.
     pub(crate) fn plan_memory(&mut self, bytes: usize) -> Plan {
         self.tail.plan(bytes)
     }
 
-    /// Takes the memory that was planned, for bytes of the active segment.
+    /// Adds the planned buffers to the tail, as chunks of the active segment.
     pub(crate) fn add_memory(&mut self, replaces_last: bool, buffers: Vec<AppendBuffer>) {
         let active = Rc::clone(self.active());
         self.tail.add_chunks(replaces_last, buffers, &active);
     }
 
-    /// Copies whole batches into the tail, for which there is memory, and notes what they say. `clock`
-    /// tells the time in wall-clock milliseconds.
+    /// Copies whole batches into tail memory that was added before, and updates the indexes and the
+    /// producer state. `clock` returns wall-clock milliseconds.
     pub(crate) fn append(
         &mut self,
         batches: &[u8],
@@ -135,7 +135,8 @@ impl LogState {
         Ok(self.end_run(&run))
     }
 
-    /// As [`LogState::append`], for whole batches in a berth that fits the tail. `small` is a block of memory.
+    /// Like [`LogState::append`], for a reservation that is aligned with the tail. `small` is a
+    /// one-block buffer for its trailing bytes.
     pub(crate) fn adopt(
         &mut self,
         mut berth: Berth,
@@ -173,7 +174,8 @@ impl LogState {
         }
     }
 
-    /// Gives the first of these batches its place. Returns its header as it is stored, and its length.
+    /// Assigns the first batch its offsets and records it. Returns the header to store and the
+    /// batch size.
     fn note_batch(
         &mut self,
         batches: &[u8],
@@ -240,7 +242,7 @@ impl LogState {
         Ok((header, size))
     }
 
-    /// Notes records of a transaction, or its marker.
+    /// Applies a transactional batch or marker to the producer and transaction state.
     fn note_transactional(
         &mut self,
         batch: &BatchView<'_>,
@@ -271,7 +273,7 @@ impl LogState {
         }
     }
 
-    /// A topic below `sync` has as much unflushed as its settings allow.
+    /// Whether a topic below `sync` has reached its limit of unsynced bytes or records.
     fn flush_is_due(&self) -> bool {
         let config = &self.config;
         let flushed = self.end_at(Durability::Sync);

@@ -1,22 +1,22 @@
-//! What a log keeps for its replica: how far it is committed, and what a copy of it must have.
+//! The high watermark and the end offset of dropped tombstones.
 
 use corelog_protocol::Offset;
 
 use super::LogState;
 
 impl LogState {
-    /// What was deleted was committed.
+    /// At least the log start offset, since only committed records are deleted.
     pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark.max(self.log_start())
     }
 
-    /// It is not worth a checkpoint: the next one takes it along.
+    /// Does not mark the log as changed: every checkpoint records all high watermarks anyway.
     pub(crate) fn raise_high_watermark(&mut self, to: Offset) {
         self.high_watermark = self.high_watermark.max(to.min(self.log_end()));
         self.is_replica = true;
     }
 
-    /// Nothing at or behind it is deleted or compacted.
+    /// Nothing at or above this offset is deleted or compacted.
     pub(crate) fn removable_end(&self) -> Offset {
         match self.is_replica {
             true => self.high_watermark(),
@@ -28,7 +28,8 @@ impl LogState {
         self.dropped_tombstones_end
     }
 
-    /// What is copied next lacks tombstones, and a crash would keep it and forget that.
+    /// Whether the next replicated batches may lack tombstones while no checkpoint records that. A
+    /// crash would keep the batches but lose that fact.
     pub(crate) fn would_hide_dropped_tombstones(&self) -> bool {
         let durable = self.checkpointed.dropped_tombstones_end;
         self.dropped_tombstones_end > durable.max(self.log_end())

@@ -1,4 +1,4 @@
-//! Ending a log earlier than it ended.
+//! The state changes of a truncation.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use crate::log::segments::Segment;
 use crate::log::transactions::Aborted;
 use crate::runtime::AppendBuffer;
 
-/// The end of a log that is to be cut back.
+/// Where the log will end after a truncation.
 pub(crate) struct Cut {
     pub(crate) segment: Rc<Segment>,
     pub(crate) position: u64,
@@ -22,21 +22,20 @@ pub(crate) struct Cut {
 }
 
 pub(crate) enum CutPlace {
-    /// In the tail, which keeps what is before it: the segment may not hold that yet.
+    /// In the tail. The earlier bytes stay in memory, because the segment may not have them yet.
     InMemory { cursor: u64 },
-    /// In the segment, which holds all that is before it; `begun` are the bytes between the last
-    /// block boundary and the cut.
+    /// In the segment file, which holds all earlier bytes. `begun` is the new partial last block.
     InFile { begun: Vec<u8> },
 }
 
 impl LogState {
-    /// Where the log is cut to end at `to`, if the tail holds that.
+    /// The truncation point for offset `to`, if the tail holds it.
     pub(crate) fn find_cut(&self, to: Offset) -> Option<Cut> {
         self.tail.batch_from(to).filter(|it| it.follows() <= to)?;
         self.cut_before_tail_from(to)
     }
 
-    /// The cut before the first batch of the tail that ends behind `to`.
+    /// The truncation point before the tail's first batch that ends after `to`.
     pub(crate) fn cut_before_tail_from(&self, to: Offset) -> Option<Cut> {
         let tail = &self.tail;
         let batch = tail.batch_from(to)?;
@@ -51,9 +50,9 @@ impl LogState {
         })
     }
 
-    /// Ends the log at `cut`, in memory, and returns the segments behind it. Nothing of the log is on its
-    /// way. `buffer` takes the block that this leaves begun; `aborted` is what is left of the list of the
-    /// segment that it ends in.
+    /// Truncates the in-memory state and returns the removed segments. No write may be in flight.
+    /// `buffer` receives the new partial last block; `aborted` holds the remaining transaction
+    /// index entries of the new active segment.
     pub(crate) fn cut_back(
         &mut self,
         cut: &Cut,
@@ -82,7 +81,7 @@ impl LogState {
             }
         }
         if cut.next_offset <= self.gaps.end {
-            // The log may end in a gap now, and its next segment begin behind that.
+            // The log may now end in a gap, and the next segment may start after it.
             self.gaps.allow_anywhere(cut.next_offset);
         }
         self.cuts += 1;
@@ -92,7 +91,7 @@ impl LogState {
         self.marks
             .end_anew(self.tail.end(), cut.next_offset, &cut.segment);
         if cut.next_offset < self.log_start() {
-            // It lay within a batch, which has gone as a whole.
+            // The log start offset was inside a batch that was removed.
             self.marks.start_anew(cut.next_offset);
         }
         if !is_planted(Canary::HighWatermarkNotCut) {
@@ -106,7 +105,7 @@ impl LogState {
         behind.into_values().collect()
     }
 
-    /// A log without batches has moved its end, and forgets what it knew of offsets behind that.
+    /// Drops all state beyond the log end offset, after an empty log has moved it.
     pub(crate) fn forget_behind_end(&mut self) {
         let (end, active) = (self.log_end(), Rc::clone(self.active()));
         self.high_watermark = self.high_watermark.min(end);
@@ -117,7 +116,7 @@ impl LogState {
         self.revision += 1;
     }
 
-    /// The log starts where it ends, and knows nothing of what came before. Nothing of it is on its way.
+    /// Resets the log to an empty one that starts at its end offset. No write may be in flight.
     pub(crate) fn forget_all(&mut self) {
         self.forget_behind_end();
         self.marks.start_anew(self.log_end());

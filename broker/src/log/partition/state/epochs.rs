@@ -1,34 +1,36 @@
-//! Which leader wrote which part of a log.
+//! The leader epoch cache.
 //!
-//! An epoch begins with its first batch, or where the log ended when its leader took over. Only the last
-//! one may be without a batch, and it gives way to whatever comes next: so there are never more epochs
-//! than batches, and one more.
+//! An epoch starts at its first batch, or at the log end offset when its leader was elected. Only
+//! the last epoch may be empty, and the next one replaces it, so there is at most one more epoch
+//! than there are batches.
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::LogState;
 
 impl LogState {
-    /// Each with the offset at which it begins, in order.
+    /// The epochs and their start offsets, in order.
     pub(crate) fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
         &self.epochs
     }
 
-    /// That of the last batch.
+    /// The epoch of the last batch.
     pub(crate) fn last_written_epoch(&self) -> Option<LeaderEpoch> {
         let end = self.log_end();
         let written = self.epochs.iter().rfind(|(_, first)| *first < end);
         written.map(|(epoch, _)| *epoch)
     }
 
-    /// The batch at this offset is where an earlier epoch ends for whoever copies the log.
+    /// Whether an epoch above 0 starts at `offset`. Followers derive the previous epoch's end from
+    /// that batch.
     pub(crate) fn begins_later_epoch(&self, offset: Offset) -> bool {
         let found = self.epochs.binary_search_by_key(&offset, |(_, at)| *at);
         found.is_ok_and(|index| self.epochs[index].0 > LeaderEpoch::ZERO)
     }
 
-    /// A leader goes on at the log end. Returns the epoch that its batches get: an adopted log may hold
-    /// epochs above its topic's, and a start would take epochs that fall for damage.
+    /// Starts `epoch` at the log end offset, and returns the epoch to stamp on batches. That is the
+    /// log's latest if it is higher: an imported log may be ahead of its topic's epoch, and
+    /// recovery treats a decreasing epoch as corruption.
     pub(crate) fn lead_in(&mut self, epoch: LeaderEpoch) -> LeaderEpoch {
         match self.epochs.last() {
             Some((latest, _)) if *latest >= epoch => *latest,
@@ -40,7 +42,7 @@ impl LogState {
         }
     }
 
-    /// A batch that some leader wrote comes next.
+    /// Records the epoch of a replicated batch.
     pub(super) fn follow_in(&mut self, epoch: Option<LeaderEpoch>, base_offset: Offset) {
         self.forget_epochs_from(self.log_end());
         if let Some(epoch) = epoch.filter(|_| epoch > self.last_written_epoch()) {
@@ -48,12 +50,12 @@ impl LogState {
         }
     }
 
-    /// Forgets those that begin at `offset` or behind it.
+    /// Removes the epochs that start at or after `offset`.
     pub(crate) fn forget_epochs_from(&mut self, offset: Offset) {
         while self.epochs.pop_if(|(_, first)| *first >= offset).is_some() {}
     }
 
-    /// Those that had begun when the log ended at `end`.
+    /// The epochs that start at or before `end`.
     pub(super) fn epochs_at(&self, end: Offset) -> Vec<(LeaderEpoch, Offset)> {
         let begun = self.epochs.partition_point(|(_, first)| *first <= end);
         self.epochs[..begun].to_vec()

@@ -1,8 +1,7 @@
-//! How far a log has come on its way to the disk.
+//! A log's progress through the journal: appended, grouped, written, fsynced.
 //!
-//! What is appended is taken into a group of the journal; the group is written, and it is flushed. Each of
-//! these has a mark, none overtakes the one before it, and all of them only grow. A cut alone moves them
-//! back, when nothing of the log is on its way.
+//! Each stage has a position that only advances and never overtakes the previous stage. The
+//! exception is truncation, which runs with no write in flight.
 
 use std::rc::Rc;
 
@@ -10,15 +9,15 @@ use corelog_protocol::{Durability, Offset};
 
 use crate::log::segments::Segment;
 
-/// What the groups of the journal say of a log, up to one of them.
+/// A log's state as recorded by the journal up to one group.
 #[derive(Clone)]
 pub(crate) struct Mark {
-    /// That group.
+    /// That group's sequence.
     pub(super) group: u64,
-    /// They hold the bytes below this cursor, and the offsets below this one.
+    /// The journal holds the bytes below `cursor` and the offsets below `end_offset`.
     pub(super) cursor: u64,
     pub(super) end_offset: Offset,
-    /// The segment that takes what follows.
+    /// The active segment at this position.
     pub(super) segment: Rc<Segment>,
     pub(super) log_start: Offset,
 }
@@ -44,22 +43,22 @@ impl Mark {
         self.log_start
     }
 
-    /// A group takes the batches up to here.
+    /// Advances past batches that were added to a group.
     pub(crate) fn take_up_to(&mut self, cursor: u64, end_offset: Offset) {
         (self.cursor, self.end_offset) = (cursor, end_offset);
     }
 
-    /// A group says that the log goes on in `next`. Returns the segment that it closes.
+    /// Records a roll to `next`. Returns the closed segment.
     pub(crate) fn go_on_in(&mut self, next: &Rc<Segment>) -> Rc<Segment> {
         std::mem::replace(&mut self.segment, Rc::clone(next))
     }
 
-    /// A group says that the log starts here.
+    /// Records a new log start offset.
     pub(crate) fn start_at(&mut self, log_start: Offset) {
         self.log_start = log_start;
     }
 
-    /// The group that says all this is complete.
+    /// Sets the sequence of the group that reaches this position.
     pub(crate) fn end_with(&mut self, group: u64) {
         self.group = group;
     }
@@ -70,13 +69,13 @@ pub(super) struct Marks {
     grouped: Mark,
     written: Mark,
     flushed_end: Offset,
-    /// As it was asked for. It is the log's, and seen by readers, once a group that says so is flushed.
+    /// Becomes `log_start`, and visible to readers, once its journal entry is fsynced.
     log_start_asked: Offset,
     log_start: Offset,
 }
 
 impl Marks {
-    /// Of a log whose segments hold all of it.
+    /// The positions of a log that is entirely in its segments.
     pub(super) fn new(all: Mark) -> Marks {
         Marks {
             log_end: all.end_offset,
@@ -141,7 +140,7 @@ impl Marks {
         self.written.clone_from(to);
     }
 
-    /// Whether the log starts later now.
+    /// Advances the fsynced position. Returns whether the log start offset advanced.
     pub(super) fn flush_group(&mut self, to: &Mark) -> bool {
         assert!(
             self.flushed_end <= to.end_offset && to.group <= self.written.group,
@@ -153,7 +152,7 @@ impl Marks {
         starts_later
     }
 
-    /// The log ends elsewhere, and nothing of it is on its way.
+    /// Moves all positions to a new log end. No write may be in flight.
     pub(super) fn end_anew(&mut self, cursor: u64, end_offset: Offset, segment: &Rc<Segment>) {
         for mark in [&mut self.grouped, &mut self.written] {
             mark.cursor = cursor;
@@ -164,7 +163,7 @@ impl Marks {
         self.flushed_end = end_offset;
     }
 
-    /// The log starts elsewhere, and nothing of it is on its way.
+    /// Moves all positions to a new log start offset. No write may be in flight.
     pub(super) fn start_anew(&mut self, log_start: Offset) {
         self.grouped.log_start = log_start;
         self.written.log_start = log_start;

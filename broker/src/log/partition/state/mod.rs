@@ -1,9 +1,10 @@
-//! What a partition's log consists of, and how far it has come: a state machine without I/O.
+//! The state of one log, as a state machine without I/O.
 //!
-//! An append grows it ([`appends`]), groups of the journal take from it, are written and are flushed
-//! ([`LogState::take_into_group`], [`LogState::group_written`], [`LogState::group_flushed`]), and a
-//! write-out asks what its segments lack ([`writes`]). A full segment is followed by a new one ([`rolls`]). A cut takes back what was appended ([`cuts`]).
-//! Whoever does the I/O calls these methods and holds no borrow of the state while it waits.
+//! Appends extend it ([`appends`]). Journal groups take its data and are written and fsynced
+//! ([`LogState::take_into_group`], [`LogState::group_written`], [`LogState::group_flushed`]).
+//! Write-outs move the data to segments ([`writes`]). Segments roll ([`rolls`]), and the log may be
+//! truncated ([`truncations`]). Callers do the I/O, and hold no borrow of the state while they
+//! wait.
 
 mod appends;
 mod committed;
@@ -40,46 +41,46 @@ pub(crate) struct LogState {
     marks: Marks,
     /// By base offset; the last one is active.
     segments: BTreeMap<Offset, Rc<Segment>>,
-    /// Closed segments that are not yet cut to their length.
+    /// Closed segments that are not yet trimmed.
     unfinished: Vec<Rc<Segment>>,
-    /// The next segment, which the disk had no room for. Its file may be there: once the log has grown
-    /// past its name, a start would take it for a segment of the log.
+    /// A successor segment whose allocation failed. Its file may exist, and must be removed before
+    /// the log grows past its base offset, or startup would load it.
     unbegun: Option<Rc<Segment>>,
     gaps: Gaps,
     tail: Tail,
     epochs: Vec<(LeaderEpoch, Offset)>,
     high_watermark: Offset,
-    /// Somebody tells it its high watermark.
+    /// Whether a high watermark has been set.
     is_replica: bool,
     dropped_tombstones_end: Offset,
     producers: Producers,
     transactions: Transactions,
-    /// How much the tail holds is counted again when the log is written up to here.
+    /// The written cursor at which `needs_write_out` measures the tail again.
     counted_next: u64,
     /// Counts the changes that a checkpoint must record.
     revision: u64,
-    /// How many the last one did, and what it says of the log.
+    /// The revision and the state in the last checkpoint.
     checkpointed_revision: u64,
     checkpointed: PartitionStart,
-    /// How often the log was cut back: what was said of a cursor before means nothing afterwards.
+    /// Counts truncations, each of which invalidates earlier cursors.
     cuts: u64,
     /// The journal holds every byte from this cursor on. A block that begins before it may not be
     /// rewritten until its bytes are in the journal again.
     covered_from: u64,
-    /// The old bytes of the begun block below this cursor are on their way to the journal.
+    /// A backup of the partial block below this cursor is being journaled.
     covering: Option<u64>,
-    /// A write-out is bringing everything to the segment, the begun block padded with zeros.
+    /// A write-out is in progress that pads the partial last block with zeros.
     padding: bool,
     unflushed_bytes: u64,
-    /// It stands in line for the next group.
+    /// Whether the log is in the commit queue.
     is_in_line: bool,
     appending: bool,
-    /// The append under way has taken nothing yet, and may need what this very tail holds.
+    /// The running append holds no memory yet, so this tail may be shrunk to free some.
     waits_for_memory: bool,
     deleted: bool,
 }
 
-/// What opening found in a partition's folder.
+/// The state loaded from a partition's directory.
 pub(crate) struct Opened {
     pub(crate) config: LogConfig,
     pub(crate) start: PartitionStart,
@@ -164,17 +165,17 @@ impl LogState {
         &self.producers
     }
 
-    /// Looking for a producer remembers where it was found.
+    /// Lookups need `&mut` because they cache the last hit.
     pub(super) fn producers_mut(&mut self) -> &mut Producers {
         &mut self.producers
     }
 
-    /// Forgets the producers last active before a time, and at most `at_that_time` of those active
-    /// exactly then. Returns how many went.
+    /// Evicts producers last active before `before_ms`, and up to `at_that_time` of those last
+    /// active exactly then. Returns how many.
     pub(super) fn forget_idle_producers(&mut self, before_ms: i64, at_that_time: usize) -> usize {
         let went = self.producers.forget_idle(before_ms, at_that_time);
         if went > 0 {
-            // The next checkpoint is rid of them as well.
+            // Drop them from the next checkpoint too.
             self.revision += 1;
         }
         went
@@ -184,24 +185,25 @@ impl LogState {
         &self.transactions
     }
 
-    /// Takes what the batches tell of transactions that were unknown.
+    /// Replaces unknown transaction state by the state recovered from the batches.
     pub(crate) fn learn_transactions(&mut self, transactions: Transactions) {
         self.transactions = transactions;
         self.include_in_checkpoint();
     }
 
-    /// The next checkpoint looks at it, even if nothing is appended.
+    /// Marks the log as changed, so that the next checkpoint processes it.
     pub(crate) fn include_in_checkpoint(&mut self) {
         self.revision += 1;
     }
 
-    /// Somebody waits for the flush of what lies at `offset` or behind it: the topic is `sync`, or it belongs
-    /// to a transaction. A power cut must not take one partition's part of what others show as committed.
+    /// Whether data at or after `offset` requires an fsync: the topic is `sync`, or the data is
+    /// transactional. A power loss must not drop one partition's part of a transaction that others
+    /// show as committed.
     pub(crate) fn awaits_flush_from(&self, offset: Offset) -> bool {
         self.config.durability == Durability::Sync || self.transactions.end() > offset
     }
 
-    /// How often the log was cut back.
+    /// The number of truncations so far.
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts
     }
@@ -210,7 +212,7 @@ impl LogState {
         self.deleted
     }
 
-    /// Nothing of it is recorded any more.
+    /// Marks the log as deleted. Nothing more is journaled for it.
     pub(super) fn delete(&mut self) {
         self.deleted = true;
         self.is_in_line = false;
@@ -220,7 +222,7 @@ impl LogState {
         self.appending
     }
 
-    /// An append, or a cut, is under way.
+    /// Sets whether an append or a truncation is running.
     pub(crate) fn set_appending(&mut self, appending: bool) {
         (self.appending, self.waits_for_memory) = (appending, false);
     }
@@ -229,17 +231,17 @@ impl LogState {
         self.waits_for_memory = waits;
     }
 
-    /// Has the log stand in line for the next group; `true` if it does already.
+    /// Marks the log as queued. Returns whether it already was.
     pub(super) fn enter_line(&mut self) -> bool {
         std::mem::replace(&mut self.is_in_line, true)
     }
 
-    /// It stands in line: something of it is in no group yet.
+    /// Whether the log has changes that are not yet in a journal group.
     pub(crate) fn is_in_line(&self) -> bool {
         self.is_in_line
     }
 
-    /// What the groups of the journal say of the log.
+    /// The position up to which the log is in journal groups.
     pub(crate) fn grouped(&self) -> &Mark {
         self.marks.grouped()
     }
@@ -252,8 +254,8 @@ impl LogState {
         self.marks.log_start_asked()
     }
 
-    /// A group took what lies below `to`; the chunks that begin at these cursors go straight to their
-    /// segment with it.
+    /// Records that a group took the data up to `to`. `bypassing` yields the start cursors of the
+    /// chunks that it writes directly to the segment.
     pub(crate) fn take_into_group(&mut self, to: Mark, bypassing: impl Iterator<Item = u64>) {
         for start in bypassing {
             self.tail.set_on_its_way(start);
@@ -261,25 +263,25 @@ impl LogState {
         self.marks.take_into_group(to);
     }
 
-    /// The group had no room for all, or it had.
+    /// The log stays queued if the group could not take all of its data.
     pub(crate) fn set_in_line(&mut self, is_in_line: bool) {
         self.is_in_line = is_in_line;
     }
 
-    /// A chunk that went straight to its segment reached it, or failed to.
+    /// Records that a bypass write completed or failed.
     pub(super) fn bypass_ended(&mut self, start: u64, is_written: bool) {
         self.tail.way_ended(start, is_written);
     }
 
-    /// The group that says this of the log was written, and all before it.
+    /// Records that the journal is written up to `to`.
     pub(super) fn group_written(&mut self, to: &Mark) {
         self.marks.write_group(to);
         self.producers.written(to.end_offset);
         self.revision += 1;
     }
 
-    /// The group that says this of the log was flushed, and all before it. Whether the log starts later
-    /// now.
+    /// Records that the journal is fsynced up to `to`. Returns whether the log start offset
+    /// advanced.
     pub(super) fn group_flushed(&mut self, to: &Mark) -> bool {
         if to.end_offset == self.log_end() {
             self.unflushed_bytes = 0;
@@ -288,8 +290,8 @@ impl LogState {
         self.marks.flush_group(to)
     }
 
-    /// The tail holds so much that it is to be written out. Counting goes through all of its chunks,
-    /// and groups come by the thousand: it is done when enough was written to change the answer.
+    /// Whether the tail is large enough for a write-out. Measuring visits every chunk and this runs
+    /// for every group, so it is skipped until enough was written to change the result.
     pub(super) fn holds_much(&mut self, options: &LogOptions) -> bool {
         let written = self.marks.written().cursor;
         if written < self.counted_next {
@@ -308,19 +310,19 @@ impl LogState {
         self.checkpointed_revision < self.revision || !self.unfinished.is_empty()
     }
 
-    /// What the last checkpoint says of the log.
+    /// The log's state in the last checkpoint.
     pub(crate) fn checkpointed(&self) -> &PartitionStart {
         &self.checkpointed
     }
 
-    /// A checkpoint that says this of the log is durable.
+    /// Records that the checkpoint with this snapshot is durable.
     pub(super) fn checkpoint_written(&mut self, standing: Standing) {
         self.checkpointed_revision = standing.revision;
         self.checkpointed = standing.start;
     }
 
-    /// Gives memory back: the cache beyond `keep` bytes, and everything but the last begun block
-    /// when nothing is waiting to be written.
+    /// Shrinks the cache to `keep` bytes. If `keep` is 0 and nothing is dirty, only the partial
+    /// last block remains.
     pub(super) fn release_memory(&mut self, keep: usize) {
         self.tail.trim(keep, self.needed_from());
         let written = self.marks.written().cursor;
@@ -329,9 +331,9 @@ impl LogState {
         }
     }
 
-    /// The cursor from which on bytes must stay in memory, be they in their segment or not. What was not
-    /// written must; and so must the last block of a segment that was closed as long as no group says so,
-    /// for a checkpoint would name a place inside that block.
+    /// The cursor from which bytes must stay in memory even if the segment has them. That is
+    /// everything not yet written to the journal, plus the last block of a segment whose roll is
+    /// not yet journaled: a checkpoint would need that block's CRC.
     fn needed_from(&self) -> u64 {
         let written = self.marks.written();
         let is_closed_unsaid =

@@ -1,4 +1,4 @@
-//! How a log goes on in a new segment, when the active one is full or old.
+//! The state changes of rolling a new segment.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::LogState;
 use crate::log::segments::Segment;
 
 impl LogState {
-    /// `segment.ms` has passed since the active segment was begun. `now_ms` is in wall-clock milliseconds.
+    /// Whether the active segment is older than `segment.ms`. `now_ms` is wall-clock time.
     pub(crate) fn active_is_too_old(&self, now_ms: i64) -> bool {
         let (active, config) = (self.active(), &self.config);
         let largest = active.largest_age(config.segment_age, config.segment_jitter);
@@ -39,8 +39,8 @@ impl LogState {
         self.begun(next);
     }
 
-    /// `next` takes the place of the active segment, which is empty, and the log ends where it begins.
-    /// Nothing of the log is on its way.
+    /// Replaces the empty active segment by `next`, whose base offset becomes the log end offset.
+    /// No write may be in flight.
     pub(crate) fn skip_to(&mut self, next: &Rc<Segment>) {
         let base = next.base_offset();
         assert!(
@@ -48,7 +48,7 @@ impl LogState {
             "only a log without segments skips backwards"
         );
         assert_eq!(self.active().size(), 0, "a segment with batches stays");
-        // One without a batch would pass for that of the last batch.
+        // After the skip, an empty epoch would look like the epoch of the last batch.
         self.forget_epochs_from(self.log_end());
         self.segments.pop_last();
         self.gaps.allow_anywhere(base);
@@ -57,25 +57,24 @@ impl LogState {
         self.include_in_checkpoint();
     }
 
-    /// The log goes on in `next`, whether or not the disk once had no room for it.
+    /// Marks `next` as in use, in case an earlier allocation for it failed.
     pub(crate) fn begun(&mut self, next: &Segment) {
         self.unbegun
             .take_if(|it| it.base_offset() == next.base_offset());
     }
 
-    /// The disk had no room for the segment that was to follow.
+    /// Records a segment whose file may exist although it is not part of the log.
     pub(crate) fn not_begun(&mut self, next: &Rc<Segment>) {
         self.unbegun = Some(Rc::clone(next));
     }
 
-    /// The segment that was never begun, unless `next` takes its place.
+    /// Takes the unused segment, unless `next` has the same base offset.
     pub(crate) fn take_unbegun(&mut self, next: &Segment) -> Option<Rc<Segment>> {
         self.unbegun
             .take_if(|it| it.base_offset() != next.base_offset())
     }
 
-    /// The closed segments below `base` whose end is in their file from now on, and that are to be cut to
-    /// their length.
+    /// Takes the untrimmed closed segments below `base`, which are now fully written out.
     pub(crate) fn take_finished(&mut self, base: Offset) -> Vec<Rc<Segment>> {
         let closed = std::mem::take(&mut self.unfinished).into_iter();
         let (finished, others) = closed.partition(|segment| segment.base_offset() < base);

@@ -1,4 +1,4 @@
-//! Which segments a log consists of.
+//! A log's segment list.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -17,7 +17,7 @@ impl LogState {
         &self.segments
     }
 
-    /// How far offsets may be left out.
+    /// Where offset gaps are allowed.
     pub(crate) fn gaps(&self) -> Gaps {
         self.gaps
     }
@@ -28,19 +28,20 @@ impl LogState {
         last.expect("a log has a segment").1
     }
 
-    /// The segment behind the one that begins at `base`, by its own base offset.
+    /// The base offset of the segment after the one at `base`.
     pub(crate) fn segment_behind(&self, base: Offset) -> Option<Offset> {
         let behind = (Excluded(base), Unbounded);
         self.segments.range(behind).next().map(|(next, _)| *next)
     }
 
-    /// Closed segments are left that hold nothing of the log any more.
+    /// Whether a closed segment is entirely below the log start offset.
     pub(crate) fn has_segments_below_start(&self) -> bool {
         let second = self.segments.keys().nth(1);
         second.is_some_and(|base| *base <= self.log_start())
     }
 
-    /// Lets go of the oldest segment if it lies wholly below the log start and no replay asks for it.
+    /// Removes the oldest segment if it is below the log start offset and recovery does not need
+    /// it.
     pub(crate) fn take_segment_below_start(&mut self) -> Option<Rc<Segment>> {
         let mut oldest = self.segments.keys().copied();
         let (base, next) = (oldest.next()?, oldest.next()?);
@@ -52,7 +53,7 @@ impl LogState {
         self.segments.remove(&base)
     }
 
-    /// These segments are in the log, side by side, and closed.
+    /// Whether these segments are still in the log, adjacent and closed.
     pub(crate) fn still_has(&self, these: &[Rc<Segment>]) -> bool {
         let (first, last) = (&these[0], &these[these.len() - 1]);
         let range = (Included(first.base_offset()), Included(last.base_offset()));
@@ -62,8 +63,8 @@ impl LogState {
         same && !self.deleted && these.iter().all(|segment| segment.is_sealed())
     }
 
-    /// Puts one closed segment in the place of some that follow each other. Their lists of aborted
-    /// transactions go with them: no record that these speak of may be left in the log.
+    /// Replaces adjacent closed segments by one, and drops their transaction indexes. The aborted
+    /// records that those refer to must be gone from the log.
     pub(crate) fn replace_segments(&mut self, these: &[Rc<Segment>], by: &Rc<Segment>) {
         for segment in these {
             segment.retire();
@@ -73,7 +74,7 @@ impl LogState {
             }
         }
         self.segments.insert(by.base_offset(), Rc::clone(by));
-        // The tail may still cache their aborted records, which no list hides any more.
+        // Drop their cached batches, which may include aborted records that no index covers now.
         let end = self.segment_behind(by.base_offset());
         let end = end.expect("the active segment follows a closed one");
         self.gaps.allow_within_segments(end);

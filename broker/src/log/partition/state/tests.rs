@@ -1,4 +1,4 @@
-//! A log's marks, without a disk and without a clock.
+//! Tests of a log's journal positions, without a disk or clock.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -65,7 +65,7 @@ impl Rig {
         appended.unwrap();
     }
 
-    /// A group takes all that there is.
+    /// Forms a group from all pending data.
     fn group(&mut self, number: u64) -> Mark {
         let mut mark = self.state.grouped().clone();
         mark.take_up_to(self.state.tail().end(), self.state.log_end());

@@ -1,11 +1,12 @@
-//! What a log's segments lack of it, and in which order they may get it.
+//! Plans the writes from a log's tail to its segments.
 //!
-//! The block rule: a block that holds acknowledged bytes is rewritten only while flushed journal
-//! entries hold every one of them from the block's start, and until a sync of the segment after
-//! the rewrite. A torn rewrite is then mended by the replay. A log's last block is begun and not
-//! full; a checkpoint writes it padded with zeros and lets the journal forget it. Before that
-//! block is written again its old bytes, at most 4,095, go into the journal, or, when a checkpoint
-//! writes it again, into a file of their own.
+//! Torn-write protection: a block with acknowledged bytes may be rewritten only if a durable copy
+//! of all of them exists, and that copy is kept until the segment is fsynced. Recovery can then
+//! repair a torn rewrite.
+//!
+//! This matters for the partial last block, which a checkpoint writes zero-padded before it
+//! recycles the journal. Before that block is rewritten, its old bytes (at most 4,095) are
+//! journaled again or, if a checkpoint does the rewrite, saved to a separate file.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -22,7 +23,7 @@ use crate::runtime::{BLOCK, BufferSlice};
 
 /// Bytes of one write to a segment.
 const WRITE_BYTES: usize = 1 << 20;
-/// A chunk at least this large is written from where it lies; smaller ones are copied together.
+/// Chunks of at least this size are written in place. Smaller ones are copied into one buffer.
 pub(crate) const WHOLE_CHUNK_BYTES: usize = 64 << 10;
 
 /// How far a write-out goes.
@@ -30,7 +31,7 @@ pub(crate) const WHOLE_CHUNK_BYTES: usize = 64 << 10;
 pub(crate) enum Reach {
     /// Up to the last full block, or the last byte of a closed segment.
     WholeBlocks,
-    /// Up to the last written byte, the begun block padded with zeros.
+    /// Up to the last journaled byte, with the partial block zero-padded.
     Everything,
 }
 
@@ -48,21 +49,20 @@ pub(crate) struct Write {
 
 pub(crate) enum NextWrite {
     Write(Write),
-    /// What comes next is being written straight to the segment: one block must not be written by
-    /// two at a time.
+    /// The next chunk has a bypass write in flight. A block must not have two concurrent writes.
     OnItsWay,
     Nothing,
 }
 
-/// Where a log stands in a checkpoint, and how much had happened to it by then.
+/// A log's state for a checkpoint, and the revision that it reflects.
 pub(crate) struct Standing {
     pub(crate) start: PartitionStart,
     pub(crate) revision: u64,
 }
 
 impl LogState {
-    /// A write-out begins. What a checkpoint says of the log once it has ended, and the cursor it goes up
-    /// to: what is written to the journal meanwhile is the next one's, else it would chase a busy producer.
+    /// Starts a write-out. Returns the state to checkpoint once it completes, and its end cursor.
+    /// The cursor is fixed now, so that a busy producer cannot prolong the write-out forever.
     pub(crate) fn begin_write_out(&mut self, reach: Reach) -> (Standing, u64) {
         self.padding = reach == Reach::Everything;
         let standing = Standing {
@@ -72,11 +72,11 @@ impl LogState {
         (standing, self.marks.written().cursor)
     }
 
-    /// The write-out ended that went up to `until`.
+    /// Ends the write-out up to cursor `until`.
     pub(crate) fn end_write_out(&mut self, reach: Reach, until: u64, is_complete: bool) {
         self.padding = false;
         if is_complete && reach == Reach::Everything {
-            // From here on the journal may forget what is below.
+            // The journal may now drop everything below.
             self.covered_from = until;
         }
     }
@@ -86,7 +86,7 @@ impl LogState {
         matches!(next, NextWrite::Write(_))
     }
 
-    /// A whole chunk may go straight to its segment only while nobody pads the block it begins in.
+    /// While this is true, a chunk that starts in a partial block must not bypass the journal.
     pub(crate) fn is_padding(&self) -> bool {
         self.padding
     }
@@ -129,7 +129,7 @@ impl LogState {
                             .min(chunk.written_out - from),
                     })
                 }
-                // Only what follows without a gap in the same file goes into one write.
+                // Merge only contiguous bytes of the same file.
                 Some(write)
                     if from == 0
                         && Rc::ptr_eq(&write.segment, &chunk.segment)
@@ -153,14 +153,14 @@ impl LogState {
         next.map_or(NextWrite::Nothing, NextWrite::Write)
     }
 
-    /// The segments hold these bytes now.
+    /// Records that `write` has completed.
     pub(crate) fn written_out(&mut self, write: &Write) {
         let end = write.start + write.length as u64;
         self.tail.written_out(write.start, end);
     }
 
-    /// The old bytes of a begun block that nothing but its segment holds, and that a checkpoint may be
-    /// about to rewrite.
+    /// The partial block that a checkpoint must back up before rewriting it, because the segment
+    /// has the only durable copy.
     pub(crate) fn begun_block_to_save(&self) -> Option<BufferSlice> {
         let end = self.covered_from;
         let mut chunks = self.tail.chunks.iter();
@@ -176,16 +176,16 @@ impl LogState {
         self.covered_from -= saved as u64;
     }
 
-    /// The old bytes at the front of this write, which are to go into the journal first; none if they are
-    /// on their way there since an earlier write-out came here.
+    /// The old bytes at the start of `write`, which must be journaled first. Returns `None` if an
+    /// earlier write-out has already submitted them.
     pub(crate) fn begin_covering(&mut self, write: &Write) -> Option<BufferSlice> {
         let end = write.start + write.uncovered as u64;
         let bytes = self.tail.slices(write.start, end).next()?;
         (self.covering.replace(end) != Some(end)).then_some(bytes)
     }
 
-    /// The old bytes of a begun block are there, of a write that was planned when the log had been cut back
-    /// so many times. Whether it may be done now: a checkpoint that came in between covers everything anew.
+    /// Records that the backup of `old` is durable. Returns whether the write may proceed, which it
+    /// may not if a checkpoint or a truncation intervened.
     pub(crate) fn covered(&mut self, old: &Range<u64>, cuts: u64) -> bool {
         self.covering = None;
         let is_covered = self.covered_from == old.end && self.cuts == cuts;
@@ -208,7 +208,7 @@ impl LogState {
             dropped_tombstones_end: self.dropped_tombstones_end,
             block_crc,
             epochs: self.epochs_at(written.end_offset),
-            // Only a checkpoint, which writes everything out, says them.
+            // Only checkpoints need these.
             producers: match reach {
                 Reach::Everything => self.producers.encode_at(written.end_offset),
                 Reach::WholeBlocks => Bytes::new(),
@@ -223,7 +223,8 @@ impl LogState {
         }
     }
 
-    /// Where the next byte behind the written ones goes, and the CRC of the block begun before it.
+    /// The segment and file position of the written cursor, and the CRC of the partial block before
+    /// it.
     fn written_place(&self) -> (&Segment, u64, u32) {
         let written = self.marks.written();
         let (next, cursor) = (&written.segment, written.cursor);
@@ -231,14 +232,14 @@ impl LogState {
             return (next, 0, crc32c(&[])); // closed, and nothing in the new one yet
         }
         let chunks = &self.tail.chunks;
-        // The chunk that the cursor stands in or behind; a chunk that begins at the cursor will do
-        // when what was before it left the memory.
+        // The last chunk that starts before the cursor or, if that was evicted, the one that starts
+        // at it.
         let chunk = chunks
             .iter()
             .rfind(|chunk| chunk.start < cursor)
             .or(chunks.front());
         match chunk {
-            // A cut left nothing in it, and the log ends among offsets that were left out.
+            // A truncation emptied the active segment, and the log ends in an offset gap.
             Some(chunk) if chunk.segment.base_offset() < next.base_offset() => {
                 (next, 0, crc32c(&[]))
             }

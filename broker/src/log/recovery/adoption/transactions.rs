@@ -1,8 +1,8 @@
-//! The transactions in a folder that is taken over.
+//! Transactions in an adopted log.
 //!
-//! One that another broker left open is aborted: no coordinator here knows it, so nobody else would end
-//! it, and its producer's id may be given out again. The markers get a segment of their own, which is there
-//! whole or not at all, before anything speaks of the log: a start that is cut short reads them like the rest.
+//! Transactions that another broker left open are aborted: no coordinator here would end them, and
+//! their producer ids may be reassigned. The markers are written atomically to a segment of their
+//! own before the log is checkpointed, so an interrupted adoption reads them like any others.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +17,8 @@ use crate::log::transactions::Scan;
 use crate::runtime::unix_millis;
 
 impl Adoption<'_> {
-    /// Another broker's coordinator would take its producers' ids, and its open transactions, for ours.
+    /// Rejects another cluster's `__transaction_state`, whose producer ids and open transactions
+    /// the coordinator would treat as its own.
     pub(super) fn refuse_coordinators_state(&self, found: &Found) -> Result<(), LogError> {
         let name = self.folder.file_name().and_then(|name| name.to_str());
         let topic = name.and_then(|name| Some(name.rsplit_once('-')?.0));
@@ -31,7 +32,7 @@ impl Adoption<'_> {
         )))
     }
 
-    /// Ends the log with an abort marker for each transaction that is open, durably.
+    /// Durably appends an abort marker for each open transaction.
     pub(super) async fn abort_open_transactions(
         &self,
         files: &mut BTreeMap<Offset, u64>,
@@ -43,7 +44,7 @@ impl Adoption<'_> {
         if markers.is_empty() {
             return Ok(());
         }
-        // A torn end is taken for damage once another segment follows it.
+        // Truncate first: a torn end counts as corruption once another segment follows it.
         let (&last, whole) = found.segments.last_key_value().expect("there is a segment");
         self.cut_and_sync(last, files[&last], whole.bytes).await?;
         files.insert(last, whole.bytes);

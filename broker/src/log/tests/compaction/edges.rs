@@ -1,4 +1,4 @@
-//! What a compaction does where something is in its way.
+//! Edge cases and failures of compaction.
 
 use std::path::PathBuf;
 
@@ -44,7 +44,7 @@ async fn filled_with(
         synced(log).await;
         models.push(model);
     }
-    // The first look asks for the checkpoint that it needs.
+    // The first scan requests the checkpoint that it needs.
     compact_nothing(&rig).await;
     sleep(Duration::from_secs(5)).await;
     (rig, models)
@@ -335,8 +335,8 @@ fn a_disk_too_full_for_another_name_ends_a_compaction_and_not_the_log() {
     assert_eq!(leftovers(&simulator), Vec::<PathBuf>::new());
 }
 
-/// A start takes an exchange for half done while a `.cleaned` of a lower offset is there: the one that
-/// stayed behind would have it remove the only copy of records further on.
+/// Startup discards a `.swap` file while a `.cleaned` file with a lower offset exists. A leftover
+/// one could make it delete the only copy of later records.
 #[test]
 fn a_log_whose_leftover_cannot_be_removed_is_not_compacted_until_it_is() {
     let mut simulator = Simulator::new(9);
@@ -374,8 +374,8 @@ fn a_log_whose_leftover_cannot_be_removed_is_not_compacted_until_it_is() {
     assert_eq!(leftovers(&simulator), Vec::<PathBuf>::new());
 }
 
-/// Other brokers leave closed segments without a record. A group that ends in one must still end with
-/// a batch that tells how far it reaches: after a crash that is all there is to go by.
+/// Other brokers leave empty closed segments. A group that ends with one must still retain its last
+/// batch, from which recovery derives the replaced range.
 #[test]
 fn a_closed_segment_without_records_stops_no_compaction_whenever_it_is_killed() {
     for at in 0..40 {
@@ -386,7 +386,7 @@ fn a_closed_segment_without_records_stops_no_compaction_whenever_it_is_killed() 
             let (rig, models) = filled(disk.clone(), 1).await;
             let second = segment_path(&rig, 1);
             rig.shard.close().await.unwrap();
-            // What it held has newer records in those behind.
+            // Later segments supersede all of its records.
             files.put(&second, b"").unwrap();
             let path = std::path::Path::new("journal/shard-0.checkpoint");
             let reset = SegmentManifest::reset(&files.contents(path).unwrap(), rig.logs[&0].id());

@@ -1,9 +1,8 @@
-//! Compaction of transactions that span many segments, with a key map of a few entries, while committed
-//! readers read and the power goes at any moment.
+//! Compaction of transactions that span many segments, with a tiny offset map, `read_committed`
+//! readers and power losses.
 //!
-//! The story behind the canary: a marker that goes while a record of its transaction is left hands that
-//! record to the producer's next transaction. Whoever reads the log back shows it or hides it with that
-//! one, or takes the transaction for open for ever.
+//! The canary's scenario: if a marker is removed before its records, they become part of the
+//! producer's next transaction and share its outcome, or stay open forever.
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::{BatchView, EndMarker, ProducerStamp};
@@ -31,7 +30,7 @@ struct History {
 }
 
 impl History {
-    /// The offset and the outcome of the first marker of a producer behind `place`.
+    /// The offset and the outcome of the first marker of a producer after `place`.
     fn ending(&self, producer: ProducerId, place: usize) -> Option<(usize, TransactionOutcome)> {
         let mut later = self.entries.iter().enumerate().skip(place);
         later.find_map(|(at, entry)| match entry {
@@ -239,7 +238,8 @@ async fn check_markers(log: &PartitionLog, history: &RefCell<History>) -> Result
     Ok(())
 }
 
-/// Of every key the newest committed record is read, or none if that is a tombstone. Returns what is read.
+/// Of every key the newest committed record is read, or none if that is a tombstone. Returns what
+/// is read.
 async fn check_log(log: &PartitionLog, history: &RefCell<History>) -> Result<Present, Fault> {
     let end = place(log.log_end_offset());
     {

@@ -1,7 +1,8 @@
-//! What compaction leaves for other copies of its log.
+//! What compaction must preserve for other replicas.
 //!
-//! The story behind the canary: a follower was away while a key was deleted. The leader drops the tombstone, loses
-//! its power and forgets that it did. It lets the follower go on where it was, which keeps the value for good.
+//! The canary's scenario: a follower is offline while a key is deleted. The leader drops the
+//! tombstone, and a power loss erases that fact. The follower then resumes and keeps the deleted
+//! value forever.
 
 use corelog_protocol::Compression;
 use corelog_protocol::record::{BatchBuilder, split_batches};
@@ -64,7 +65,7 @@ fn a_copy_of_a_compacted_log_finds_each_epoch_where_it_began() {
     });
 }
 
-/// A record that may yet be cut off must not take the place of a committed one.
+/// An uncommitted record must not supersede a committed one.
 #[test]
 fn compaction_ends_at_the_high_watermark() {
     Lives::new(1, compacted()).next(async |rig, log| {
@@ -76,8 +77,8 @@ fn compaction_ends_at_the_high_watermark() {
     });
 }
 
-/// The first step of a compaction after which a power cut leaves a log that has dropped a tombstone and does
-/// not know it.
+/// The first step of a compaction after which a power loss leaves a log that has dropped a
+/// tombstone and does not know it.
 fn step_that_hides_a_tombstone() -> Option<u64> {
     let with_horizon = async |rig: &Rig, log: &PartitionLog| {
         let records = [("a", Some("1"), 0), ("a", None, 0), ("b", Some("1"), 0)];
@@ -117,7 +118,7 @@ fn a_tombstone_that_goes_before_a_checkpoint_says_so_is_caught() {
     assert!(step.is_some());
 }
 
-/// The copy may lead one day, and be asked by a replica that was away for longer.
+/// The follower may become leader of a replica that was offline for longer.
 #[test]
 fn a_copy_knows_of_dropped_tombstones_as_long_as_it_has_the_batches_around_them() {
     let mut lives = Lives::new(1, compacted());

@@ -1,9 +1,9 @@
-//! A copy takes batches with gaps, leads for a while, is cut back and begins anew, and the machine stops at any
-//! step. A start finds a state that the log had since it last was durable, and no high watermark above what was
-//! committed of that state.
+//! A replica appends batches with gaps, leads, and is partly or fully truncated, with a crash at
+//! any step. Recovery must yield a state since the last durable one, with a high watermark no
+//! higher than what was committed in it.
 //!
-//! The story behind the canaries: a replay that knows of no gaps takes the copy of a compacted log for damaged.
-//! And a high watermark that outlives a cut says that records are committed which took the place of committed ones.
+//! The canaries' scenarios: a replay that is unaware of gaps treats a compacted log as corrupt. A
+//! high watermark that survives a truncation marks the replacement records as committed.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -114,9 +114,10 @@ fn no_crash_leaves_a_copy_that_never_was() {
     }
 }
 
-/// * 31, 71: a log was cut back to an offset before its first segment, and went on in that segment.
-/// * 79: the log had ended in a gap, and a read from there found the next batch in the file, where only a part
-///   of it was.
+/// * 31, 71: a log was truncated to an offset before its first segment, and went on in that
+///   segment.
+/// * 79: the log had ended in a gap, and a read from there found the next batch in the file, where
+///   only a part of it was.
 /// * 54, 76: such a read found nothing, for the batch came into the file while it looked.
 #[test]
 fn seeds_that_failed_once() {
@@ -144,7 +145,8 @@ fn assert_is_caught(canary: Canary, said: &str) {
     assert_eq!(run_seed(seed), Ok(()), "without the bug");
 }
 
-/// Cuts the power at every step of `last`, in a log of three segments that starts within a batch, at offset 11.
+/// Cuts the power at every step of `last`, in a log of three segments that starts within a batch,
+/// at offset 11.
 fn cut_power_at_every_step(last: &[Step]) {
     let first = [
         Step::Copy([three(0, 1), three(3, 1)].concat()),

@@ -1,5 +1,4 @@
-//! A log that is one of several copies: it takes batches as they are, knows where each epoch begins, and keeps
-//! its high watermark.
+//! The log as a replica: follower appends, leader epochs and the high watermark.
 
 mod compacted;
 mod crashes;
@@ -35,7 +34,7 @@ async fn open(disk: &Storage, config: LogConfig) -> (Rig, Rc<PartitionLog>) {
     (rig, log)
 }
 
-/// Runs one life of a log after the other, with a power cut behind each.
+/// Runs a log repeatedly, with a power loss after each run.
 struct Lives {
     simulator: Simulator,
     config: LogConfig,
@@ -57,7 +56,7 @@ impl Lives {
         result
     }
 
-    /// The power goes when `last` has taken so many steps. Whether it had ended by then.
+    /// Cuts the power after `steps` steps of `last`. Returns whether it had finished.
     fn next_for(
         &mut self,
         steps: u64,
@@ -233,7 +232,8 @@ fn an_epoch_begins_at_the_take_over_and_gives_way_while_it_has_no_record() {
     assert_ne!(with_the_bug, expected);
 }
 
-/// A start notes an epoch for each of thousands of partitions, and a lone leader raises each high watermark.
+/// A startup notes an epoch for each of thousands of partitions, and a lone leader raises each high
+/// watermark.
 #[test]
 fn an_epoch_and_a_high_watermark_are_noted_without_the_disk() {
     let mut lives = Lives::new(1, config());

@@ -1,4 +1,4 @@
-//! What a copy is to hold, and what a crash may leave of it.
+//! A model of a replica's contents, and of the states that a crash may leave.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use crate::log::tests::rig::{Rig, synced};
 /// A gap that no segment spans.
 pub(super) const WIDE_GAP: i64 = 1 << 32;
 
-/// What is done to a copy.
+/// An operation on a replica.
 #[derive(Debug, Clone)]
 pub(super) enum Step {
     Copy(Vec<u8>),
@@ -69,7 +69,7 @@ impl State {
             && self.epochs == written_epochs(log)
     }
 
-    /// A read begins with the first batch that ends behind its offset.
+    /// A read begins with the first batch that ends after its offset.
     async fn check_reads(&self, log: &PartitionLog) -> Result<(), String> {
         let some = self.batches.iter().step_by(1 + self.batches.len() / 4);
         let offsets = some.flat_map(|it| [it.base - 1, it.next - 1, it.next]);
@@ -131,14 +131,14 @@ impl Model {
         }
     }
 
-    /// A cut before the first segment empties that first.
+    /// A truncation before the first segment empties that first.
     fn cut(&mut self, to: i64, log: &PartitionLog) {
         let first_segment = log.segments()[0].base_offset.get();
         self.then(|state| state.cut(to.max(first_segment)));
         self.then(|state| state.cut(to));
     }
 
-    /// Takes the step, and has the log take it.
+    /// Applies the step to both the model and the log.
     pub(super) async fn take(&mut self, step: &Step, rig: &Rig, log: &PartitionLog) {
         match *step {
             Step::Copy(ref batches) => {
@@ -205,7 +205,7 @@ impl Model {
         state.check_reads(log).await
     }
 
-    /// The log is what a crash may leave, and the steps go on from there.
+    /// The log is what a crash may leave, and the steps continue from there.
     pub(super) async fn check_after_crash(&mut self, log: &PartitionLog) -> Result<(), String> {
         let bytes = contents(log).await;
         let found = self.0.iter().find(|state| state.has(log, &bytes));

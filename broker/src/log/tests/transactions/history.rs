@@ -1,4 +1,4 @@
-//! What was sent to one partition in transactions and beside them, and what follows from that.
+//! A model of the transactional and plain batches sent to one partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ impl History {
         self.producers.get(&id).copied().unwrap_or_default()
     }
 
-    /// Takes the next batch, and returns it with a value of so many bytes.
+    /// Takes the next batch, and returns it with a value of the given size.
     pub(super) fn send(&mut self, sent: Sent, value_bytes: usize) -> Bytes {
         let (id, epoch) = (ProducerId::new(sent.id), ProducerEpoch::new(sent.epoch));
         let coordinator_epoch = self.sent.len() as i32;
@@ -120,7 +120,7 @@ impl History {
         sequence
     }
 
-    /// What lies at `end` and behind it was never sent.
+    /// What lies at `end` and after it was never sent.
     pub(super) fn truncate(&mut self, end: i64) {
         let sent = std::mem::take(self).sent;
         for sent in sent.into_iter().take(end as usize) {
@@ -128,7 +128,7 @@ impl History {
         }
     }
 
-    /// The offset behind the markers of all transactions with a record below `stable`.
+    /// The offset after the markers of all transactions with a record below `stable`.
     pub(super) fn decided_with(&self, stable: i64) -> i64 {
         let markers = self.markers[..stable as usize].iter().flatten();
         markers.max().map_or(0, |marker| *marker as i64 + 1)
@@ -140,7 +140,7 @@ impl History {
         self.sent[offset].kind == Kind::Plain || outcome == Some(COMMIT)
     }
 
-    /// Compares what a log that is flushed remembers with what was sent.
+    /// Compares what a log that is fsynced remembers with what was sent.
     pub(super) fn check_producers(&self, log: &PartitionLog) -> Result<(), String> {
         let found: BTreeMap<i64, Remembered> = log.with_producers(|producers| {
             let producers = producers.iter().map(|it| {
@@ -164,8 +164,8 @@ impl History {
         }
     }
 
-    /// Compares what a reader got from `from` on with what it is to get. Where the log is compacted, a record
-    /// may be gone if a later one that counts has its key.
+    /// Compares what a reader got from `from` on with what it is to get. Where the log is
+    /// compacted, a record may be gone if a later one that counts has its key.
     pub(super) fn check_seen(
         &self,
         from: i64,
@@ -195,8 +195,8 @@ pub(super) struct Seen {
     pub(super) next_offset: i64,
 }
 
-/// Reads as Kafka's clients do: a producer's records are left out from the first offset of an aborted
-/// transaction on, until its abort marker comes.
+/// Reads as Kafka's clients do: a producer's records are left out from the first offset of an
+/// aborted transaction on, until its abort marker comes.
 pub(super) async fn read_committed(
     log: &PartitionLog,
     from: i64,

@@ -1,4 +1,4 @@
-//! The lists of aborted transactions: their files, their memory, and what they cost.
+//! Transaction indexes: their files, memory and I/O cost.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ async fn started(disk: &Storage) -> Rig {
     start(disk.clone(), small_options(), &[LogConfig::default()]).await
 }
 
-/// Three segments, and a clean stop. The transaction that begins first is aborted last.
+/// Three segments, and a clean shutdown. The transaction that begins first is aborted last.
 fn overlapping(simulator: &mut Simulator) -> History {
     let (disk, mut history) = (storage(simulator), History::default());
     simulator.run(async {
@@ -239,7 +239,7 @@ fn a_list_goes_with_its_segment_and_with_its_partition() {
     });
 }
 
-/// Only a checkpoint makes room on a full disk, so it must not wait for room for a list.
+/// Checkpoints free space, so they must not wait for space for a transaction index.
 #[test]
 fn a_checkpoint_goes_on_where_a_list_finds_no_room() {
     let mut simulator = Simulator::new(7);

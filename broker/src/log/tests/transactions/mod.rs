@@ -1,11 +1,11 @@
-//! The machine stops while transactions are written and ended, again and again, at every durability; logs are
-//! cut back, lose their beginning, or are compacted, and somebody spoils their lists. A reader of committed
-//! records must get those and no others, and what it was shown as decided must stay so.
+//! Repeated crashes during transactions, at every durability, with truncation, retention,
+//! compaction and corrupted transaction indexes. A `read_committed` reader must get exactly the
+//! committed records, and an outcome that it saw must not change.
 //!
-//! The story behind the canaries: a broker that lets readers past a marker which a power cut then takes has
-//! shown a transaction that may still be aborted. One that loses a list at a checkpoint, or an open
-//! transaction at a start, shows aborted records. One that keeps a list for a compacted segment hides committed
-//! records, once the marker is gone that would have ended the hiding.
+//! The canaries' scenarios: reading past an unsynced marker exposes a transaction that may still
+//! abort. Losing an index at a checkpoint, or an open transaction in recovery, exposes aborted
+//! records. Keeping an index for a compacted segment hides committed records once the marker is
+//! gone.
 
 mod history;
 mod lists;
@@ -47,7 +47,7 @@ struct Partition {
     history: RefCell<History>,
     /// A reader was shown transactions as decided whose markers lie below this.
     decided: Cell<i64>,
-    /// Counts the beginnings and the ends of cuts.
+    /// Counts the beginnings and the ends of truncations.
     cuts: Cell<u64>,
 }
 
@@ -80,7 +80,7 @@ impl Partition {
         }
     }
 
-    /// What a log that is flushed holds is what was sent, as far as it reaches.
+    /// What a log that is fsynced holds is what was sent, as far as it reaches.
     async fn check(&self, log: &PartitionLog) -> Result<(), String> {
         let (end, decided) = (log.log_end_offset().get(), self.decided.get());
         if end < decided {
@@ -94,7 +94,7 @@ impl Partition {
         check_reads(log, &history, 3000).await
     }
 
-    /// Where readers of committed records end.
+    /// The last stable offset.
     fn stable(&self, log: &PartitionLog) -> Offset {
         let readable = log.end_offset_at(self.config.durability);
         readable.min(log.first_unstable_offset().unwrap_or(readable))

@@ -1,4 +1,4 @@
-//! Transactions that are open: what waits for them, and what must not forget them.
+//! Open transactions: what they block, and what must preserve them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Transactions in folders that another broker wrote.
+//! Transactions in directories that another broker wrote.
 
 use std::path::Path;
 
@@ -34,8 +34,8 @@ fn segment(history: &mut History, batches: &[(i64, Kind)]) -> Vec<u8> {
     batches.iter().flat_map(stored).collect()
 }
 
-/// A broker ran here, and two segments were laid beside in which producers 1 and 4 have transactions open.
-/// Returns what the log holds once they are aborted.
+/// A broker ran here, and two segments were laid beside in which producers 1 and 4 have
+/// transactions open. Returns what the log holds once they are aborted.
 fn foreign_folder(simulator: &mut Simulator) -> History {
     let disk = storage(simulator);
     simulator.run(async { drop(start(disk, small_options(), &[]).await) });
@@ -133,8 +133,8 @@ fn lists_that_no_checkpoint_names_are_made_anew_and_named() {
     assert_eq!(checkpoint.partitions[&partition(0)].transactions, named);
 }
 
-/// Stops a broker whose log holds these batches, and has its checkpoint say of transactions what one of
-/// format 3 does. It knows no producer, as after taking over.
+/// Stops a broker whose log holds these batches, and has its checkpoint say of transactions what
+/// one of format 3 does. It knows no producer, as after taking over.
 fn from_format_3(simulator: &mut Simulator, batches: &[(i64, Kind)]) -> History {
     from_format_3_with(simulator, LogConfig::default(), batches)
 }

@@ -1,4 +1,4 @@
-//! What a round makes of transactions and their markers.
+//! Compaction of transactional batches and markers.
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::{Attributes, BatchHeader};
@@ -6,7 +6,7 @@ use zerocopy::FromBytes;
 
 use super::*;
 
-/// Behind the horizon that a round at [`NOW`] gives.
+/// After the horizon that a round at [`NOW`] gives.
 const LATER: i64 = NOW + 24 * 3600 * 1000;
 
 fn in_transaction(id: i64) -> Option<ProducerStamp> {
@@ -88,7 +88,7 @@ fn aborted_records_go_also_behind_the_end_of_the_round() {
     let mut log = Log::with(&[&[("a", Some("1"))], &[("b", Some("1"))]]);
     log.push(&[("c", Some("1"))], in_transaction(9));
     log.end(9, 2, 1, Abort);
-    // Room for one key.
+    // Capacity for one key.
     let (compacted, end) = log.compact_with(0, NOW, 48);
     assert_eq!(end, 1);
     assert_eq!(compacted.offsets(), [0, 1, 3]);

@@ -1,4 +1,4 @@
-//! One situation each.
+//! Individual scenarios of compacting transactions.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use crate::log::tests::rig::start;
 
 const ONE: ProducerId = ProducerId::new(1);
 
-/// Tells a story of one compacted log. Returns the lists of aborted transactions that it leaves.
+/// Runs a scenario on one compacted log. Returns the remaining transaction index files.
 fn with_log(story: impl AsyncFnOnce(&Rig, Writer<'_>)) -> Vec<PathBuf> {
     let mut simulator = Simulator::new(1);
     let disk = storage(&simulator);
@@ -63,8 +63,8 @@ fn segments_with_lists_become_one_without_a_list() {
     assert_eq!(lists, Vec::<PathBuf>::new());
 }
 
-/// A broker that did not know outcomes left transactions as they were, and called the log clean. The
-/// tombstone must not go while the value that it deletes is still there.
+/// A broker that did not know outcomes left transactions as they were, and called the log clean.
+/// The tombstone must not go while the value that it deletes is still there.
 #[test]
 fn transactions_that_an_earlier_compaction_left_out_are_compacted_with_the_rest() {
     with_log(async |rig, writer| {
