@@ -152,7 +152,7 @@ impl LogOptions {
         }
         if self.removal_step_bytes == 0 {
             return Err(LogError::Options(
-                "removal_step_bytes=0 must be at least 1: nothing would ever go".to_owned(),
+                "removal_step_bytes=0 must be at least 1: deleted files would never be freed".to_owned(),
             ));
         }
         if self.bypass_bytes > journal.file_bytes / 4 {

@@ -68,7 +68,7 @@ fn is_written(beside: &Path, written: io::Result<()>) -> bool {
         && error.kind() != io::ErrorKind::StorageFull
     {
         let beside = beside.display();
-        tracing::warn!(%beside, "an index, leader epochs or checksums are not written: {error}");
+        tracing::warn!(%beside, "cannot write an index, leader epochs or checksums: {error}");
     }
     written.is_ok()
 }

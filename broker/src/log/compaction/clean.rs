@@ -315,7 +315,7 @@ impl Job<'_> {
     }
 
     fn not_a_batch(&self, segment: &Segment, position: u64, error: &dyn std::error::Error) -> Stop {
-        let reason = format!("what is left of it is no batch: {error}");
+        let reason = format!("the filtered batch is invalid: {error}");
         Stop::uncleanable(segment.path(), position, reason)
     }
 

@@ -104,7 +104,7 @@ impl<'a> Output<'a> {
     pub(super) async fn push(&mut self, batch: &BatchView<'_>) -> Result<(), Stop> {
         let size = batch.size_in_bytes();
         if self.position + size as u64 > LARGEST_SEGMENT {
-            let reason = "what is left of it does not fit a segment";
+            let reason = "the cleaned data does not fit a segment";
             return Err(Stop::uncleanable(self.first.path(), self.position, reason));
         }
         let max_timestamp = batch.max_timestamp().get();
@@ -159,7 +159,7 @@ pub(super) async fn remove(storage: &Storage, path: &Path, stop: Stop) -> Stop {
         Ok(()) => stop,
         Err(error) if error.kind() == io::ErrorKind::NotFound => stop,
         Err(error) => {
-            let reason = format!("a file that is not needed cannot be removed: {error}");
+            let reason = format!("cannot remove an abandoned file: {error}");
             Stop::uncleanable(path, 0, reason)
         }
     }

@@ -218,7 +218,7 @@ impl Compaction {
                     partition = %log.folder().display(),
                     path = %path.display(),
                     position,
-                    "a partition cannot be compacted, and is not until the broker is restarted: \
+                    "a partition cannot be compacted until the broker is restarted: \
                      {reason}"
                 );
                 log.compaction.uncleanable.set(true);
@@ -227,7 +227,7 @@ impl Compaction {
             Stop::Damaged(error) => {
                 tracing::error!(
                     partition = %log.folder().display(),
-                    "a partition cannot be compacted, and is not until the broker is restarted: {error}"
+                    "a partition cannot be compacted until the broker is restarted: {error}"
                 );
                 log.compaction.uncleanable.set(true);
                 log.note_damage(error.to_string());

@@ -94,7 +94,7 @@ impl<'a> Source<'a> {
             false => self.uncleanable(error),
         })?;
         if buffer.len() < expected {
-            return Err(self.damaged(format!("the file ends {} bytes behind", buffer.len())));
+            return Err(self.damaged(format!("the file ends after {} more bytes", buffer.len())));
         }
         Ok(buffer)
     }

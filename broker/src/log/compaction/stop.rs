@@ -54,7 +54,7 @@ impl Stop {
     /// Classifies a failure to rebuild a transaction index. Without the index, aborted records
     /// would be treated as committed.
     pub(super) fn no_list(error: ReadError) -> Stop {
-        let needed = "a list of aborted transactions has to be made from it";
+        let needed = "cannot rebuild the transaction index";
         match error {
             // The log start offset advanced concurrently.
             ReadError::OutOfRange { .. } => Stop::Ended,

@@ -133,7 +133,7 @@ impl JournalFiles {
                     tracing::warn!(
                         shard = shard.get(),
                         files = index,
-                        "the disk has no room for all of journal.files={}: appends wait sooner for \
+                        "the disk has no space for all of journal.files={}: appends wait sooner for \
                          checkpoints",
                         options.files
                     );

@@ -83,7 +83,7 @@ impl Learning {
         if let Some(error) = damage {
             // Not `Suspect`, whose remedy accepts data loss.
             let source = io::Error::other(format!("{error}; {REPAIR}"));
-            return Err(LogError::io("tell the transactions of", log.folder())(
+            return Err(LogError::io("recover the transactions of", log.folder())(
                 source,
             ));
         }
@@ -202,6 +202,6 @@ fn no_room(log: &PartitionLog) -> LogError {
 
 /// A non-retriable error: the log may have grown, so its recovered state is stale.
 fn until_restart(log: &PartitionLog, error: &dyn std::error::Error) -> LogError {
-    let source = io::Error::other(format!("{error}; restart the broker when that is mended"));
+    let source = io::Error::other(format!("{error}; fix that and restart the broker"));
     LogError::io("abort the open transactions of", log.folder())(source)
 }

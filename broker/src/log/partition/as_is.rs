@@ -90,7 +90,7 @@ impl PartitionLog {
                 false => batch.verify_crc().map(|()| batch),
             });
             let batch = checked.map_err(|error| {
-                AppendError::Malformed(format!("behind offset {}: {error}", before.0))
+                AppendError::Malformed(format!("after offset {}: {error}", before.0))
             })?;
             before = follow(before, &batch).map_err(AppendError::Malformed)?;
             let bytes = batch.size_in_bytes();

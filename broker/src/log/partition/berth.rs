@@ -40,7 +40,7 @@ impl Berth {
 
     /// The padding and the batches.
     pub(super) fn parts_mut(&mut self) -> (&mut [u8], &mut [u8]) {
-        let bytes = self.buffer.as_mut_slice().expect("nobody reads a berth");
+        let bytes = self.buffer.as_mut_slice().expect("a reservation is not shared");
         bytes.split_at_mut(self.lead)
     }
 

@@ -294,7 +294,7 @@ impl Tail {
         segment: &Rc<Segment>,
         position: u64,
     ) {
-        assert!(self.fits(&berth), "a berth goes on where the log ends");
+        assert!(self.fits(&berth), "the reservation is aligned");
         let is_open = self.chunks.back().is_some_and(|last| !last.is_full());
         let (mut begun, mut written_out) = (0, 0);
         if is_open && let Some(replaced) = self.chunks.pop_back() {
@@ -400,7 +400,7 @@ impl Tail {
         assert_eq!(
             batch.start,
             self.next_batch_start(),
-            "batches lie behind each other"
+            "batches are contiguous"
         );
         self.batches.push_back(batch);
     }

@@ -107,7 +107,7 @@ impl PartitionLog {
                 assert_eq!(
                     reach,
                     Reach::WholeBlocks,
-                    "a checkpoint saves begun blocks first"
+                    "a checkpoint saves partial blocks first"
                 );
                 self.cover_soon(&write);
                 return Ok(());

@@ -319,7 +319,7 @@ fn first_batch(found: &Pieces, span: &Span, position: u64, from: Offset) -> Resu
     }
     if hop.last_offset < from.get() {
         let reason = format!(
-            "a batch that ends at offset {} where {from} was to come",
+            "a batch that ends at offset {} where {from} was expected",
             hop.last_offset
         );
         return Err(span.corrupt(position, &reason));

@@ -33,7 +33,7 @@ impl PartitionLog {
             if let Err(error) = loaded.await {
                 tracing::error!(
                     path = %list.path().display(),
-                    "a list of aborted transactions cannot be made anew, so its records cannot be read at \
+                    "a transaction index cannot be rebuilt, so its records cannot be read at \
                      read_committed: {error}; stop the broker and run `corelog log verify`"
                 );
                 rebuilding = Rebuilding::default();
@@ -62,7 +62,7 @@ impl PartitionLog {
         }
         tracing::warn!(
             path = %list.path().display(),
-            "the list of aborted transactions is missing or wrong: making it anew from the batches"
+            "the transaction index is missing or invalid: rebuilding it from the batches"
         );
         let entries = self.aborted_in_batches(list, forgotten, rebuilding).await?;
         {

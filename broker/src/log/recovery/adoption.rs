@@ -108,7 +108,7 @@ pub(crate) async fn adopt(
         segments = files.len(),
         log_start = start.log_start.get(),
         log_end = start.next_offset.get(),
-        "took over the segments that were there"
+        "adopted the existing segments"
     );
     Ok(Some(start))
 }
@@ -411,7 +411,7 @@ impl Adoption<'_> {
             let aside = self.free_name(&path).await?;
             tracing::warn!(
                 path = %aside.display(),
-                "set aside a segment that no checkpoint and no journal speaks of"
+                "set aside a segment that no checkpoint or journal mentions"
             );
             let renamed = self.storage.rename(&path, &aside).await;
             renamed.map_err(LogError::io("rename", &path))?;
@@ -444,7 +444,7 @@ impl Adoption<'_> {
                 path = %path.display(),
                 from = whole,
                 bytes = length - whole,
-                "cut the torn end of a segment"
+                "truncated the torn end of a segment"
             );
             let cut = file.truncate(whole).await;
             cut.map_err(LogError::io("truncate", &path))?;
@@ -488,5 +488,5 @@ async fn close(file: File, path: &Path) -> Result<(), LogError> {
 fn too_wide(base: Offset, walked: &Walked) -> Option<String> {
     let last = walked.next_offset.get() - 1;
     (last - base.get() > WIDEST_SEGMENT)
-        .then(|| format!("it holds offset {last}, which no index of this segment can name"))
+        .then(|| format!("it holds offset {last}, which exceeds the segment's index range"))
 }

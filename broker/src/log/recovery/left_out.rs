@@ -143,7 +143,7 @@ async fn goes_on_behind(
         if entry.len > known && !entry.len.is_multiple_of(BLOCK as u64) {
             let path = folder.join(&entry.name);
             let (path, length) = (path.display(), entry.len);
-            return Ok(Some(format!("{path} was cut to its {length} bytes")));
+            return Ok(Some(format!("{path} was trimmed to {length} bytes")));
         }
     }
     let (log_start, folder) = (start.log_start, folder.display());

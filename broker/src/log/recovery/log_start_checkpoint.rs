@@ -25,7 +25,7 @@ pub(crate) async fn read_log_starts(storage: &Storage, path: &Path) -> io::Resul
     let starts = std::str::from_utf8(&bytes).ok().and_then(decode);
     starts.ok_or_else(|| {
         let message = format!(
-            "{} is no list of offsets as Kafka writes it",
+            "{} is not a valid Kafka offset checkpoint",
             path.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, message)

@@ -37,7 +37,7 @@ pub(super) async fn note_generation(storage: &Storage, number: u64, rules: Recov
         false => Ok(()),
     };
     if let Err(error) = noted {
-        tracing::warn!(%error, "the number of this start is not noted");
+        tracing::warn!(%error, "cannot write the generation file");
     }
 }
 

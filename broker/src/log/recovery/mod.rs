@@ -315,7 +315,7 @@ fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, folder: &Path) {
             set_aside = %folder.display(),
             "the journal holds records of a topic that the metadata does not know; they are not \
              served: restore the metadata and the set-aside journals from before this start, or \
-             create the topic anew and write its records again"
+             recreate the topic and write its records again"
         );
     }
 }

@@ -131,7 +131,7 @@ impl PartitionReplay {
             }
             EntryKind::Append | EntryKind::Extent if entry.segment_base > self.segment_base => {
                 Err(Stopped::Suspect(format!(
-                    "the journal goes on in segment {} and never closed {}",
+                    "the journal continues in segment {} and never closed {}",
                     entry.segment_base, self.segment_base
                 )))
             }
@@ -398,7 +398,7 @@ impl Told {
 
 fn gap(entry: &EntryHeader, end: u64) -> Stopped {
     Stopped::Suspect(format!(
-        "the journal goes on at byte {} of segment {} and the bytes from {end} on are missing",
+        "the journal continues at byte {} of segment {} and the bytes from {end} on are missing",
         entry.position, entry.segment_base
     ))
 }

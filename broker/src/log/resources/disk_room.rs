@@ -201,7 +201,7 @@ impl DiskRoom {
                     let shard = self.shard.get();
                     tracing::info!(
                         shard,
-                        "there is space on the disk again: produces are taken"
+                        "there is space on the disk again: produces are accepted"
                     );
                     return;
                 }
@@ -227,14 +227,14 @@ impl DiskRoom {
         if before.is_none() {
             tracing::error!(
                 path = %path.display(),
-                "no space left for a checkpoint: appends are refused until there is"
+                "no space left for a checkpoint: appends are rejected until there is"
             );
         }
     }
 
     pub(crate) fn checkpoint_found_room(&self) {
         if self.no_room_for_checkpoint.take().is_some() {
-            tracing::info!("there is space for checkpoints again: appends are taken");
+            tracing::info!("there is space for checkpoints again: appends are accepted");
         }
     }
 

@@ -19,7 +19,7 @@ pub(crate) async fn exists(storage: &Storage) -> io::Result<bool> {
 pub(crate) async fn leave(storage: &Storage) {
     let mark = vec![(PathBuf::from(PATH), vec![])];
     if let Err(error) = storage.write_files(mark, Behind::Kept).await {
-        tracing::warn!("the next start is not told that the disk failed: {error}");
+        tracing::warn!("cannot write the disk failure marker: {error}");
     }
 }
 

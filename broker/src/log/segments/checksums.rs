@@ -122,7 +122,7 @@ impl Checksums {
     /// with it.
     pub fn decode(bytes: &[u8], base_offset: Offset) -> Result<Checksums, String> {
         let mut fields = FieldReader::new(bytes);
-        let cut = || format!("{} bytes, which is no header", bytes.len());
+        let cut = || format!("{} bytes, too short for a header", bytes.len());
         if bytes.len() < HEADER_BYTES {
             return Err(cut());
         }

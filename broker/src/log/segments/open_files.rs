@@ -215,7 +215,7 @@ impl SegmentFile {
         if let Some(surplus) = self.open_files.admit(&self.place).await
             && let Err(error) = surplus.close().await
         {
-            tracing::warn!("a segment's file did not close: {error}");
+            tracing::warn!("cannot close a segment file: {error}");
         }
         let opening = self.open_files.opening.acquire(1).await;
         let file = Rc::new(storage.open(path, mode).await?);

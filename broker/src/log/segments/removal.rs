@@ -367,13 +367,13 @@ impl Removal {
             io::Result::Ok((length, kept))
         };
         let (length, kept) = shortened.await.unwrap_or_else(|error| {
-            tracing::warn!("the space of a removed segment goes at once: {error}");
+            tracing::warn!("cannot truncate a deleted segment in steps: {error}");
             (0, 0)
         });
         if kept > 0 {
             self.emptied.borrow_mut().push_front(file);
         } else if let Err(error) = file.close().await {
-            tracing::warn!("the file of a removed segment did not close: {error}");
+            tracing::warn!("cannot close a deleted segment's file: {error}");
         }
         Some(length - kept)
     }

@@ -270,7 +270,7 @@ impl Segment {
     pub(crate) async fn file(&self, storage: &Storage) -> io::Result<FileInUse> {
         if self.retired.get() {
             return self.file.if_open().ok_or_else(|| {
-                io::Error::new(io::ErrorKind::NotFound, "the segment left its log")
+                io::Error::new(io::ErrorKind::NotFound, "the segment was deleted")
             });
         }
         let mode = if self.sealed.get() {

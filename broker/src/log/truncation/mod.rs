@@ -42,7 +42,7 @@ impl PartitionLog {
     pub(crate) async fn rewrite_epochs_file(&self) {
         let file = vec![self.epochs_file()];
         if let Err(error) = self.resources.storage.write_caches(file).await {
-            tracing::warn!(partition = %self.id(), "its leader epochs are not written: {error}");
+            tracing::warn!(partition = %self.id(), "cannot write the leader epochs: {error}");
         }
     }
 

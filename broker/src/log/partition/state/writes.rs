@@ -255,7 +255,7 @@ impl LogState {
             }
             // Nothing in memory: the log ends at a block boundary.
             None => {
-                assert!(next.size().is_multiple_of(BLOCK as u64), "a begun block");
+                assert!(next.size().is_multiple_of(BLOCK as u64), "a partial block");
                 (next, next.size(), crc32c(&[]))
             }
         }
