@@ -33,6 +33,7 @@ const WITH_MANIFESTS: u16 = 6;
 pub(crate) const HEADER_BYTES: usize = 52;
 /// The reason for a suspect partition is truncated to this many bytes.
 pub(crate) const LARGEST_REASON: usize = 1000;
+const _: () = assert!(LARGEST_REASON <= u16::MAX as usize);
 /// Larger checkpoint files are rejected. At the producer limit, `start.checkpoint` takes 15 MB per
 /// shard by default and 151 MB at most.
 pub(crate) const LARGEST_CHECKPOINT: u64 = 64 << 30;

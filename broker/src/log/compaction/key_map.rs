@@ -10,6 +10,7 @@ use super::key_hash::HashKey;
 
 /// Bytes of one slot: the hash, and the offset plus one, so that zero is an empty slot.
 pub(super) const SLOT_BYTES: usize = size_of::<Slot>();
+const _: () = assert!(SLOT_BYTES == 24);
 
 type Slot = [u64; 3];
 
@@ -74,6 +75,7 @@ impl KeyMap {
 
     /// The slot of this hash, or the empty one where it would go.
     fn find(&self, hash: [u64; 2]) -> usize {
+        debug_assert!(self.used < self.slots.len(), "one slot stays empty");
         let slots = self.slots.len();
         let mut at = ((u128::from(hash[0]) * slots as u128) >> 64) as usize;
         loop {

@@ -55,6 +55,7 @@ impl FormingGroup {
         journal_file_bytes: u64,
         builder: GroupBuilder<BufferSlice>,
     ) -> FormingGroup {
+        debug_assert!(builder.is_empty(), "a group starts empty");
         let quarter = usize::try_from(journal_file_bytes / 4).unwrap_or(usize::MAX);
         let mut group = FormingGroup {
             sequence: commits.placed() + 1,

@@ -80,6 +80,10 @@ impl PartitionLog {
     /// Advances the log start offset regardless of the high watermark. The caller holds
     /// `segments_lock`.
     pub(crate) async fn move_log_start(&self, to: Offset) -> Result<Offset, RearrangeError> {
+        assert!(
+            self.rearranging.available() == 0,
+            "the segment list is locked"
+        );
         {
             let mut state = self.state_mut();
             let log_start = state.log_start();

@@ -19,6 +19,10 @@ impl PartitionLog {
         offset: Offset,
         change: impl FnOnce(&mut LogState),
     ) -> Result<(), LogFailure> {
+        assert!(
+            self.rearranging.available() == 0,
+            "the segment list is locked"
+        );
         self.close_active();
         self.flush().await?;
         let checkpoints = &self.resources.checkpoints;

@@ -29,9 +29,11 @@ use crate::runtime::{AppendBuffer, BLOCK, BufferSlice};
 
 /// The chunk size for small appends, which share chunks.
 const SMALL_CHUNK: usize = 16 << 10;
+const _: () = assert!(SMALL_CHUNK.is_multiple_of(BLOCK));
 /// Appends of at least this size get exactly sized chunks, which may bypass the journal.
 pub(crate) const LARGE_APPEND: usize = 32 << 10;
 pub(crate) const LARGEST_CHUNK: usize = 1 << 20;
+const _: () = assert!(LARGEST_CHUNK.is_multiple_of(BLOCK));
 
 /// A buffer that maps to a contiguous range of one segment file.
 pub(crate) struct Chunk {

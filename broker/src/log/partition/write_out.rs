@@ -92,6 +92,7 @@ impl PartitionLog {
     }
 
     async fn write_until(self: &Rc<Self>, reach: Reach, until: u64) -> Result<(), LogFailure> {
+        debug_assert!(self.writing.available() == 0, "the write lock is held");
         loop {
             self.resources.check()?;
             let next = self.state().next_write(reach, until);
@@ -145,6 +146,10 @@ impl PartitionLog {
     }
 
     async fn write(&self, write: &Write) -> Result<(), LogFailure> {
+        assert!(
+            write.uncovered == 0,
+            "a block is backed up before it is rewritten"
+        );
         let resources = &self.resources;
         let failed = |error| LogFailure::new("write", write.segment.path(), &error);
         let file = write.segment.file(&resources.storage).await;

@@ -16,6 +16,7 @@ pub(crate) const RUN_BYTES: usize = 24;
 /// Set in the count of runs: the first offset of an open transaction and a coordinator's epoch
 /// follow it.
 const HAS_TRANSACTIONS: u8 = 0x80;
+const _: () = assert!(REMEMBERED_RUNS < HAS_TRANSACTIONS as usize);
 
 pub(super) fn put(producer: &Producer, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&producer.id.get().to_le_bytes());

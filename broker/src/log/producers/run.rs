@@ -6,6 +6,7 @@ use corelog_protocol::{Offset, Sequence, Timestamp, TimestampType};
 /// The most records in one run. Sequences wrap after [`i32::MAX`]; if the retained runs spanned
 /// that range, the next batch would look like a duplicate.
 const MOST_RECORDS: i32 = 1 << 28;
+const _: () = assert!(MOST_RECORDS < i32::MAX / super::REMEMBERED_RUNS as i32);
 
 /// A producer's records with consecutive sequences and offsets. Enough to detect a retry of any of
 /// them and respond with its original offset.
@@ -86,6 +87,7 @@ impl Run {
 
     /// Ends the run before `end`, which lies in it.
     pub(super) fn end_before(&mut self, end: Offset) {
+        assert!(end > self.base_offset, "a run keeps a record");
         let records = end.distance_from(self.base_offset);
         self.last_offset_delta = i32::try_from(records - 1).expect("it is shorter than it was");
     }

@@ -165,6 +165,10 @@ pub(super) async fn write_padded(
     bytes: &[u8],
     position: u64,
 ) -> Result<(), RecoveryError> {
+    debug_assert!(
+        position.is_multiple_of(BLOCK as u64),
+        "direct writes are aligned"
+    );
     let mut done = 0;
     for step in bytes.chunks(WRITE_BYTES) {
         let padded = step.len().next_multiple_of(BLOCK);

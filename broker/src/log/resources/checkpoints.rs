@@ -87,11 +87,16 @@ impl Checkpoints {
 
     /// Starts a checkpoint and returns its number.
     pub(crate) fn begin(&self) -> u64 {
+        assert!(
+            self.under_way.available() == 0,
+            "the checkpoint lock is held"
+        );
         self.begun.set(self.begun.get() + 1);
         self.begun.get()
     }
 
     pub(crate) fn is_durable(&self, number: u64) {
+        assert!(number == self.begun.get(), "checkpoints do not overlap");
         self.durable.advance(number);
     }
 

@@ -290,11 +290,14 @@ impl Commits {
 
     /// Records that a group is formed and about to be placed.
     pub(crate) fn placing(&self) {
+        debug_assert!(!self.placing.get(), "one group is placed at a time");
         self.placing.set(true);
     }
 
     /// Records that `group` is placed.
     pub(crate) fn is_placed(&self, group: u64) {
+        debug_assert!(self.placing.get(), "the group was formed");
+        debug_assert!(group == self.placed.get() + 1, "sequences are consecutive");
         self.placing.set(false);
         self.placed.set(group);
         self.looked.notify_waiters();
@@ -322,6 +325,7 @@ impl Commits {
 
     /// Records that all groups up to `group` are fsynced.
     pub(crate) fn is_flushed(&self, group: u64) {
+        debug_assert!(group <= self.placed.get(), "only placed groups are fsynced");
         self.flushed.advance(group);
         self.work.notify_waiters();
     }

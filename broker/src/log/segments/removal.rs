@@ -284,6 +284,7 @@ impl Removal {
     /// Immediately renames the files of a directory's retired segments. The caller holds
     /// [`SegmentDeleter::pause_deletions`].
     pub(crate) async fn rename_retired_in(&self, folder: &Path) -> io::Result<()> {
+        assert!(self.at_work.available() == 0, "deletions are paused");
         let is_here = |retired: &Retired| retired.segment.path().parent() == Some(folder);
         let (here, others): (VecDeque<_>, _) = self.retired.take().into_iter().partition(is_here);
         self.retired.replace(others);

@@ -59,6 +59,10 @@ impl PartitionLog {
     }
 
     async fn cut_segments_back(&self, to: Offset) -> Result<Offset, RearrangeError> {
+        assert!(
+            self.rearranging.available() == 0,
+            "the segment list is locked"
+        );
         let resources = &self.resources;
         resources.check()?;
         {
@@ -137,6 +141,10 @@ impl PartitionLog {
     /// Durably lowers the first dirty offset to `base` before a truncation, because data appended
     /// afterwards is dirty. The caller holds `segments_lock`.
     async fn compacted_only_below(&self, base: Offset) -> Result<(), LogFailure> {
+        assert!(
+            self.rearranging.available() == 0,
+            "the segment list is locked"
+        );
         if base >= self.compaction.first_dirty() {
             return Ok(());
         }

@@ -66,6 +66,7 @@ impl LogState {
     /// Replaces adjacent closed segments by one, and drops their transaction indexes. The aborted
     /// records that those refer to must be gone from the log.
     pub(crate) fn replace_segments(&mut self, these: &[Rc<Segment>], by: &Rc<Segment>) {
+        assert!(by.is_sealed(), "a cleaned segment is closed");
         for segment in these {
             segment.retire();
             self.segments.remove(&segment.base_offset());

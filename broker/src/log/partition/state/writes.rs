@@ -23,6 +23,7 @@ use crate::runtime::{BLOCK, BufferSlice};
 
 /// Bytes of one write to a segment.
 const WRITE_BYTES: usize = 1 << 20;
+const _: () = assert!(WRITE_BYTES.is_multiple_of(BLOCK));
 /// Chunks of at least this size are written in place. Smaller ones are copied into one buffer.
 pub(crate) const WHOLE_CHUNK_BYTES: usize = 64 << 10;
 
