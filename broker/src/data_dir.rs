@@ -1,16 +1,16 @@
-//! The data folder: who may use it, and what it says about itself.
+//! The data directory: its lock, identity and layout.
 //!
-//! Plain blocking file calls, before any executor starts and after all have ended. A folder that was
-//! used before can be opened on a full disk: what is written then has its place already.
+//! Uses blocking I/O, before any executor starts and after all have stopped. A previously used
+//! directory can be opened on a full disk, because every write reuses allocated space.
 //!
 //! ```text
-//! DIR/.lock            held while a broker runs; holds its process id
+//! DIR/.lock            held while a broker runs; contains its process id
 //! DIR/meta.properties  cluster, broker and directory ids, format version (Kafka's file)
 //! DIR/ports.json       where the running broker listens
 //! DIR/metadata/        the metadata log and its snapshot
 //! DIR/journal/         the shards' commit journals
-//! DIR/data/            a folder per partition
-//! DIR/import/          partitions of Kafka's that the next start takes over
+//! DIR/data/            one directory per partition
+//! DIR/import/          Kafka partitions to import at the next startup
 //! ```
 
 pub(crate) mod cluster_id;
@@ -42,25 +42,25 @@ const LOCK: &str = ".lock";
 const META: &str = "meta.properties";
 const META_BYTES_MAX: u64 = 64 << 10;
 const PORTS: &str = "ports.json";
-/// Keeps the place of `ports.json` while no broker serves.
+/// Keeps the disk space of `ports.json` allocated while no broker serves.
 const NO_PORTS: &str = "ports.json.tmp";
 
 const DATA: &str = "data";
-/// The folders that are never empty once a broker has kept something.
+/// The subdirectories whose contents show that a broker has stored state.
 const KEPT: [&str; 3] = ["metadata", "journal", DATA];
-/// Where folders of another broker's partitions wait to be taken over.
+/// Holds another broker's partition directories until they are imported.
 pub(crate) const IMPORT: &str = "import";
 
-/// A folder that this process alone may use, until it is dropped.
+/// A data directory, locked by this process until dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     properties: Properties,
-    /// The lock ends when this is closed, however the process ends.
+    /// Closing the file releases the lock, however the process exits.
     _lock: File,
 }
 
-/// Where a running broker listens, as `ports.json` says it.
+/// A running broker's listen addresses, as written to `ports.json`.
 #[derive(Clone, Copy, Serialize, PartialEq, Eq, Debug)]
 pub struct Ports {
     /// The native protocol.
@@ -73,7 +73,7 @@ pub struct Ports {
 }
 
 impl DataDir {
-    /// Creates or opens the folder, takes its lock, and checks that it is this broker's.
+    /// Creates or opens the directory, locks it, and checks that it belongs to this broker.
     pub fn open(config: &BrokerConfig) -> Result<Self, DataDirError> {
         let path = &config.data_dir;
         fs::create_dir_all(path).map_err(failed("create", path))?;
@@ -91,14 +91,15 @@ impl DataDir {
         };
         properties.check(&path, config)?;
         refuse_kafka_at_work(&path.join(IMPORT))?;
-        // A first start that came to nothing must not decide whether this one founds a cluster by itself.
+        // An aborted first startup must not determine whether this one bootstraps a standalone
+        // cluster.
         let has_others = !config.cluster_nodes.is_empty();
         if properties.cluster_id.is_empty() != has_others && is_unused(&path, &properties)? {
             properties.cluster_id = Properties::draw(config).cluster_id;
             replace(&path, META, properties.to_text().as_bytes())?;
         }
         raise_format(&path, &properties)?;
-        // A broker that was killed left its ports behind.
+        // A killed broker leaves `ports.json` behind.
         take_ports_away(&path)?;
         Ok(Self {
             path,
@@ -107,48 +108,48 @@ impl DataDir {
         })
     }
 
-    /// The folder's absolute path.
+    /// The directory's absolute path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Empty if the folder is that of a node with `cluster.nodes` and had joined no cluster when it was
+    /// Empty if `cluster.nodes` is set and the node had not joined a cluster when the directory was
     /// opened.
     pub fn cluster_id(&self) -> &str {
         &self.properties.cluster_id
     }
 
-    /// The id that this folder drew when it was first used.
+    /// The id generated when the directory was first used.
     pub fn directory_id(&self) -> &str {
         &self.properties.directory_id
     }
 
-    /// The same, as the cluster knows it.
+    /// The directory id in binary form.
     pub(crate) fn directory(&self) -> DirectoryId {
         self.properties.directory()
     }
 
-    /// Writes `ports.json`: from now on, clients are served.
+    /// Writes `ports.json`, which signals that the broker serves clients.
     pub fn write_ports(&self, ports: &Ports) -> Result<(), DataDirError> {
         let mut json = serde_json::to_string(ports).expect("addresses always become JSON");
         json.push('\n');
         replace(&self.path, PORTS, json.as_bytes())
     }
 
-    /// Takes `ports.json` away and gives the lock back.
+    /// Removes `ports.json` and releases the lock.
     pub fn close(self) -> Result<(), DataDirError> {
         take_ports_away(&self.path)
     }
 }
 
-/// A data folder that no broker may start in, until this is dropped.
+/// Prevents a broker from starting in a data directory, until dropped.
 #[derive(Debug)]
 pub struct FolderLock {
     _file: File,
 }
 
 impl FolderLock {
-    /// Locks a folder that a broker used before, for work on its files.
+    /// Locks an existing data directory for offline work on its files.
     ///
     /// # Errors
     /// [`DataDirError::InUse`] while a broker runs there.
@@ -172,7 +173,7 @@ fn lock(folder: &Path) -> Result<File, DataDirError> {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
             let mut pid = String::new();
-            // The one who holds the lock may be writing its number at this moment.
+            // The lock holder may be writing its process id right now.
             let read = Read::by_ref(&mut file).take(20).read_to_string(&mut pid);
             let pid = pid.trim();
             return Err(DataDirError::InUse {
@@ -187,15 +188,15 @@ fn lock(folder: &Path) -> Result<File, DataDirError> {
     Ok(file)
 }
 
-/// Writes a file anew into the room that it has: a full disk would not give back what a truncation let
-/// go.
+/// Overwrites a file in place. Truncating first would free blocks that a full disk may not give
+/// back.
 fn write_over(file: &mut File, bytes: &[u8]) -> io::Result<()> {
     file.rewind()?;
     file.write_all(bytes)?;
     file.set_len(bytes.len() as u64)
 }
 
-/// What `meta.properties` says, if it is there.
+/// Parses `meta.properties`, if it exists.
 pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataDirError> {
     let text = read_bounded(&folder.join(META))?;
     let parsed = text.as_deref().map(Properties::parse).transpose();
@@ -212,7 +213,8 @@ pub(crate) fn read_properties(folder: &Path) -> Result<Option<Properties>, DataD
     })
 }
 
-/// Keeps earlier builds out, before anything is written that they cannot read.
+/// Raises the format version, to lock out older builds before anything is written that they cannot
+/// read.
 pub(crate) fn raise_format(folder: &Path, properties: &Properties) -> Result<(), DataDirError> {
     if properties.format == FORMAT_VERSION {
         return Ok(());
@@ -225,7 +227,8 @@ pub(crate) fn raise_format(folder: &Path, properties: &Properties) -> Result<(),
     );
     let path = folder.join(META);
     let text = properties::with_newest_format(&read_bounded(&path)?.unwrap_or_default());
-    // In place, for a full disk has no room for a copy. One byte changes, which no crash can tear.
+    // In place, because a full disk has no space for a copy. Only one byte changes, so the write
+    // cannot tear.
     let raised = OpenOptions::new()
         .write(true)
         .open(&path)
@@ -236,13 +239,13 @@ pub(crate) fn raise_format(folder: &Path, properties: &Properties) -> Result<(),
     raised.map_err(failed("write", &path))
 }
 
-/// No start has come as far as to found or join a cluster.
+/// Whether no startup has yet bootstrapped or joined a cluster.
 fn is_unused(folder: &Path, properties: &Properties) -> Result<bool, DataDirError> {
     let is_kept = kept(folder)?.iter().any(|(_, is_used)| *is_used);
     Ok(!is_kept && !properties.was_adopted)
 }
 
-/// Those of [`KEPT`] that are there, and whether they hold anything.
+/// The existing [`STATE_DIRS`], each with whether it has entries.
 fn kept(folder: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
     let mut kept = Vec::new();
     for name in KEPT {
@@ -256,11 +259,12 @@ fn kept(folder: &Path) -> Result<Vec<(&'static str, bool)>, DataDirError> {
     Ok(kept)
 }
 
-/// The first start in this folder: draws its ids.
+/// Initializes a new data directory and generates its ids.
 fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> {
     let kept = kept(folder)?;
     match (&kept[..], kept.iter().find(|(_, is_used)| *is_used)) {
-        // No start leaves it alone there: somebody has put partitions of another broker's into it.
+        // No startup creates only `data`, so an operator has copied another broker's partitions
+        // there.
         ([(DATA, true)], _) => {
             let (data, import) = (folder.join(DATA), folder.join(IMPORT));
             if is_corelogs(folder, &data).map_err(failed("look into", &data))? {
@@ -281,16 +285,16 @@ fn found(folder: &Path, config: &BrokerConfig) -> Result<Properties, DataDirErro
     }
     let properties = Properties::draw(config);
     replace(folder, META, properties.to_text().as_bytes())?;
-    // The folder's own name must be as durable as what is kept in it.
+    // The directory's entry in its parent must be durable too.
     if let Some(parent) = folder.parent() {
         sync(parent)?;
     }
     Ok(properties)
 }
 
-/// Whether a run of this broker left the partitions in `data`, and its journal may hold records that they do
-/// not. It leaves traces: its ports, checksums beside closed segments, and segments without an index, which
-/// Kafka never has.
+/// Whether Corelog wrote the partitions in `data`, in which case the missing journal may hold
+/// records that they lack. Looks for what Kafka never leaves: a ports file, segment checksum files,
+/// or a segment without an index.
 fn is_corelogs(folder: &Path, data: &Path) -> io::Result<bool> {
     if folder.join(PORTS).exists() || folder.join(NO_PORTS).exists() {
         return Ok(true);
@@ -315,10 +319,10 @@ fn is_corelogs(folder: &Path, data: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Kafka holds a lock in the folder that it works in, by `fcntl`(2).
+/// A running Kafka holds an `fcntl`(2) lock in its log directory.
 fn refuse_kafka_at_work(folder: &Path) -> Result<(), DataDirError> {
     let path = folder.join(LOCK);
-    // The file may be somebody else's, who lets others read it only: that is enough for a shared lock.
+    // The file may belong to another user. Read access is enough for a shared lock.
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -331,7 +335,7 @@ fn refuse_kafka_at_work(folder: &Path) -> Result<(), DataDirError> {
     })
 }
 
-/// Puts a small file in place so that after a crash the old or the new one is there, whole.
+/// Replaces a small file atomically and durably.
 fn replace(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
     let path = folder.join(name);
     let temporary = folder.join(format!("{name}.tmp"));

@@ -1,6 +1,7 @@
-//! Checks `meta.properties` and `metadata/` of a data folder as a start would, for `corelog log verify`.
+//! Runs the startup checks on a data directory's `meta.properties` and `metadata/`, for
+//! `corelog log verify`.
 //!
-//! It takes no lock and changes nothing, so it also works on a backup and beside a running broker.
+//! Read-only and lock-free, so it also works on a backup and beside a running broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,15 +21,15 @@ const PROPERTIES: &str = "meta.properties";
 const METADATA_FOLDER: &str = "metadata";
 const SNAPSHOT: &str = "metadata/snapshot";
 
-/// Where the committed metadata of a data folder places partitions.
+/// The replica assignment in a data directory's committed metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Assignment {
-    /// The partitions of which this broker has a replica, each with the name of its folder.
+    /// The partitions with a replica on this broker, each with its directory name.
     pub here: BTreeMap<TopicPartition, String>,
     /// The partitions that are on other brokers only.
     pub elsewhere: BTreeSet<TopicPartition>,
-    /// Deleted topics that a journal may still name.
+    /// Deleted topics that a journal may still reference.
     pub deleted: BTreeSet<TopicId>,
 }
 
@@ -36,15 +37,15 @@ pub struct Assignment {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckError {
-    /// A broker cannot use this file or folder.
+    /// A broker cannot use this file or directory.
     #[error("{problem}")]
     Damaged { path: PathBuf, problem: String },
-    /// This machine cannot read the metadata, for example without io_uring. It may be sound.
+    /// This machine cannot read the metadata, for example without io_uring. It may be intact.
     #[error("it was not checked: {cause}")]
     NotChecked { path: PathBuf, cause: String },
 }
 
-/// Reads the identity and the metadata of a data folder. `None`: it has never been a member of a cluster.
+/// Reads a data directory's identity and metadata. `None` if it has never been a cluster member.
 pub fn check_metadata(folder: &Path) -> Result<Option<Assignment>, CheckError> {
     let damaged = |name: &str, problem: String| CheckError::Damaged {
         path: folder.join(name),
@@ -115,7 +116,7 @@ async fn read(
         return Err(MetadataError::OtherFolder { broker });
     }
     let committed = stored.committed();
-    // A node that has joined and was sent nothing yet knows no topics.
+    // A new node that has received nothing yet knows no topics.
     let assignment = || Assignment::of(&committed.image, this.broker);
     Ok(committed.id.is_some().then(assignment))
 }

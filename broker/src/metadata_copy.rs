@@ -1,5 +1,6 @@
-//! The metadata of a data folder in which no broker runs: what `corelog cluster recover` looks at and
-//! rewrites when the quorum is gone for good. `broker/docs/metadata_log.md` says when and how.
+//! Offline access to a data directory's metadata, which `corelog cluster recover` inspects and
+//! rewrites after the quorum is permanently lost. `broker/docs/metadata_log.md` describes the
+//! procedure.
 
 use std::error::Error;
 use std::fs;
@@ -13,7 +14,7 @@ use crate::controller::{Member, MetadataError, StoredCopy};
 use crate::data_dir::{DataDirError, FolderLock, raise_format, read_properties};
 use crate::runtime::{ExecutorOptions, Storage, launch_shard};
 
-/// One node's copy of the metadata. No broker can start in its folder until this is dropped.
+/// One node's copy of the metadata. Holds the data directory's lock until dropped.
 pub struct MetadataCopy {
     folder: PathBuf,
     stored: StoredCopy,
@@ -21,12 +22,12 @@ pub struct MetadataCopy {
     _lock: FolderLock,
 }
 
-/// How far a copy reaches.
+/// The log position and membership of a metadata copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Reach {
     pub cluster_id: String,
-    /// Whose data folder it is in.
+    /// The broker that owns the data directory.
     pub broker: BrokerId,
     /// False if it waits to join its cluster again.
     pub is_member: bool,
@@ -62,7 +63,7 @@ pub enum CopyError {
 }
 
 impl MetadataCopy {
-    /// Locks the folder and reads its metadata, which stays as it is.
+    /// Locks the data directory and reads its metadata without changing it.
     ///
     /// # Errors
     /// [`DataDirError::InUse`] while a broker runs there.
@@ -71,7 +72,7 @@ impl MetadataCopy {
             path: folder.display().to_string(),
             missing,
         };
-        // Before the lock, which is a file: a folder that is somebody else's stays untouched.
+        // Check before locking, so that no lock file is created in an unrelated directory.
         let properties = read_properties(folder)?.ok_or_else(|| no_metadata("meta.properties"))?;
         let lock = FolderLock::take(folder)?;
         let snapshot = fs::metadata(folder.join("metadata/snapshot"));
@@ -108,8 +109,9 @@ impl MetadataCopy {
         &self.reach
     }
 
-    /// Makes this node the only member of its cluster, with all entries that it has. No other node of the
-    /// cluster may run again before [`MetadataCopy::prepare_to_join`] was called on its folder.
+    /// Makes this node the only member of its cluster, with all entries that it has. No other node
+    /// of the cluster may run again before [`MetadataCopy::prepare_to_join`] was called on its
+    /// directory.
     pub fn make_cluster_of_one(self) -> Result<(), CopyError> {
         if self.stored.last().id.is_none() {
             let path = self.folder.display().to_string();
@@ -118,7 +120,8 @@ impl MetadataCopy {
         self.rewrite(|stored, storage| async move { stored.lead_alone(&storage).await })
     }
 
-    /// Ends this node's membership and keeps its partitions: its next start joins the cluster as a new node.
+    /// Ends this node's membership and keeps its partitions. At its next startup it joins as a new
+    /// node.
     pub fn prepare_to_join(self) -> Result<(), CopyError> {
         self.rewrite(|stored, storage| async move { stored.leave(&storage).await })
     }

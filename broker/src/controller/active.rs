@@ -1,4 +1,4 @@
-//! What the active controller does for the other members, and for its own broker.
+//! Request handlers of the active controller, for other nodes and for its own broker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,13 +20,15 @@ use crate::metadata::{DirectoryId, is_internal};
 use crate::peer::{Call, Reply, Request};
 use crate::runtime::{now, timeout};
 
-/// Whoever has made a change may go to any broker next. One that takes longer to learn of it is not waited for.
-/// Where sessions are long because the machines are slow, it is a sixth of one.
+/// How long a response waits for the other brokers to apply the change, because the client may
+/// contact any of them next. Raised to a sixth of the session timeout where that is longer, as on
+/// slow machines.
 const SPREAD_TIMEOUT: Duration = Duration::from_millis(500);
-/// New partitions are waited for two sessions more, and so long at most: the broker that was asked waits for the
-/// answer twice as long.
+/// New partitions wait up to two more session timeouts, capped at this total. The forwarding
+/// broker's `RESPONSE_TIMEOUT` is twice as long.
 const CREATION_TIMEOUT_MAX: Duration = Duration::from_secs(10);
-/// The brokers of a new cluster register within this of the first. A node that has not by then may be no broker.
+/// The brokers of a new cluster register within this time of the first one. A node that has not
+/// registered by then may be a dedicated controller.
 const GATHERING: Duration = Duration::from_secs(3);
 
 impl Controller {
@@ -94,7 +96,8 @@ impl Controller {
         {
             self.gather_brokers(topics).await;
         }
-        // A new disk that has joined under the id stays: its starts are refused until the old one is given up.
+        // A replacement disk that has joined under this id stays in the quorum: its registration is
+        // rejected until the old disk is abandoned.
         let is_new_disk = |it: &Member| abandons && self.registered_folder(*it) != it.directory;
         let removed = removed.filter(|member| !is_new_disk(member));
         let done = self.submit(Work::Command(command)).await?;
@@ -115,8 +118,9 @@ impl Controller {
         Ok(Executed { outcome, offset })
     }
 
-    /// A topic keeps the replicas that it is made with, so in a new cluster it waits for the nodes that have joined
-    /// and not registered yet. The cluster's own topics grow later.
+    /// In a new cluster, waits for nodes that have joined the quorum but not yet registered,
+    /// because a topic keeps the replication factor it is created with. Internal topics do not
+    /// wait: they grow later.
     async fn gather_brokers(&self, topics: &[NewTopic]) {
         let default = usize::from(self.own.config.default_replication_factor);
         let factor = |topic: &NewTopic| match topic.replication_factor {
@@ -164,8 +168,9 @@ impl Controller {
         }
     }
 
-    /// As [`Controller::spread`]. A broker that was `live` and is fenced meanwhile, as for a slow disk, still answers
-    /// clients: it is waited for while it is heard.
+    /// Like [`Controller::wait_for_propagation`], but also waits for `live` brokers that were
+    /// fenced meanwhile (say, for a slow disk) and still send heartbeats, since they still respond
+    /// to clients.
     async fn spread_creation(&self, offset: i64, live: &[BrokerId]) {
         let is_everywhere = || {
             let sessions = self.sessions.borrow();
@@ -182,8 +187,9 @@ impl Controller {
         }
     }
 
-    /// A broker that is removed leaves the quorum too. A voter stays until its vote is taken, or a new disk takes
-    /// its place; then, like a dedicated controller, it is a member without a registration.
+    /// Removes an unregistered broker from the quorum. A voter stays until it is made a learner or
+    /// a new disk replaces it. Until then it is a member without a registration, like a dedicated
+    /// controller.
     async fn expel(&self, member: Member, outcome: Outcome) -> Result<Outcome, ControllerError> {
         let broker = member.broker;
         match &outcome {
@@ -209,7 +215,8 @@ impl Controller {
         }
     }
 
-    /// Whether a process runs on that node's folder. It is asked, since one that starts sends no heartbeats yet.
+    /// Whether a process runs on the node's data directory. Probes it, because a starting node
+    /// sends no heartbeats yet.
     async fn runs(&self, member: Member) -> bool {
         let broker = member.broker;
         if broker == self.own.config.broker_id || self.sessions.borrow().lives(broker, now()) {
@@ -218,7 +225,7 @@ impl Controller {
         self.answers(broker, self.registered_folder(member)).await
     }
 
-    /// The folder that is registered under that node's id, or else its own.
+    /// The directory id registered under the member's broker id, or else the member's own.
     fn registered_folder(&self, member: Member) -> DirectoryId {
         let image = self.image();
         let registered = image.brokers.get(&member.broker).map(|it| it.directory);
@@ -233,7 +240,8 @@ impl Controller {
         there.is_ok_and(|it| (it.broker, it.directory) == (broker, folder))
     }
 
-    /// A node that could not register is not admitted: it would take the place of the folder that can.
+    /// Handles `Join`. Rejects a node that could not register, since it would displace the data
+    /// directory that can.
     async fn admit(&self, join: Join) -> Result<NodeNumber, ControllerError> {
         let broker = join.member.broker;
         self.check_active()?;
@@ -250,7 +258,8 @@ impl Controller {
         }
         check_level(&image, join.features)?;
         check_directory(&image, broker, join.folder)?;
-        // The node judges by its own list, which may be short, or have it first.
+        // The node derives `wants_vote` from its own `cluster.nodes`, which may be incomplete or
+        // list it first.
         let mut member = join.member;
         member.wants_vote &= self.lacks_voters();
         let node = self.quorum.admit(member).await?;
@@ -259,7 +268,7 @@ impl Controller {
         Ok(node)
     }
 
-    /// More voters than [`VOTERS`] are for an operator to add.
+    /// Only an operator can add voters beyond [`VOTERS`].
     fn lacks_voters(&self) -> bool {
         let members = self.quorum.members();
         let wanting = members.nodes.values().filter(|it| it.wants_vote);
@@ -295,7 +304,8 @@ impl Controller {
         self.submit(Work::Register(call)).await.map(drop)
     }
 
-    /// A new cluster serves only once its metadata is as safe as the list of its nodes promises.
+    /// Rejects a new cluster's first registration until the metadata is as well replicated as
+    /// `cluster.nodes` promises.
     fn check_formed(&self) -> Result<(), ControllerError> {
         if !self.image().brokers.is_empty() {
             return Ok(());
@@ -344,7 +354,7 @@ impl Controller {
         }
     }
 
-    /// Of a broker whose disk is being replaced, the new one.
+    /// The broker's quorum member; during a disk replacement, the newer one.
     fn member(&self, broker: BrokerId) -> Option<Member> {
         let members = self.quorum.members();
         let newest = members.nodes.values().rfind(|it| it.broker == broker);

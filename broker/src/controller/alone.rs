@@ -1,4 +1,4 @@
-//! For tests that put their shards together themselves: the metadata of a broker that is alone.
+//! Test fixture: the controller of a standalone broker, for tests that assemble their own shards.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::metadata::{
 use crate::peer;
 use crate::runtime::{Progress, Simulator, Storage};
 
-/// Has registered this start. `None` where the disk fails.
+/// Starts the controller and registers the broker. `None` if the disk fails.
 pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controller)> {
     let config = Arc::new(BrokerConfig::default());
     let registration = BrokerRegistration {
@@ -39,7 +39,7 @@ pub(crate) async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, C
     Some((node, controller))
 }
 
-/// The snapshot with which that data folder would found that cluster.
+/// The snapshot that this data directory would write when it bootstraps `cluster`.
 pub(crate) fn first_snapshot(broker: BrokerId, directory: DirectoryId, cluster: &str) -> Vec<u8> {
     let mut simulator = Simulator::new(0);
     let disk = simulator.disk();

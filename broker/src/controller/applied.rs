@@ -1,3 +1,5 @@
+//! Tracks the metadata offset that each shard has applied.
+
 use std::cell::RefCell;
 
 use corelog_protocol::ShardId;
@@ -7,10 +9,10 @@ use crate::runtime::WaitFor;
 /// Below the offset of the empty image.
 const NOTHING: i64 = i64::MIN;
 
-/// How far every shard has applied the metadata. Lives on the metadata thread; the shards report to it.
+/// Lives on the metadata thread; the shards report to it.
 pub(super) struct Applied {
     by_shard: RefCell<Vec<i64>>,
-    /// The lowest of them. A dedicated controller has no shard that could be behind.
+    /// The minimum of `by_shard`; `i64::MAX` on a dedicated controller, which has no shards.
     by_all: WaitFor<i64>,
 }
 
@@ -22,7 +24,7 @@ impl Applied {
         }
     }
 
-    /// Reports may come late or twice; a shard never goes back.
+    /// Ignores late and duplicate reports.
     pub(super) fn report(&self, shard: ShardId, offset: i64) {
         let lowest = {
             let mut by_shard = self.by_shard.borrow_mut();
@@ -37,7 +39,7 @@ impl Applied {
         self.by_all.current()
     }
 
-    /// Waits until every shard has applied `offset`; false when the broker stops before.
+    /// Waits until every shard has applied `offset`. Returns false if the broker shuts down first.
     pub(super) async fn by_all(&self, offset: i64) -> bool {
         self.by_all.reached(offset).await.is_ok()
     }

@@ -1,4 +1,4 @@
-//! What the metadata threads of a cluster say to each other, beside the quorum's own calls.
+//! RPCs between the nodes' metadata threads. Raft's own RPCs are in `quorum`.
 
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::config::{ClusterNodes, ListenAddress};
 use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
 use crate::peer::{Call, IDENTIFY};
 
-/// Who is there? Any node answers, also one that belongs to no cluster yet.
+/// Asks a node for its identity. Every node responds, even before it has joined a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Identify {}
 
@@ -19,11 +19,11 @@ pub(super) struct Identity {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     pub incarnation: Incarnation,
-    /// By its `process.roles`.
+    /// Its `process.roles` include `controller`.
     pub may_vote: bool,
     /// Its `cluster.nodes`.
     pub nodes: ClusterNodes,
-    /// `None`: its folder is empty.
+    /// `None` if its data directory is empty.
     pub cluster: Option<Belonging>,
     #[serde(default)]
     pub features: FeatureLevels,
@@ -34,40 +34,41 @@ pub(super) struct Identity {
 pub(super) struct Belonging {
     pub id: String,
     pub members: usize,
-    /// How often it was recovered without a quorum.
+    /// How many times the cluster was recovered from a lost quorum.
     pub recoveries: u64,
-    /// Who the controller is and where, if it knows of one.
+    /// The active controller and its address, if known.
     pub controller: Option<(BrokerId, ListenAddress)>,
     /// The index of the last entry that it knows to be committed.
     #[serde(default)]
     pub committed: u64,
 }
 
-/// To the controller: a node with an empty folder wants to be a member.
+/// Asks the controller to add a node with an empty metadata log to the quorum.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Join {
     pub cluster_id: String,
     pub member: Member,
-    /// Of its data folder. The member has another one if that was a member's before.
+    /// The data directory's id. Differs from the id in `member` if the directory was a member
+    /// before.
     pub folder: DirectoryId,
     pub address: ListenAddress,
     #[serde(default)]
     pub features: FeatureLevels,
 }
 
-/// To the controller: a broker has started, and has replayed its journals.
+/// Registers a broker with the controller, after it has replayed its journals.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Register {
     pub node: NodeNumber,
     pub registration: BrokerRegistration,
-    /// The start that is registered under its id, as far as it knows. The call of a start that has died may arrive
-    /// after that of the next one, and is known by this.
+    /// The incarnation that the sender believes to be registered under its id. Detects a dead
+    /// incarnation's request that arrives after its successor's.
     pub replaces: Option<Incarnation>,
     #[serde(default)]
     pub last_run: Option<LastRun>,
 }
 
-/// To every voter, so that the next controller knows who lives when it takes over.
+/// Sent to every voter, so that a newly elected controller already knows which brokers are alive.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
     pub broker: BrokerId,
@@ -79,27 +80,29 @@ pub(super) struct Heartbeat {
     pub features: FeatureLevels,
     /// The metadata offset that all its shards have applied.
     pub applied: i64,
-    /// Nothing is left on its disk of the topics deleted at or below this offset.
+    /// The broker has removed all files of the topics deleted at or below this offset.
     pub deletions_finished: Option<i64>,
-    /// Why it does not vouch for its shards.
+    /// Why the broker asks to be fenced.
     pub trouble: Option<String>,
-    /// Why it should lead only what no other broker can.
+    /// Why the broker asks to be demoted: to lead only partitions that no other broker can.
     #[serde(default)]
     pub degradation: Option<String>,
 }
 
-/// What the controller, and no other voter, answers to a heartbeat.
+/// The active controller's response to a heartbeat. Other voters respond with `None`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Heard {
     pub is_member: bool,
-    /// Of the controller's image.
+    /// The offset of the controller's image.
     pub offset: i64,
-    /// A later node stands for the sender's broker. This is the data folder that is registered, or the unknown one.
+    /// Set if a newer quorum member has replaced the sender under its broker id. Holds the
+    /// registered directory id, or `DirectoryId::UNKNOWN`.
     #[serde(default)]
     pub replaced_in: Option<DirectoryId>,
 }
 
-/// A heartbeat in a cluster whose partitions may have several replicas.
+/// A heartbeat that also requests a `Confirmation`, to renew leader leases. Sent once the feature
+/// level allows replication.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct AskingHeartbeat {
     pub beat: Heartbeat,
@@ -108,13 +111,13 @@ pub(super) struct AskingHeartbeat {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Voucher {
     pub heard: Option<Heard>,
-    /// Who answers.
+    /// The responding node.
     pub node: NodeNumber,
-    /// Of the last entry that it holds, committed or not.
+    /// The index of its last log entry, committed or not.
     pub last_index: u64,
 }
 
-/// To the controller: a command that any broker was given.
+/// Forwards a command from any broker to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Execute {
     pub command: Command,
@@ -123,11 +126,11 @@ pub(super) struct Execute {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Executed {
     pub outcome: Outcome,
-    /// Of an image that holds the effect.
+    /// The offset of an image that includes the command's effect.
     pub offset: i64,
 }
 
-/// To the controller, who alone knows how far the members are.
+/// Asks for the quorum's status. Only the controller knows each member's replication progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ViewCluster {}
 

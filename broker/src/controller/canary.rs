@@ -1,38 +1,41 @@
-//! Bugs that the simulations of a cluster must catch.
+//! Deliberate bugs that the cluster simulations must catch.
 
 use crate::canary::canaries;
 
 canaries! {
-    /// An image is shown before its entries, and that they are committed, are flushed on this node.
+    /// An image is published before its entries and their commit are fsynced on this node.
     ImageBeforeFlush,
-    /// A vote is answered before it is flushed.
+    /// A vote is granted before it is fsynced.
     VoteNotFlushed,
-    /// An entry is acknowledged before it is flushed.
+    /// An entry is acknowledged before it is fsynced.
     EntryNotFlushed,
-    /// A replica stays in sync or eligible although its last run ended in a way that the durability does not outlive.
+    /// A replica stays in the ISR or ELR after a shutdown that the topic's durability does not
+    /// survive.
     LostTailStaysInSets,
-    /// A replica stays in sync or eligible although its broker has another data folder.
+    /// A replica stays in the ISR or ELR although its broker has a new data directory.
     EmptyDiskStaysInSets,
-    /// A replica whose broker has crashed or gone back to an older folder leads without a comparison of logs.
+    /// A replica leads without a log comparison after its broker crashed or was restored from an
+    /// older data directory.
     LogsNotCompared,
-    /// Heartbeats say that all is well, whatever the shards do.
+    /// Heartbeats never report the faults of shards.
     ShardsNotVouchedFor,
-    /// A broker that gets no metadata says nothing of it, and so is not fenced.
+    /// A broker that receives no metadata does not report it, and so is not fenced.
     StalledMetadataIgnored,
-    /// A broker that does not append keeps its leaderships.
+    /// A broker that cannot append keeps its leaderships.
     DegradedBrokerLeads,
-    /// Leaderships go to brokers that do not append either.
+    /// Leadership moves to brokers that cannot append either.
     DegradedSuccessor,
-    /// A controller that no heartbeat reaches stays, and fences all other brokers.
+    /// A controller that receives no heartbeats does not resign, and fences all other brokers.
     UnreachableControllerStays,
-    /// The word of one voter tells a leader that nobody has replaced it.
+    /// One voter's confirmation, instead of a majority's, renews a leader lease.
     OneVoterVouches,
-    /// Every member counts as caught up, and so may get a vote.
+    /// Every member counts as caught up, and so may become a voter.
     VoterBeforeCatchUp,
-    /// A node with an empty folder gets the number that its broker had.
+    /// A node with an empty data directory gets its broker's previous node number.
     NumberUsedAgain,
-    /// A start recovers its partitions by the metadata on its own disk, before it has caught up.
+    /// Startup recovers partitions using the local metadata, before catching up with the
+    /// controller.
     OldMetadataTrusted,
-    /// A voter that starts takes part at once, as if its disk could not have gone back.
+    /// A restarted voter participates at once, as if its disk could not have been rolled back.
     RestartedVoterTrusted,
 }

@@ -1,7 +1,9 @@
-//! A start in a cluster waits for the controller's metadata before it touches a partition.
+//! At startup, a cluster member catches up with the controller's metadata before it touches any
+//! partition.
 //!
-//! Its own copy may be older than its partitions, or the whole folder may be. By an old image it would let go of
-//! partitions that belong here, and skip their records in the journals.
+//! The local metadata may be older than the partitions, or the whole data directory may be stale.
+//! With a stale image the broker would drop partitions that it still hosts, and skip their records
+//! in the journals.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -18,26 +20,26 @@ use super::quorum::Role;
 use crate::metadata::DirectoryId;
 use crate::runtime::timeout;
 
-/// How often the words for which the start waits are renewed.
+/// How often the startup status message is refreshed.
 const PAUSE: Duration = Duration::from_millis(100);
-/// So many partitions are named in a message.
 const NAMED: usize = 10;
 
-/// What the controller says of this node.
+/// This node's quorum membership, according to the controller.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Membership {
     Current,
-    /// This data folder has joined again since, and then went back to a time before that.
+    /// This data directory rejoined as a new node, and was then rolled back to before that.
     Replaced,
 }
 
 impl Controller {
-    /// Returns when the image holds all that a controller had at some time after this start.
+    /// Returns once the local image includes everything that a controller had at some point after
+    /// this process started.
     pub(super) async fn catch_up(&self) -> Result<Membership, EnterError> {
         if self.has_caught_up() || is_planted(Canary::OldMetadataTrusted) {
             return Ok(Membership::Current);
         }
-        // The controller learns from them where this node is, and answers with its own offset.
+        // Heartbeats tell the controller this node's address, and the responses carry its offset.
         let _heartbeats = self.announce();
         let (mut watch, mut waiting) = (self.quorum.watch(), Waiting::new(&self.own));
         let mut seen = self.image();
@@ -78,7 +80,7 @@ impl Controller {
             || self.quorum.committed().is_some() && self.answered.get().is_some_and(holds)
     }
 
-    /// A dedicated controller registers no folder.
+    /// A dedicated controller has no registered directory id.
     pub(super) fn is_replaced(&self, heard: Heard) -> bool {
         let registered = match self.own.shards {
             0 => DirectoryId::UNKNOWN,
@@ -87,15 +89,15 @@ impl Controller {
         heard.replaced_in == Some(registered)
     }
 
-    /// Whether other nodes stand behind the image that this one has caught up with. The only voter has nobody to tell
-    /// it that its metadata is an older copy.
+    /// Whether other nodes have confirmed the image that this one caught up to. A sole voter cannot
+    /// detect that its metadata is stale.
     pub(crate) fn is_image_confirmed(&self) -> bool {
         self.quorum.members().sole_voter() != Some(self.quorum.node())
             && !is_planted(Canary::OldMetadataTrusted)
     }
 
-    /// This data folder does not know the start that is registered with it. Says what that costs, in the log and, for
-    /// as long as this run lasts, in `/health`.
+    /// Reports that the data directory has no record of its registered incarnation. Logs the
+    /// consequences, and shows any data loss in `/health` until the process ends.
     pub(crate) fn report_older_folder(&self) {
         let (image, me) = (self.image(), self.own.config.broker_id);
         let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";

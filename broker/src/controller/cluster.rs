@@ -1,4 +1,4 @@
-//! What an operator asks of the quorum, and is told of it.
+//! Types for describing the quorum and changing its voters, and the controller's error type.
 
 use std::time::Duration;
 
@@ -8,50 +8,52 @@ use serde::{Deserialize, Serialize};
 use crate::config::ListenAddress;
 use crate::metadata::DirectoryId;
 
-/// The quorum as the controller sees it; where there is none, as the node that was asked does.
+/// The quorum's status as the controller sees it or, without a controller, as the queried node
+/// does.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct ClusterView {
-    /// Whose view this is.
+    /// The node that produced this view.
     pub seen_by: BrokerId,
     pub term: u64,
     pub controller: Option<BrokerId>,
-    /// Entries of the metadata log that are committed.
+    /// The commit index of the metadata log.
     pub committed: u64,
-    /// In the order of their broker ids.
+    /// Sorted by broker id.
     pub members: Vec<MemberView>,
 }
 
-/// A node that holds the metadata log: a broker, or a dedicated controller, which has no registration.
+/// A node that holds the metadata log: a broker, or a dedicated controller, which has no
+/// registration.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct MemberView {
     pub broker: BrokerId,
     pub directory: DirectoryId,
     pub is_voter: bool,
-    /// Where the other nodes reach it.
+    /// Its inter-broker address.
     pub address: Option<ListenAddress>,
-    /// Entries of the log that it holds, where that is known.
+    /// The index of its last log entry, if known.
     pub holds: Option<u64>,
-    /// Since it was heard; `None` if it never was.
+    /// Time since the last contact; `None` if there was none.
     pub silent_for: Option<Duration>,
-    /// The version of the program that it runs, if it was heard.
+    /// The software version in its last heartbeat.
     pub version: Option<String>,
-    /// Why it does not vouch for its shards, in its own words.
+    /// The fault or degradation in its last heartbeat.
     pub trouble: Option<String>,
 }
 
-/// A member is to vote, or no longer.
+/// Adds a member to the voters, or removes it from them.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct VoterChange {
     pub broker: BrokerId,
-    /// Where it is given, the member's must be this one.
+    /// If set, must match the member's directory id.
     pub directory: Option<DirectoryId>,
     pub votes: bool,
 }
 
-/// Why a command was not carried out, whatever it was.
+/// A failure of a whole command, as opposed to a per-topic error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 pub(crate) enum ControllerError {
-    /// The command may or may not be found carried out after the next start.
+    /// The outcome is unknown: the command may turn out to be applied after a restart.
     #[error("the metadata could not be written: {message}")]
     Storage { message: String },
     #[error("the broker is stopping")]

@@ -1,4 +1,5 @@
-//! What the controller is asked, and what it answers. Both travel between brokers: a new field needs a default.
+//! Controller commands and their outcomes. Both are sent between brokers, so a new field needs a
+//! serde default.
 
 mod replicas;
 
@@ -14,12 +15,12 @@ pub(crate) use self::replicas::{
 use crate::config::ConfigDescription;
 use crate::metadata::{Incarnation, SettingsOwner, is_internal};
 
-/// What the controller can be asked to change. Both dialects translate into this.
+/// A request to change the metadata. Both client protocols translate into this.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     CreateTopics {
         topics: Vec<NewTopic>,
-        /// Only check, and say what would be created.
+        /// Validate and report what would be created, but change nothing.
         validate_only: bool,
     },
     DeleteTopics {
@@ -33,13 +34,14 @@ pub(crate) enum Command {
         topics: Vec<MorePartitions>,
         validate_only: bool,
     },
-    /// No journal names the topics deleted at or below this metadata offset any more.
+    /// Drops the tombstones of topics deleted at or below this offset, which no journal references
+    /// any more.
     ForgetDeletedTopics {
         through_offset: i64,
     },
-    /// A block of producer ids that nobody else is given.
+    /// Allocates an exclusive block of producer ids.
     AllocateProducerIds,
-    /// Partitions hold records of higher leader epochs than they have: theirs go on from there.
+    /// Raises the leader epochs of partitions whose imported records have higher ones.
     RaiseLeaderEpochs {
         topics: BTreeMap<TopicId, Vec<(PartitionIndex, LeaderEpoch)>>,
     },
@@ -48,48 +50,52 @@ pub(crate) enum Command {
         owners: Vec<AlterSettings>,
         validate_only: bool,
     },
-    /// A broker that does not run is gone for good.
+    /// Permanently removes a stopped broker.
     UnregisterBroker {
         id: BrokerId,
-        /// Partitions of which no other broker holds all go on with what another replica has, or else begin anew,
-        /// empty; those for whose replica no other broker is left go on with fewer. Otherwise both are a reason to
-        /// refuse.
+        /// Accept data loss and fewer replicas instead of rejecting the command. A partition with
+        /// no other complete replica continues from an incomplete one, or else empty. A partition
+        /// whose replica no other broker can take continues without it.
         abandon_partitions: bool,
     },
-    /// What the leaders of one shard propose. Where the epochs are right the partition epoch rises, even if nothing
-    /// else changes: so an image ends every proposal.
+    /// ISR changes proposed by the leaders on one shard, like Kafka's AlterPartition. If the epochs
+    /// match, the partition epoch is bumped even when nothing else changes, so a new image resolves
+    /// every proposal.
     ChangeInSync {
         proposals: Vec<InSyncProposal>,
     },
-    /// The leaders of these partitions hold produces back, and the `successor` of each has all that they have.
+    /// Completes leader transfers: each leader has paused produces, and its `successor` has caught
+    /// up.
     HandedOver {
         partitions: Vec<SeenPartition>,
     },
-    /// These replicas are not what they must be. Each leaves the lead and all sets, unless no other replica holds
-    /// all that is committed. The leader epoch rises, so that nothing counts that it had told its leader.
+    /// Reports corrupt replicas. Each loses leadership and leaves the ISR and ELR, unless no other
+    /// replica has all committed records. The leader epoch is bumped to invalidate the progress
+    /// that it had reported to its leader.
     ReplicaDamaged {
         broker: BrokerId,
-        /// The start that says so. A later one may have other files.
+        /// The reporting incarnation. A later one may have different files.
         incarnation: Incarnation,
         partitions: Vec<(TopicId, PartitionIndex)>,
     },
-    /// The logs of these replicas, for the election of their partitions' leaders. From feature level 3 on.
+    /// Reports the logs of replicas for an election by log comparison. Needs feature level 3.
     ReportLogs {
         broker: BrokerId,
-        /// The start that says so. A later one may have other files.
+        /// The reporting incarnation. A later one may have different files.
         incarnation: Incarnation,
         logs: Vec<LogOfReplica>,
     },
     ElectLeaders {
-        /// `None`: all that need it.
+        /// `None`: every partition that needs an election.
         elections: Option<Vec<Election>>,
-        /// For partitions without a leader, whatever is lost. Otherwise the preferred leaders.
+        /// True: an unclean election, for leaderless partitions. False: a preferred leader
+        /// election.
         unclean: bool,
         validate_only: bool,
     },
     Reassign {
         partitions: Vec<Reassignment>,
-        /// Otherwise another number of replicas is refused.
+        /// If false, a change of the replication factor is rejected.
         may_change_factor: bool,
         validate_only: bool,
     },
@@ -98,7 +104,7 @@ pub(crate) enum Command {
         drain: Drain,
         validate_only: bool,
     },
-    /// Raises the feature level. No node can go back to a build without it afterwards.
+    /// Raises the feature level. Afterwards no node can be downgraded to a build that lacks it.
     Finalize {
         /// `None`: the highest that the controller knows.
         level: Option<u16>,
@@ -107,7 +113,8 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// A consumer ends if a broker denies that these partitions exist. For a coordinator it asks again.
+    /// A consumer fails if a broker does not yet know a user partition, whereas it retries a
+    /// coordinator lookup.
     pub(super) fn creates_user_partitions(&self) -> bool {
         match self {
             Self::CreateTopics { topics, .. } => topics.iter().any(|it| !is_internal(&it.name)),
@@ -116,7 +123,7 @@ impl Command {
         }
     }
 
-    /// Whoever has sent it may go to any broker next, and expects to find its effect there.
+    /// Whether the sender may contact any broker next and expects to see the effect there.
     pub(super) fn concerns_other_brokers(&self) -> bool {
         !matches!(
             self,
@@ -139,13 +146,14 @@ pub(crate) struct NewTopic {
     pub name: String,
     /// `None`: the broker's `num.partitions`.
     pub partitions: Option<i32>,
-    /// `None`: by `default.replication.factor`.
+    /// `None`: `default.replication.factor`.
     pub replication_factor: Option<i16>,
     pub configs: Vec<(String, String)>,
-    /// The id that it had in another cluster, which records may name. It gets a new one if there is none, or if
-    /// a topic has or had it here.
+    /// The topic's id in another cluster, which imported records may reference. A new id is
+    /// generated if this is `None`, or if a topic here has or had it.
     pub id: Option<TopicId>,
-    /// The replicas of each partition, in place of both numbers. `None`: the controller places them.
+    /// The replicas of each partition; overrides `partitions` and `replication_factor`. `None`: the
+    /// controller places them.
     pub assignment: Option<Vec<Vec<BrokerId>>>,
 }
 
@@ -155,14 +163,14 @@ pub(crate) enum TopicSelector {
     Id(TopicId),
 }
 
-/// Changes to what a topic sets itself.
+/// Changes to a topic's config overrides.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct AlterTopic {
     pub name: String,
     pub changes: Vec<ConfigChange>,
 }
 
-/// Changes to what a broker, a group or a subscription to client metrics sets itself.
+/// Changes to the dynamic configs of a broker, a group or a client metrics subscription.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct AlterSettings {
     pub owner: SettingsOwner,
@@ -172,7 +180,7 @@ pub(crate) struct AlterSettings {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigChange {
     pub name: String,
-    /// `None`: it is no longer set.
+    /// `None` removes the override.
     pub value: Option<String>,
 }
 
@@ -180,57 +188,60 @@ pub(crate) struct ConfigChange {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct MorePartitions {
     pub name: String,
-    /// How many partitions the topic shall have in all.
+    /// The new total number of partitions.
     pub count: i32,
     /// The replicas of each new partition. `None`: the controller places them.
     pub assignment: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// What became of a command: one result per topic, in the order of the command.
+/// A command's result. Lists have one item per topic or partition, in request order.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     CreateTopics(Vec<Result<CreatedTopic, TopicError>>),
     DeleteTopics(Vec<Result<DeletedTopic, TopicError>>),
     /// The name of each topic altered.
     AlterTopicConfigs(Vec<Result<String, TopicError>>),
-    /// The name of each topic that has the partitions asked for.
+    /// The name of each topic that was expanded.
     CreatePartitions(Vec<Result<String, TopicError>>),
     DeletedTopicsForgotten,
-    /// `None`: there are no further ids.
+    /// `None` if producer ids are exhausted.
     AllocateProducerIds(Option<ProducerIdBlock>),
     LeaderEpochsRaised,
-    /// In the order of the command.
+    /// In request order.
     AlterSettings(Vec<Result<(), TopicError>>),
     /// How many partitions were abandoned.
     UnregisterBroker(Result<usize, TopicError>),
-    /// FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION: the partition had changed, perhaps by an earlier copy of the
-    /// proposal. INELIGIBLE_REPLICA: all was done but that a follower did not join.
+    /// FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION: the partition has changed, possibly through an
+    /// earlier attempt of the same proposal. INELIGIBLE_REPLICA: the proposal was applied, except
+    /// that a follower did not join the ISR.
     ChangeInSync(Vec<Result<(), ErrorCode>>),
-    /// After an error this hand-over is void for good, unless an earlier copy has made it: the image tells.
+    /// After an error the transfer can no longer happen, but an earlier attempt may have completed
+    /// it: check the image.
     HandedOver(Vec<Result<(), ErrorCode>>),
-    /// ELIGIBLE_LEADERS_NOT_AVAILABLE: no other replica holds all, so this one stays where it is and keeps its files.
+    /// ELIGIBLE_LEADERS_NOT_AVAILABLE: no other replica is complete, so this one keeps its role and
+    /// its files.
     ReplicaDamaged(Vec<Result<(), ErrorCode>>),
-    /// The image tells which reports were taken.
+    /// The image shows which reports were accepted.
     LogsReported,
-    /// Without a list in the command, only partitions that need an election.
+    /// If the command listed no partitions, covers only those that needed an election.
     ElectLeaders(Vec<(NamedPartition, Result<Elected, TopicError>)>),
     Reassign(Vec<Result<Reassigned, TopicError>>),
     Drain(Result<Drained, TopicError>),
-    /// The feature level from now on.
+    /// The resulting feature level.
     Finalize(Result<u16, TopicError>),
 }
 
-/// Producer ids to be given out one by one.
+/// A range of producer ids that a broker assigns one by one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ProducerIdBlock {
-    /// The first that is left.
+    /// The next unused id.
     pub first: ProducerId,
     /// How many are left.
     pub left: u16,
 }
 
 impl ProducerIdBlock {
-    /// The ids of one block, as in Kafka.
+    /// The block size, as in Kafka.
     pub(crate) const IDS: u16 = 1000;
 
     /// Takes the next id; `None` when none is left.
@@ -249,7 +260,7 @@ pub(crate) struct CreatedTopic {
     pub id: TopicId,
     pub partitions: i32,
     pub replication_factor: i16,
-    /// Every setting in force.
+    /// The effective configs.
     #[serde(with = "described")]
     pub configs: Vec<ConfigDescription>,
 }
@@ -260,15 +271,15 @@ pub(crate) struct DeletedTopic {
     pub id: TopicId,
 }
 
-/// Why nothing was changed for one topic, or whatever else has settings.
+/// The error for one topic or other resource of a command. That resource is unchanged.
 #[derive(Clone, PartialEq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{message}")]
 pub(crate) struct TopicError {
-    /// As the command named it, if it did.
+    /// The name in the request, if any.
     pub name: Option<String>,
     pub id: Option<TopicId>,
     pub code: ErrorCode,
-    /// What is wrong, in words for the one who sent the command.
+    /// The error message for the client.
     pub message: String,
 }
 
@@ -283,7 +294,8 @@ impl TopicError {
     }
 }
 
-/// A topic's settings travel as names and values. What they mean is known at both ends.
+/// Serializes only the names, values and override flags of topic configs. The receiver fills in the
+/// rest.
 mod described {
     use std::collections::BTreeMap;
 

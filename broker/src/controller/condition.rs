@@ -1,6 +1,7 @@
-//! What a broker says of itself in its heartbeats, and how it finds out that its metadata stands still.
+//! The health that a broker reports in its heartbeats, and the detection of stalled metadata.
 //!
-//! Time is counted in heartbeats: when the whole process was paused, no part of it is to blame.
+//! Stalls are measured in heartbeat intervals, so that a pause of the whole process is not blamed
+//! on one component.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -13,21 +14,23 @@ use super::member::Controller;
 use crate::partition::LEASE;
 use crate::runtime::Instant;
 
-/// Shards may take so many sessions for one image: it may bring thousands of partitions.
+/// Session timeouts that the shards may take to apply one image, which can add thousands of
+/// partitions.
 const SESSIONS_TO_APPLY: u32 = 20;
 
 /// Why a broker should not lead.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Condition {
-    /// It is to be fenced.
+    /// Why the broker should be fenced.
     pub trouble: Option<String>,
-    /// It does not append, and may still be read. It is to lead only what no sound replica can.
+    /// Why the broker cannot append, though it may serve reads. It should lead only where no
+    /// healthy replica can.
     pub degradation: Option<String>,
-    /// Some follower has confirmed one of its leaders within a session.
+    /// A follower has confirmed one of this broker's leaders within the session timeout.
     pub is_followed: bool,
 }
 
-/// For how long pending work has made no progress.
+/// Measures how long pending work has made no progress.
 #[derive(Default)]
 pub(crate) struct Stall<T> {
     progress: Option<T>,
@@ -35,7 +38,8 @@ pub(crate) struct Stall<T> {
 }
 
 impl<T: PartialEq> Stall<T> {
-    /// To be called once an `interval`, with something that changes at each progress; `None` while nothing is pending.
+    /// Call once per `interval`, with a value that changes on progress, or `None` if nothing is
+    /// pending.
     pub(crate) fn observe(&mut self, progress: Option<T>, interval: Duration) {
         self.length = match progress.is_some() && progress == self.progress {
             true => self.length + interval,
@@ -45,25 +49,26 @@ impl<T: PartialEq> Stall<T> {
     }
 }
 
-/// What a node knows of its own condition.
+/// The state of a node's own health checks.
 #[derive(Default)]
 pub(super) struct SelfCheck {
-    /// As its last heartbeat said.
+    /// As reported in the last heartbeat.
     pub condition: RefCell<Condition>,
-    /// When the controller last answered a heartbeat.
+    /// When the controller last responded to a heartbeat.
     pub answered_at: Cell<Option<Instant>>,
-    /// When most voters last held no more than this node had applied.
+    /// When a majority of voters last had no entry beyond what this node has applied.
     pub confirmed_at: Cell<Option<Instant>>,
-    /// When a voter last held more than this node.
+    /// When a voter's log was last seen ahead of this node's.
     pub behind_at: Cell<Option<Instant>>,
-    /// The nodes whose machines refused the last heartbeat: their processes do not run.
+    /// Nodes that are known to be down: the last heartbeat got "connection refused".
     pub stopped: RefCell<BTreeSet<BrokerId>>,
     receiving: RefCell<Stall<i64>>,
     applying: RefCell<Stall<i64>>,
 }
 
 impl Controller {
-    /// Adds the metadata's condition to that of the `shards`, and logs what is new. Once a heartbeat interval.
+    /// Combines the health of the `shards` and of the metadata, and logs changes. Called once per
+    /// heartbeat interval.
     pub(super) fn check_self(&self, shards: Condition) -> Condition {
         let shards = match is_planted(Canary::ShardsNotVouchedFor) {
             true => Condition::default(),
@@ -71,7 +76,7 @@ impl Controller {
         };
         let metadata = self.check_metadata();
         let condition = Condition {
-            // With an image that stands still, it would be given partitions that it never opens.
+            // A broker with stalled metadata would be assigned partitions that it never opens.
             trouble: shards
                 .trouble
                 .or_else(|| self.metadata_failure())
@@ -106,7 +111,8 @@ impl Controller {
         let (mut receiving, mut applying) =
             (check.receiving.borrow_mut(), check.applying.borrow_mut());
         let is_pending = self.highest_known_offset() > image.offset || self.active().is_none();
-        // Without a controller there is nothing to receive, and nothing is proved either.
+        // Without a controller there is nothing to receive, so the timer neither advances nor
+        // resets.
         if !is_pending || self.is_recent(check.answered_at.get()) {
             receiving.observe(is_pending.then_some(image.offset), interval);
         }
@@ -126,7 +132,8 @@ impl Controller {
         }
     }
 
-    /// For a session most voters have not confirmed this broker's metadata, so it may be fenced without knowing.
+    /// No majority of voters has confirmed this broker's metadata for a session timeout, so it may
+    /// be fenced without knowing.
     pub(super) fn is_unconfirmed(&self) -> bool {
         let confirmed_at = self.self_check.confirmed_at.get();
         self.quorum.members().nodes.len() > 1
@@ -134,8 +141,9 @@ impl Controller {
                 .is_some_and(|at| at.elapsed() > self.own.config.broker_session_timeout + LEASE)
     }
 
-    /// Another voter has metadata that does not get here. Or this broker reaches neither followers nor most voters,
-    /// and enough of those may be running to replace it.
+    /// The metadata is unconfirmed, and either a voter has entries that do not arrive here, or this
+    /// broker reaches neither followers nor a majority while enough voters may be running to
+    /// replace it.
     pub(super) fn is_outdated(&self) -> bool {
         if !self.is_unconfirmed() {
             return false;

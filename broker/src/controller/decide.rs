@@ -1,4 +1,5 @@
-//! What a command changes: records and answers out of an image and a command. Pure.
+//! The controller's logic: pure functions from an image and a command to metadata records and an
+//! outcome.
 
 mod add_partitions;
 mod alter_settings;
@@ -39,20 +40,21 @@ use crate::metadata::{
     is_internal,
 };
 
-/// The bounds that the broker's configuration sets.
+/// Defaults and limits from the broker's configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Rules {
-    /// Partitions of a topic that does not say how many.
+    /// `num.partitions`
     pub num_partitions: u32,
-    /// Replicas of a topic that does not say how many, and of the cluster's own two.
+    /// The default replication factors of user topics and of the two internal topics.
     pub default_factor: u16,
     pub offsets_factor: u16,
     pub transactions_factor: u16,
-    /// Somebody has set `default.replication.factor`: fewer brokers than that are a reason to refuse.
+    /// `default.replication.factor` is set explicitly, so too few brokers fail a topic creation
+    /// instead of lowering the factor.
     pub insists_on_factor: bool,
     pub topic_partitions_max: u32,
     pub partitions_max: u32,
-    /// What groups have that set nothing, and the bounds of what they may set.
+    /// The default group configs, and the limits on overrides.
     pub groups: GroupConfig,
     pub sessions: RangeInclusive<Duration>,
     pub heartbeats: RangeInclusive<Duration>,
@@ -78,7 +80,7 @@ impl From<&BrokerConfig> for Rules {
 }
 
 impl Rules {
-    /// What a topic that does not say gets where there are brokers enough.
+    /// The topic's default replication factor, given enough brokers.
     fn replication_factor(&self, topic: &str) -> usize {
         usize::from(match topic {
             OFFSETS_TOPIC => self.offsets_factor,
@@ -87,7 +89,8 @@ impl Rules {
         })
     }
 
-    /// What it gets in this cluster. Fenced brokers count: a topic that is made during a restart is as safe as others.
+    /// The default replication factor in this cluster. Fenced brokers count, so a topic created
+    /// during a restart is as safe as any other.
     fn replication_factor_in(&self, image: &MetadataImage, topic: &str) -> usize {
         let wanted = self.replication_factor(topic);
         match image.replicates() {
@@ -98,7 +101,7 @@ impl Rules {
     }
 }
 
-/// What is to be made durable, and the answer once it is.
+/// The records to commit, and the outcome to return once they are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Decision {
     pub records: Vec<MetadataRecord>,
@@ -106,7 +109,6 @@ pub(crate) struct Decision {
 }
 
 impl Decision {
-    /// Only the answer is wanted.
     fn unless(mut self, validate_only: bool) -> Self {
         if validate_only {
             self.records.clear();
@@ -114,13 +116,14 @@ impl Decision {
         self
     }
 
-    /// With what follows for partitions of several replicas, once its records are applied.
+    /// Appends the changes to replicated partitions that `follows` derives from the resulting
+    /// image.
     fn and_then(
         mut self,
         image: &MetadataImage,
         follows: impl FnOnce(&MetadataImage) -> Vec<MetadataRecord>,
     ) -> Self {
-        // Records that do not apply are refused as a whole when they are proposed.
+        // If the records do not apply, the whole proposal is rejected later.
         if !self.records.is_empty()
             && image.brokers.len() > 1
             && let Ok(next) = image.apply(&self.records)
@@ -131,8 +134,8 @@ impl Decision {
     }
 }
 
-/// The answer to a command of a feature level that the cluster has not reached. It is given where the command was
-/// taken, since the controller may be of a build that cannot read it.
+/// The outcome of a command that needs a higher feature level than the cluster has. Computed on the
+/// receiving broker, because the controller may run a build that cannot decode the command.
 pub(super) fn answer_below_level(
     config: &BrokerConfig,
     image: &MetadataImage,
@@ -158,8 +161,8 @@ pub(super) fn answer_below_level(
     }
 }
 
-/// Decides about `command` on top of `image`. `members` are those of the quorum, with the feature levels that each
-/// was last heard to know. `new_id` draws the id of a new topic.
+/// Evaluates `command` against `image`. `members` lists the quorum's members with the feature
+/// levels in their last heartbeats. `new_id` generates topic ids.
 pub(crate) fn decide(
     rules: &Rules,
     image: &MetadataImage,
@@ -271,7 +274,6 @@ fn allocate_producer_ids(image: &MetadataImage) -> Decision {
     }
 }
 
-/// The partitions of all topics.
 fn held_partitions(image: &MetadataImage) -> usize {
     image
         .topics_by_id()
@@ -279,7 +281,7 @@ fn held_partitions(image: &MetadataImage) -> usize {
         .sum()
 }
 
-/// Refuses a number of partitions that no topic may have.
+/// Enforces the per-topic partition limit.
 fn check_topic_bound(rules: &Rules, topic: &str, wanted: i64) -> Result<(), TopicError> {
     let most = rules.topic_partitions_max;
     if (1..=i64::from(most)).contains(&wanted) {
@@ -292,7 +294,7 @@ fn check_topic_bound(rules: &Rules, topic: &str, wanted: i64) -> Result<(), Topi
     ))
 }
 
-/// Refuses partitions for which a cluster that holds `held` has no room.
+/// Enforces `partitions.max` in a cluster that has `held` partitions.
 fn check_cluster_bound(
     rules: &Rules,
     topic: &str,

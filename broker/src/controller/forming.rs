@@ -1,17 +1,19 @@
-//! From empty folders to a cluster: what a node does about the answers of those it lists. Pure.
+//! Cluster bootstrap: decides from the responses of the nodes in `cluster.nodes` whether an empty
+//! node creates a cluster, joins one or waits. No I/O.
 //!
-//! A cluster is founded only when every listed node answers, is empty and has the same list. A majority is not
-//! enough: two wiped nodes would found a second cluster beside the one that the third still holds.
+//! A cluster is created only if every listed node responds, is empty and has the same list. A
+//! majority is not enough: two wiped nodes would create a second cluster beside the one that the
+//! third still holds.
 
 use corelog_protocol::BrokerId;
 
 use super::calls::Identity;
 use crate::config::{ClusterNodes, ListenAddress};
 
-/// So many of the listed nodes vote: those with the lowest ids that may.
+/// The initial number of voters: the listed nodes with the lowest ids that may vote.
 pub(super) const VOTERS: usize = 3;
 
-/// A listed node other than this one, and its answer or why there is none.
+/// Another listed node, with its response to `Identify` or the error.
 pub(super) struct Asked {
     pub broker: BrokerId,
     pub address: ListenAddress,
@@ -25,13 +27,13 @@ pub(super) enum Step {
         cluster_id: String,
         controller: (BrokerId, ListenAddress),
     },
-    /// Ask again. The words say for what, and how to end the wait.
+    /// Retry. The message says what the node waits for, and how to end the wait.
     Wait(String),
-    /// No answer of another node can mend it.
+    /// A configuration error that retrying cannot fix.
     Refuse(String),
 }
 
-/// What the empty node `me` does next. `wanted` is the cluster that it must be a part of, if any.
+/// The next step for the empty node `me`. `wanted` is the required cluster id, if any.
 pub(super) fn next_step(me: &Identity, wanted: Option<&str>, asked: &[Asked]) -> Step {
     if let Some(step) = join(wanted, asked) {
         return step;
@@ -57,7 +59,7 @@ pub(super) fn next_step(me: &Identity, wanted: Option<&str>, asked: &[Asked]) ->
     }
 }
 
-/// What a node does next that has partitions, or a vote, and cannot use its metadata.
+/// The next step for a former member whose metadata is unusable. Never creates a cluster.
 pub(super) fn next_step_to_rejoin(wanted: Option<&str>, asked: &[Asked]) -> Step {
     let words = match join(wanted, asked) {
         Some(Step::Wait(words)) => words,
@@ -76,7 +78,7 @@ pub(super) fn wants_vote(me: &Identity, asked: &[Asked]) -> bool {
 }
 
 impl Asked {
-    /// A node that does not say otherwise may.
+    /// Assumed true for a node that did not respond.
     fn may_vote(&self) -> bool {
         !self.answer.as_ref().is_ok_and(|it| !it.may_vote)
     }
@@ -118,7 +120,7 @@ fn join(wanted: Option<&str>, asked: &[Asked]) -> Option<Step> {
     })
 }
 
-/// Why no cluster can be founded with this node yet.
+/// Why this node blocks the bootstrap, if it does.
 fn obstacle(nodes: &ClusterNodes, asked: &Asked) -> Option<String> {
     let Asked {
         broker, address, ..
@@ -137,7 +139,7 @@ fn obstacle(nodes: &ClusterNodes, asked: &Asked) -> Option<String> {
     }
 }
 
-/// What one list has and the other lacks; all of it, if that is nothing.
+/// Formats the entries of `one` that `other` lacks, or all of `one` if there are none.
 fn only_in(one: &ClusterNodes, other: &ClusterNodes) -> String {
     let differing = one.iter().filter(|(id, it)| other.address(*id) != Some(it));
     let differing: Vec<_> = differing.map(|(id, it)| format!("{id}@{it}")).collect();

@@ -1,8 +1,10 @@
-//! Heartbeats: how a member sends them, how a voter hears them, and how the controller acts on their absence.
+//! Broker heartbeats: members send them, voters record them, and the controller acts on expired
+//! sessions.
 //!
-//! Where partitions can have several replicas, each voter answers with the end of its log: see `vouchers`.
+//! Once the feature level allows replication, each voter responds with its last log index, which
+//! renews leader leases: see `confirmations`.
 //!
-//! A broker that is the only member hears itself when something changes, and sets no timer.
+//! A standalone broker sets no timer. It delivers a heartbeat to itself when something changes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,20 +32,24 @@ use crate::partition::LEASE;
 use crate::peer::{LinkError, Seat};
 use crate::runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 
-/// Before a node that has closed its connection, and is neither there nor gone, is dialled again. It doubles.
+/// The delay before a disconnected node is probed again after an inconclusive probe. Doubles each
+/// time.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 
-/// Whatever `broker.heartbeat.interval.ms` says, the voters are asked so often: leases must not run out in between.
+/// Heartbeats are sent at least this often, regardless of `broker.heartbeat.interval.ms`, so that
+/// leases do not expire in between.
 const ASK_INTERVAL: Duration = LEASE.checked_div(4).expect("not by zero");
 
-/// The heartbeat to be sent. A voter that is slow skips some, and holds up no other.
+/// The latest heartbeat, shared by the per-voter senders. A slow voter skips some and delays no
+/// other.
 struct Newest {
     beat: RefCell<Heartbeat>,
     number: WaitFor<u64>,
 }
 
 impl Controller {
-    /// From now on. `vouch` is called once an interval, and says what is wrong with the shards.
+    /// Starts the heartbeat task. `probe_shards` is called once per interval for the shards'
+    /// health.
     pub(crate) fn send_heartbeats(
         &self,
         deletions_finished: Option<i64>,
@@ -55,7 +61,7 @@ impl Controller {
         );
     }
 
-    /// Sends the heartbeats of a node whose shards have not started, until the result is dropped.
+    /// Sends heartbeats before the shards have started, until the returned task is dropped.
     pub(super) fn announce(&self) -> Task<()> {
         spawn(self.clone().beat(self.first_beat(None), Condition::default))
     }
@@ -75,7 +81,8 @@ impl Controller {
         }
     }
 
-    /// From now on `tell` is given a time, and the offset beyond which no image was committed then. It must not block.
+    /// Calls `tell(time, offset)` whenever the voters confirm that nothing beyond `offset` was
+    /// committed at `time`. It must not block.
     pub(crate) fn pass_vouchers_on(&self, tell: impl Fn(Instant, i64) + 'static) {
         let this = self.clone();
         self.keep(async move {
@@ -96,8 +103,8 @@ impl Controller {
         });
     }
 
-    /// From now on `tell` hears of each heartbeat that reports trouble (`true`) or finds the metadata outdated, and
-    /// until when that may go on unless it hears again. It must not block.
+    /// Calls `tell(until, has_fault)` for each heartbeat that reports a fault or finds the metadata
+    /// outdated. The state lasts until `until` unless renewed. It must not block.
     pub(crate) fn pass_trouble_on(&self, tell: impl Fn(Instant, bool) + 'static) {
         let this = self.clone();
         self.keep(async move {
@@ -112,7 +119,8 @@ impl Controller {
         });
     }
 
-    /// Once an interval, and at once when the shards have applied more, the controller is another, or the broker stops.
+    /// Sends a heartbeat every interval, and at once when the applied offset advances, the
+    /// controller changes or shutdown begins.
     async fn beat(self, first: Heartbeat, mut vouch: impl FnMut() -> Condition) {
         let newest = Rc::new(Newest {
             beat: RefCell::new(first),
@@ -185,7 +193,8 @@ impl Controller {
         }
     }
 
-    /// The voters. A node that knows of no controller may not know those either, and tries all that it lists.
+    /// The voters. Without a known controller the voter set may be stale too, so all of
+    /// `cluster.nodes` is added.
     fn listeners(&self) -> BTreeSet<BrokerId> {
         let (members, active) = (self.quorum.members(), self.active());
         let voters = members.voters.iter().flatten();
@@ -228,7 +237,8 @@ impl Controller {
         }
     }
 
-    /// A dedicated controller has no registration, and this node may not list it. Other members know where it is.
+    /// Asks other members for the controller's address. A dedicated controller has no registration,
+    /// and may be missing from this node's `cluster.nodes`.
     async fn ask_the_way(&self, controller: BrokerId) {
         for member in self.quorum.members().nodes.values() {
             if let Some(address) = self.peers.address(member.broker)
@@ -252,7 +262,7 @@ impl Controller {
         Ok(voucher.heard)
     }
 
-    /// Before that, some node may not know the question.
+    /// Below this feature level, some node may not support `LeaseHeartbeat`.
     fn asks(&self) -> bool {
         self.image().replicates()
     }
@@ -295,8 +305,9 @@ impl Controller {
         })
     }
 
-    /// Whether the broker has joined again since it was that node, and the later node has its place or is taking its
-    /// vote. What a recovery of the cluster has left out is for the operator to bring back.
+    /// Whether `broker` has rejoined under a newer node number that has replaced `node` or is
+    /// taking over its vote. Nodes left out of a cluster recovery do not count: the operator must
+    /// bring them back.
     fn has_successor(&self, node: NodeNumber, broker: BrokerId) -> bool {
         let members = self.quorum.members();
         let is_gone = !members.nodes.contains_key(&node);
@@ -307,8 +318,8 @@ impl Controller {
         })
     }
 
-    /// A node's connection has closed. If nobody listens where it did, or another process, it is gone, and its
-    /// session need not be waited for.
+    /// Probes a node whose connection has closed. If the connection is refused or another process
+    /// responds, the node is dead, and its session ends without waiting for the timeout.
     pub(super) async fn look_for(&self, broker: BrokerId) {
         let last = |sessions: &Sessions| {
             let session = sessions
@@ -328,14 +339,14 @@ impl Controller {
                     self.heard.notify_waiters();
                     return self.quorum.note_gone(broker).await;
                 }
-                // A process that is ending may still have its port.
+                // An exiting process may still hold its port.
                 Err(_) => sleep(pause).await,
             }
             pause *= 2;
         }
     }
 
-    /// Has brokers fenced and unfenced, whenever this node is the controller.
+    /// Fences and unfences brokers while this node is the active controller.
     pub(super) async fn watch_sessions(self) {
         let config = &self.own.config;
         let (mut watch, mut role, mut looked) = (self.quorum.watch(), None, now());
@@ -347,9 +358,9 @@ impl Controller {
             let is_due = {
                 let (mut sessions, members) = (self.sessions.borrow_mut(), self.quorum.members());
                 sessions.retain(|broker| members.nodes.values().any(|it| it.broker == broker));
-                // A controller that was paused has not heard what was said to it.
+                // A paused controller has missed heartbeats.
                 let has_slept = looked.elapsed() > config.broker_session_timeout * 3 / 4;
-                // A broker at rest sends no heartbeats, so its silence says nothing.
+                // An idle standalone broker sends no heartbeats, so its session must not expire.
                 if was != role || has_slept || self.is_at_rest() {
                     sessions.begin(now());
                 }
@@ -364,7 +375,7 @@ impl Controller {
                 continue;
             }
             if is_due {
-                // What fails is still due at the next look.
+                // Failed actions are retried in the next iteration.
                 let _ = self.submit(Work::Sessions).await;
             }
             if leads {
@@ -387,7 +398,8 @@ impl Controller {
         reason.filter(|_| !is_planted(Canary::UnreachableControllerStays))
     }
 
-    /// Of partitions with one replica. Each image is `searched` once, when all brokers have applied it.
+    /// Clears the recovering state of single-replica partitions. Scans each image once, after all
+    /// brokers have applied it; `searched` is the last offset scanned.
     async fn end_recoveries(&self, searched: &mut Option<i64>) {
         let image = self.image();
         let is_due = *searched != Some(image.offset)
@@ -404,7 +416,7 @@ impl Controller {
         }
     }
 
-    /// There is no other member, and this broker, and no other, serves.
+    /// This node is the only quorum member and the only unfenced broker.
     fn is_at_rest(&self) -> bool {
         let (image, me) = (self.image(), self.own.config.broker_id);
         self.quorum.members().nodes.len() == 1

@@ -1,4 +1,5 @@
-//! A broker that stops has others take over first, and does not let them wait for it afterwards.
+//! Controlled shutdown: a stopping broker transfers its leaderships, then has itself fenced so that
+//! no leader waits for it.
 
 use std::pin::pin;
 
@@ -11,7 +12,8 @@ use crate::metadata::{MetadataImage, PartitionImage};
 use crate::runtime::{now, sleep, timeout};
 
 impl Controller {
-    /// Returns when this broker leads nothing that another could, or when it is of no use to wait for that.
+    /// Returns when all possible leader transfers are done, the quorum is lost, or
+    /// `controlled.shutdown.timeout.ms` expires.
     pub(crate) async fn drain_for_stop(&self) {
         let patience = self.own.config.controlled_shutdown_timeout;
         let me = self.own.config.broker_id;
@@ -39,7 +41,8 @@ impl Controller {
         }
     }
 
-    /// Has this broker fenced now, and not only when its process has ended: leaders would wait for its replicas.
+    /// Has this broker fenced before its process exits, so that leaders stop waiting for its
+    /// replicas.
     pub(crate) fn ask_to_be_fenced(&self) {
         self.is_leaving.set();
     }
@@ -51,7 +54,7 @@ impl Controller {
             drain: Drain::ForStop(self.own.incarnation),
             validate_only: false,
         };
-        // Twice does no harm, and the controller may be the next to stop.
+        // Retry: the command is idempotent, and the controller may be shutting down too.
         loop {
             match self.execute(command.clone()).await {
                 Ok(Outcome::Drain(Err(error))) => {
@@ -64,12 +67,12 @@ impl Controller {
         }
         let is_to_go = |it: &PartitionImage| it.leader == Some(broker) && it.successor.is_some();
         self.until(|image| !any_partition(image, is_to_go)).await;
-        // Those who waited are told the new leader before their connections close.
+        // Let the shards send the new leader to waiting clients before their connections close.
         self.applied.by_all(self.image().offset).await;
         Ok(())
     }
 
-    /// As when all brokers stop together.
+    /// Resolves when no majority of voters is reachable, as when all brokers stop together.
     async fn quorum_lost(&self) {
         loop {
             let members = self.quorum.members();

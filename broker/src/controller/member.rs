@@ -1,4 +1,5 @@
-//! The controller as every member has it: whatever is asked here is carried to the one that is active.
+//! The `Controller` handle that every node has. It forwards requests to the active controller, and
+//! publishes metadata images.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -32,16 +33,17 @@ use crate::metrics::Decided;
 use crate::peer::{Call, Peers, Seat};
 use crate::runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 
-/// How long a command looks for a controller: several elections.
+/// How long a command waits for an active controller; enough for several elections.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long it waits for the answer of one that it found.
+/// How long a command waits for the controller's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-/// A controller that has lost its role still answers what it had committed.
+/// How long to keep waiting for a deposed controller, which still responds to commands that it had
+/// committed.
 const LAST_WORDS: Duration = Duration::from_millis(500);
-/// Before the same controller is tried again.
+/// The delay before the same controller is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A clone is the same. It stays on the metadata thread.
+/// A shared handle, confined to the metadata thread.
 #[derive(Clone)]
 pub(crate) struct Controller(Rc<Shared>);
 
@@ -51,32 +53,33 @@ pub(crate) struct Shared {
     pub(super) quorum: Quorum,
     pub(super) sessions: Rc<RefCell<Sessions>>,
     pub(super) decided: Rc<Cell<Decided>>,
-    /// A session has changed.
+    /// Notified when a session changes.
     pub(super) heard: Notify,
     pub(super) applied: Applied,
-    /// What the controller last answered to a heartbeat.
+    /// The controller's last heartbeat response.
     pub(super) answered: Cell<Option<Heard>>,
-    /// The controller has answered one.
+    /// Notified when the controller responds to a heartbeat.
     pub(super) has_answer: Notify,
-    /// Those that did not take the last heartbeat.
+    /// The nodes to which the last heartbeat failed.
     pub(super) unreached: RefCell<BTreeSet<BrokerId>>,
     pub(super) vouchers: RefCell<Vouchers>,
-    /// A voter has answered a heartbeat.
+    /// Notified when a voter responds to a heartbeat.
     pub(super) vouched: Notify,
     pub(super) self_check: SelfCheck,
-    /// A heartbeat is about to report trouble, or the metadata [is outdated](Controller::is_outdated).
+    /// Notified when a heartbeat is about to report a fault, or the metadata [is
+    /// outdated](Controller::is_outdated).
     pub(super) troubled: Notify,
-    /// The broker stops, and its heartbeats say so.
+    /// Once set, heartbeats ask for the broker to be fenced.
     pub(super) is_leaving: Event,
-    /// When the first broker of a new cluster has registered, if that was here.
+    /// When a new cluster's first broker registered, if this node was the controller.
     pub(super) founded: Cell<Option<Instant>>,
-    /// A listed node belongs to another cluster.
+    /// The `/health` message if a listed node belongs to another cluster.
     pub(super) other_cluster: RefCell<Option<String>>,
-    /// This start has found that partitions without other replicas lack records.
+    /// The `/health` message if startup found that unreplicated partitions have lost records.
     pub(super) lost_records: RefCell<Option<String>>,
     jobs: RefCell<Option<queue::Sender<Job>>>,
     turns: RefCell<Option<Task<()>>>,
-    /// They hold this, until it is closed.
+    /// Background tasks. They hold references to the controller until it is closed.
     tasks: RefCell<Vec<Task<()>>>,
     is_stopping: Cell<bool>,
 }
@@ -131,17 +134,17 @@ impl Controller {
         this
     }
 
-    /// Runs until [`Controller::close`].
+    /// Spawns a task that runs until [`Controller::close`].
     pub(super) fn keep(&self, task: impl Future<Output = ()> + 'static) {
         self.tasks.borrow_mut().push(spawn(task));
     }
 
-    /// All of it is committed, and on this node's disk.
+    /// The latest image. It is committed, and durable on this node.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.quorum.image()
     }
 
-    /// `publish` is given the present image and then newer ones. It must not block.
+    /// Calls `publish` with the current image and then with newer ones. It must not block.
     pub(crate) fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
         let (this, mut watch) = (self.clone(), self.quorum.watch());
         let mut last = self.image();
@@ -159,7 +162,8 @@ impl Controller {
         });
     }
 
-    /// A registration that was there at the start may be older than `cluster.nodes`; a new one is not.
+    /// A new registration overrides a known address. One loaded at startup does not, since it may
+    /// be older than `cluster.nodes`.
     pub(super) fn learn_addresses(&self, old: Option<&MetadataImage>, new: &MetadataImage) {
         for broker in new.brokers.values() {
             let is_new = old.is_some_and(|old| {
@@ -177,7 +181,7 @@ impl Controller {
         self.applied.report(shard, offset);
     }
 
-    /// False when the broker stops before.
+    /// Waits until every shard has applied `offset`. Returns false if the broker shuts down first.
     pub(crate) async fn applied_by_all(&self, offset: i64) -> bool {
         self.applied.by_all(offset).await
     }
@@ -187,7 +191,7 @@ impl Controller {
         self.quorum.members().nodes.len() == 1 && self.own.config.cluster_nodes.len() <= 1
     }
 
-    /// By the controller's last answer to a heartbeat.
+    /// According to the controller's last heartbeat response.
     pub(super) fn is_expelled(&self) -> bool {
         self.answered.get().is_some_and(|it| !it.is_member)
     }
@@ -207,7 +211,7 @@ impl Controller {
         }
     }
 
-    /// Carries out a command, and waits until every shard of this broker has applied its effect.
+    /// Executes a command, and waits until every shard of this broker has applied its effect.
     pub(crate) async fn execute(&self, command: Command) -> Result<Outcome, ControllerError> {
         if let Some(outcome) = answer_below_level(&self.own.config, &self.image(), &command) {
             return Ok(outcome);
@@ -215,7 +219,7 @@ impl Controller {
         let (call, began) = (Execute { command }, now());
         let Executed { outcome, offset } = loop {
             match self.ask(&call, || self.decide(call.command.clone())).await {
-                // A block that nobody got is no loss.
+                // Safe to retry: at worst a block of ids goes unused.
                 Err(ControllerError::Unanswered)
                     if call.command == Command::AllocateProducerIds
                         && began.elapsed() < PATIENCE
@@ -235,13 +239,15 @@ impl Controller {
         }
     }
 
-    /// For the start of a broker that [is alone](Controller::is_alone), whose shards apply nothing yet.
+    /// Executes a command during the startup of a [standalone](Controller::is_alone) broker,
+    /// without waiting for the shards.
     pub(crate) async fn execute_alone(&self, command: Command) -> Result<Outcome, ControllerError> {
         let done = self.submit(Work::Command(command)).await?;
         Ok(done.outcome.expect("a command has an outcome"))
     }
 
-    /// Registers a broker that [is alone](Controller::is_alone). It leads all its partitions in new epochs.
+    /// Registers a [standalone](Controller::is_alone) broker. It leads all its partitions in new
+    /// epochs.
     pub(crate) async fn register_alone(
         &self,
         broker: BrokerRegistration,
@@ -251,7 +257,8 @@ impl Controller {
         Ok(done.map(drop).map_err(failed)?)
     }
 
-    /// Registers this start, however long there is no controller, and returns when it serves. That takes heartbeats.
+    /// Registers this incarnation and returns once it is unfenced, which requires heartbeats to be
+    /// running. Waits indefinitely for a controller.
     pub(crate) async fn register(
         &self,
         broker: BrokerRegistration,
@@ -284,12 +291,12 @@ impl Controller {
             match answer {
                 Ok(()) => {
                     waiting.tell("catching up with the cluster".to_owned());
-                    // Asking again changes nothing, unless the registration was removed meanwhile.
+                    // Registering again is a no-op, unless the registration was removed meanwhile.
                     if timeout(PATIENCE, self.until(serves)).await.is_ok() {
                         return Ok(());
                     }
                 }
-                // A node that was removed hears of no controller but by the answers to its heartbeats.
+                // A removed node hears from the controller only through heartbeat responses.
                 Err(_) if self.is_expelled() => return Err(EnterError::Refused(no_member(id))),
                 Err(ControllerError::NoController) => waiting.pause(self.why_no_controller()).await,
                 Err(error) => waiting.after(error).await?,
@@ -301,7 +308,7 @@ impl Controller {
         self.ask(&change, || self.set_vote(change.clone())).await
     }
 
-    /// The controller's view if it answers, else this node's.
+    /// The controller's view if it responds, otherwise this node's.
     pub(crate) async fn view(&self) -> ClusterView {
         if let Role::Follows(Some(leader)) = self.quorum.role() {
             let asked = self
@@ -314,7 +321,7 @@ impl Controller {
         self.own_view()
     }
 
-    /// Has the active controller answer: by `call`, or `here` if it is this node.
+    /// Sends `call` to the active controller, or runs `here` if this node is active.
     async fn ask<T, C, F>(&self, call: &C, here: impl Fn() -> F) -> Result<T, ControllerError>
     where
         C: Call<Answer = Result<T, ControllerError>>,
@@ -322,7 +329,7 @@ impl Controller {
     {
         let (began, mut watch) = (now(), self.quorum.watch());
         loop {
-            // Whoever decides, this node would never see the effect.
+            // With a failed metadata log, this node would never see the effect.
             if let Some(error) = self.quorum.failed().now_or_never() {
                 let message = error.to_string();
                 return Err(ControllerError::Storage { message });
@@ -369,14 +376,14 @@ impl Controller {
         }
     }
 
-    /// Hands work to this node's turns.
+    /// Queues an event for this node's event loop, and waits for the result.
     pub(super) async fn submit(&self, work: Work) -> Result<Done, ControllerError> {
         let jobs = self.jobs.borrow().clone();
         let jobs = jobs.ok_or(ControllerError::Stopping)?;
         let (reply, answer) = oneshot::channel();
         let sent = jobs.send(Job { work, reply }).await;
         sent.map_err(|_| ControllerError::Stopping)?;
-        // Held across a wait, it would keep the turns going at a stop.
+        // A sender held across the await would keep the event loop alive at shutdown.
         drop(jobs);
         answer.await.map_err(|_| ControllerError::Stopping)?
     }
@@ -388,21 +395,21 @@ impl Controller {
         }
     }
 
-    /// Resolves when the metadata cannot be written any more: with the error, if files of it have disappeared and a
-    /// start would copy them from other nodes.
+    /// Resolves when the metadata log fails. Returns the error if its files have disappeared and a
+    /// restart would copy them from other nodes.
     pub(crate) async fn lost_files(&self) -> Option<String> {
         let error = self.quorum.failed().await;
         let can_rejoin = self.own.config.cluster_nodes.len() > 1;
         (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
     }
 
-    /// From here on nobody waits for an election.
+    /// From now on, commands fail instead of waiting for an election.
     pub(crate) fn begin_stop(&self) {
         self.is_stopping.set(true);
     }
 
-    /// Carries out what has been handed over, takes no more, and closes the log. Commands that still wait for a
-    /// shard are answered with [`ControllerError::Stopping`].
+    /// Finishes the queued events, accepts no more, and closes the log. Commands that still wait
+    /// for a shard fail with [`ControllerError::Stopping`].
     pub(crate) async fn close(&self) -> Result<(), MetadataError> {
         self.begin_stop();
         self.jobs.take();

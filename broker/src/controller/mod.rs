@@ -1,16 +1,22 @@
-//! The one writer of the metadata: decides what a command changes, has the quorum commit it, publishes the image.
+//! The controller, the only writer of cluster metadata. It turns commands into records, commits
+//! them through the Raft quorum, and publishes the resulting image.
 //!
-//! All of it lives on the metadata thread of every node; the node that leads the quorum is the *active* controller.
+//! It runs on every node's metadata thread. The quorum's leader is the *active* controller.
 //!
-//! - Pure: `decide` (what a command changes), `sessions` (who lives), `forming` (from empty folders to a cluster).
-//! - `store` is one member's log on its disk, and `quorum` keeps those of all members equal.
-//! - `node` makes this process a member. Then `member` carries what is asked here to the active controller, which
-//!   is `active` and decides in `turn`s; `heartbeats` tell it who is there, and their answers are the
-//!   `vouchers` by which leaders are certain. `catch_up` is a node's part at its start, `leaving` a broker's before
-//!   its stop.
+//! | module | purpose |
+//! |---|---|
+//! | `decide` | the records that a command produces; no I/O |
+//! | `sessions` | broker liveness; no I/O |
+//! | `bootstrap` | whether an empty node creates or joins a cluster; no I/O |
+//! | `store`, `quorum` | the metadata log on disk, and its replication |
+//! | `node`, `catch_up` | startup: joining the quorum and catching up |
+//! | `member` | the handle that forwards requests to the active controller |
+//! | `active`, `batch` | the active controller's request handlers and event loop |
+//! | `heartbeats`, `confirmations` | heartbeats, and the responses that renew leader leases |
+//! | `shutdown` | controlled shutdown |
 //!
-//! A command is answered when every shard of the broker that was asked has applied the image that holds it: a
-//! client that created a topic may produce to it at once, on any core.
+//! A command completes only after every shard of the receiving broker has applied it, so a client
+//! that created a topic can produce to it at once, on any shard.
 
 mod active;
 #[cfg(test)]

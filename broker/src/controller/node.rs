@@ -1,4 +1,5 @@
-//! This process among the others: how it comes to be a member, and whom it answers meanwhile.
+//! Node startup: opens the metadata store, bootstraps or joins the cluster, and serves peer RPCs
+//! throughout.
 
 mod rejoin;
 
@@ -23,35 +24,35 @@ use crate::metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
 use crate::peer::{self, Arrivals, Call, LinkError, Peers, Reply, Request};
 use crate::runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 
-/// A node that has not said who it is after this long is taken to be away.
+/// A node that does not respond to `Identify` within this time counts as unreachable.
 pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
-/// An admission is a change of members.
+/// Long enough to commit a membership change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a call waits for this node to become a member.
+/// How long an incoming RPC waits for this node to become a member.
 const ENTER_PATIENCE: Duration = Duration::from_millis(400);
-/// How often a cluster of one that lists other nodes asks who they are.
+/// How often a single-member cluster probes the other nodes in `cluster.nodes`.
 const NEIGHBOURS_INTERVAL: Duration = Duration::from_secs(3);
-/// Between two attempts of a start that waits for others.
+/// The delay between attempts while startup waits for other nodes.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Who this process is.
+/// The identity and configuration of this process.
 pub(crate) struct Own {
     pub config: Arc<BrokerConfig>,
     pub directory: DirectoryId,
     pub incarnation: Incarnation,
-    /// Where other nodes reach it.
+    /// The advertised inter-broker address.
     pub address: ListenAddress,
-    /// None on a dedicated controller.
+    /// Zero on a dedicated controller.
     pub shards: u16,
     pub progress: Progress,
 }
 
-/// Why a node did not become a part of its cluster.
+/// Why a node could not join its cluster.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EnterError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// By the others, or because of them. The words name the remedy.
+    /// Rejected by, or in conflict with, other nodes. The message names the remedy.
     #[error("{0}")]
     Refused(String),
 }
@@ -59,12 +60,12 @@ pub(crate) enum EnterError {
 pub(crate) struct Node {
     own: Rc<Own>,
     peers: Rc<Peers>,
-    /// As soon as the folder says so.
+    /// Set as soon as the data directory has one.
     cluster_id: RefCell<Option<String>>,
-    /// What the folder held at the start, for as long as this node goes on from that and has not caught up.
+    /// The state read from disk at startup. Cleared when it is discarded or catch-up begins.
     opened: RefCell<Option<State>>,
     controller: RefCell<Option<Controller>>,
-    /// It has no log, and waits to found or join a cluster.
+    /// The node has no log, and waits to bootstrap or join a cluster.
     is_forming: Cell<bool>,
     has_entered: Event,
 }
@@ -86,14 +87,14 @@ impl Node {
         &self.own
     }
 
-    /// Once this node takes part in its quorum.
+    /// `None` until this node has joined the quorum.
     pub(crate) fn controller(&self) -> Option<Controller> {
         self.controller.borrow().clone()
     }
 
-    /// Reads the metadata. An empty folder founds a cluster or joins one, however long it must wait for that.
-    /// Where other nodes are listed, one whose metadata is damaged joins again.
-    /// `cluster_id` is what the folder, or the configuration, says.
+    /// Opens the metadata and joins the quorum. A node with an empty data directory bootstraps or
+    /// joins a cluster, waiting indefinitely. A node with corrupt metadata rejoins, if other nodes
+    /// are listed. `cluster_id` comes from the data directory or the configuration.
     pub(crate) async fn enter(
         self: &Rc<Self>,
         storage: Storage,
@@ -120,7 +121,8 @@ impl Node {
         });
         spawn(Rc::clone(self).answer_peers(arrivals)).detach();
 
-        // Unless `cluster.id` is set it names no cluster, so that nodes of any answer it.
+        // This client sends no cluster id unless `cluster.id` is set, so nodes of any cluster
+        // respond.
         let asking = Peers::new(config);
         let store = match opened {
             Opened::Store(store) => {
@@ -248,7 +250,8 @@ impl Node {
                         .await
                     {
                         Ok(Ok(node)) => return Ok(empty.join(&join.cluster_id, node).await?),
-                        // The folder may have been a member, and have nothing left that says so.
+                        // The data directory may be a former member that has lost every record of
+                        // it.
                         Ok(Err(error))
                             if error.code() == ErrorCode::InvalidRequest
                                 && empty.directory() == first_id =>
@@ -272,8 +275,8 @@ impl Node {
         }
     }
 
-    /// Before a folder that is a member's takes part: a copy of it would vote a second time, and the folder of a
-    /// broker that ran alone would stand beside the cluster that it was meant to join.
+    /// Checks before an existing member starts: a copy of its data directory would vote twice, and
+    /// a formerly standalone broker would run beside the cluster that it was meant to join.
     async fn check_neighbours(
         &self,
         asking: &Peers,
@@ -296,8 +299,8 @@ impl Node {
         }
     }
 
-    /// For as long as none of the listed nodes has joined this one: they may have been down at its start, and belong
-    /// together without it.
+    /// Probes the listed nodes until one joins this cluster. They may have been down during this
+    /// node's startup, and belong to another cluster.
     async fn watch_neighbours(self: Rc<Self>, asking: Rc<Peers>, controller: Controller) {
         while controller.quorum.members().nodes.len() == 1 {
             let asked = self.ask_others(&asking).await;
@@ -313,7 +316,7 @@ impl Node {
         controller.other_cluster.take();
     }
 
-    /// Fails if another process answers there under this one's id.
+    /// Fails if another process at `address` has this node's broker id.
     async fn refuse_twin(
         &self,
         asking: &Peers,
@@ -331,7 +334,8 @@ impl Node {
         }
     }
 
-    /// Each by its name: an answer says where to dial next, so it must be that node's own.
+    /// Sends `Identify` to the other listed nodes. Each handshake names its target, because the
+    /// response says where to connect next and must be authenticated.
     async fn ask_others(&self, asking: &Peers) -> Vec<Asked> {
         let nodes = self.own.config.cluster_nodes.iter();
         let others = nodes.filter(|(broker, _)| *broker != self.member().broker);
@@ -353,7 +357,8 @@ impl Node {
         while let Some(incoming) = arrivals.next().await {
             let node = Rc::clone(&self);
             let served = async move {
-                // The look itself closes a connection there. Were that a reason to look, two nodes would never stop.
+                // Probe only after connections that carried heartbeats. A probe closes a connection
+                // too, so two nodes would otherwise probe each other forever.
                 let has_beaten = Cell::new(false);
                 let answer = |request: Request| {
                     let beats = [Heartbeat::KIND, AskingHeartbeat::KIND].contains(&request.kind);
@@ -378,7 +383,7 @@ impl Node {
         if self.is_forming.get() && Quorum::is_election(request.kind) {
             return Quorum::answer_without_log(request).await;
         }
-        // The controller calls a node that it has admitted before that has written its number down.
+        // The controller may call a newly admitted node before it has persisted its node number.
         if !self.has_entered.is_set() {
             let _ = timeout(ENTER_PATIENCE, self.has_entered.wait()).await;
         }
@@ -389,7 +394,7 @@ impl Node {
     }
 }
 
-/// Old voters that start beside the cluster which was recovered without them would be a second one.
+/// Old voters that start after the cluster was recovered without them would form a second cluster.
 fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), EnterError> {
     let is_later =
         |it: &Belonging| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
@@ -405,7 +410,8 @@ fn refuse_if_recovered(store: &MetadataStore, asked: &[Asked]) -> Result<(), Ent
     Ok(())
 }
 
-/// Of the largest cluster other than `own` that a listed node belongs to: its members, and what to do.
+/// Finds the largest foreign cluster among the listed nodes. Returns its member count and an error
+/// message.
 fn other_cluster(own: &str, asked: &[Asked]) -> Option<(usize, String)> {
     let clusters = asked
         .iter()
@@ -421,7 +427,7 @@ fn other_cluster(own: &str, asked: &[Asked]) -> Option<(usize, String)> {
     Some((other.members, words))
 }
 
-/// Asks whoever is there.
+/// Sends `Identify` to whichever node listens at the address.
 pub(super) async fn identify(peers: &Peers, at: &ListenAddress) -> Result<Identity, LinkError> {
     peers
         .call_at(None, at, &Identify {}, IDENTIFY_TIMEOUT)
@@ -433,7 +439,7 @@ pub(super) fn id_in_use(id: BrokerId, by: &ListenAddress) -> ControllerError {
     RegistrationError::IdInUse { id, address }.into()
 }
 
-/// A start that waits for others, and says why.
+/// Paces the retries of a startup that waits for other nodes, and reports the reason.
 pub(super) struct Waiting<'a> {
     own: &'a Own,
     told: String,
@@ -449,10 +455,10 @@ impl<'a> Waiting<'a> {
         }
     }
 
-    /// Pauses after an answer that may be another one next time, and fails after any other.
+    /// Sleeps after a retriable error, and fails after any other.
     pub(super) async fn after(&mut self, error: ControllerError) -> Result<(), EnterError> {
         let is_final = match &error {
-            // Whoever had the id may have died a moment ago.
+            // The previous holder of the id may have just died, with its session still open.
             ControllerError::Refused {
                 code: ErrorCode::DuplicateBrokerRegistration,
                 ..

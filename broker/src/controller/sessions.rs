@@ -1,7 +1,8 @@
-//! Which brokers live, by their heartbeats. Pure.
+//! Tracks broker liveness from heartbeats. No I/O.
 //!
-//! Every voter listens, and only the controller acts. Nothing of this is in the log: a controller that takes over
-//! gives everybody a whole session, apart from those that are known to be gone.
+//! Every voter tracks sessions, but only the active controller acts on them. They are not
+//! persisted: a new controller grants every broker a full session timeout, unless its process is
+//! known to have exited.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,18 +16,18 @@ use crate::config::BrokerConfig;
 use crate::metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use crate::runtime::Instant;
 
-/// A broker that was degraded may be well only for lack of load. So it gets no leadership that another can keep for two
-/// sessions, and for twice as long after each relapse, up to so many sessions.
+/// A degraded broker may look healthy only because it has no load. So it is avoided as a leader for
+/// two session timeouts, doubling after each relapse up to this many.
 const MOST_SESSIONS_AVOIDED: u32 = 64;
 
 pub(super) struct Sessions {
     /// `broker.session.timeout.ms`
     timeout: Duration,
-    /// Silence before this counts against nobody, and no heartbeat before it unfences.
+    /// Session timeouts start no earlier than this, and earlier heartbeats do not unfence.
     since: Instant,
     /// One for each member at most.
     heard: BTreeMap<BrokerId, Session>,
-    /// How often leaders are asked to hand over to the preferred ones, if at all.
+    /// The interval of preferred leader rebalancing; `None` if disabled.
     rebalance_interval: Option<Duration>,
     rebalanced_at: Instant,
 }
@@ -34,17 +35,17 @@ pub(super) struct Sessions {
 pub(super) struct Session {
     pub beat: Heartbeat,
     pub at: Instant,
-    /// Its process was found to have ended.
+    /// A probe found that the process has exited.
     is_gone: bool,
     /// When a heartbeat last reported a degradation.
     degraded_at: Option<Instant>,
-    /// So long after that it is avoided.
+    /// How long after `degraded_at` the broker is avoided as a leader.
     avoided_for: Duration,
-    /// When it was last given time to hand over.
+    /// When its last grace period for leader transfers began.
     demoted_at: Option<Instant>,
 }
 
-/// What the metadata lacks.
+/// A metadata change that the sessions call for.
 #[derive(PartialEq, Debug)]
 pub(super) enum Verdict {
     Fence {
@@ -59,7 +60,7 @@ pub(super) enum Verdict {
     ForgetDeletedTopics {
         through_offset: i64,
     },
-    /// It is time to look for leaders that are not the preferred ones.
+    /// Preferred leader rebalancing is due.
     Rebalance,
 }
 
@@ -86,7 +87,7 @@ impl Sessions {
         self.rebalanced_at = now;
     }
 
-    /// Begins the broker's time to hand over, unless that runs.
+    /// Starts the broker's grace period for leader transfers, unless one is running.
     pub(super) fn note_demoted(&mut self, broker: BrokerId, now: Instant) {
         if let Some(session) = self.heard.get_mut(&broker) {
             session
@@ -96,12 +97,13 @@ impl Sessions {
         }
     }
 
-    /// This node has become the controller, or has not listened for a while itself.
+    /// Restarts all session timeouts, because this node became the controller or was paused.
     pub(super) fn begin(&mut self, now: Instant) {
         self.since = now;
     }
 
-    /// False for a second process under the id of one that is registered and lives.
+    /// Records a heartbeat. Returns false for a second process under the id of a live registered
+    /// broker.
     pub(super) fn hear(&mut self, beat: Heartbeat, image: &MetadataImage, now: Instant) -> bool {
         let registered = image.brokers.get(&beat.broker);
         let is_taken = registered.is_some_and(|it| {
@@ -144,7 +146,7 @@ impl Sessions {
         self.last(broker).is_some_and(|it| self.is_fresh(it, now))
     }
 
-    /// Whether every broker that serves has said that it applied `offset`.
+    /// Whether every unfenced broker has reported that it applied `offset`.
     pub(super) fn all_have_applied(&self, image: &MetadataImage, offset: i64) -> bool {
         let has_applied = |broker| self.of(broker).is_some_and(|it| it.beat.applied >= offset);
         image.live_brokers().all(has_applied)
@@ -198,7 +200,8 @@ impl Sessions {
             .collect()
     }
 
-    /// Why another of the `voters` would be a better controller than `own`, which most of them follow.
+    /// Why the controller `own` should resign in favour of another voter, although a majority
+    /// follows it.
     pub(super) fn reason_to_resign(
         &self,
         own: BrokerId,
@@ -206,12 +209,12 @@ impl Sessions {
         now: Instant,
     ) -> Option<&'static str> {
         let others = || voters.iter().filter(|it| **it != own);
-        // Sooner than any of them is fenced.
+        // Shorter than the session timeout, so that the controller resigns before it fences them.
         let is_silent = |voter: &&BrokerId| {
             let heard = self
                 .last(**voter)
                 .map_or(self.since, |it| it.at.max(self.since));
-            // A broker that starts sends none while it replays its journals.
+            // A starting broker sends no heartbeats while it replays its journals.
             let is_starting = self.last(**voter).is_some_and(|it| it.beat.applied < 0);
             !is_starting && now.duration_since(heard) >= self.timeout * 3 / 4
         };
@@ -226,7 +229,8 @@ impl Sessions {
             .then_some("its broker is degraded")
     }
 
-    /// A degraded broker has half a session to hand over by itself.
+    /// A degraded broker has half a session timeout to transfer its leaderships before the change
+    /// is forced.
     fn demotion(
         &self,
         image: &MetadataImage,
@@ -243,7 +247,8 @@ impl Sessions {
             avoided: self.avoided(now),
             is_forced: session.demoted_at.is_some_and(is_overdue),
         };
-        // Successors may be named already, by an earlier controller: then only the time has to begin.
+        // An earlier controller may already have named successors. The grace period must still
+        // start.
         let has_begun = session
             .demoted_at
             .is_some_and(|at| now.duration_since(at) < self.timeout);
@@ -254,7 +259,7 @@ impl Sessions {
         (!demote(image, &probe).is_empty()).then_some(Verdict::Demote { demotion, why })
     }
 
-    /// Not before a new controller has had the time to find out who lives.
+    /// A new controller first waits one session timeout, to learn which brokers are alive.
     fn is_rebalance_due(&self, image: &MetadataImage, now: Instant) -> bool {
         let is_over = |interval| now.duration_since(self.rebalanced_at) >= interval;
         image.replicates()
@@ -263,7 +268,7 @@ impl Sessions {
             && self.rebalance_interval.is_some_and(is_over)
     }
 
-    /// The session of that very start.
+    /// The session of the registered incarnation.
     fn of(&self, broker: &BrokerRegistration) -> Option<&Session> {
         let session = self.last(broker.id)?;
         (session.beat.incarnation == broker.incarnation).then_some(session)
@@ -273,7 +278,8 @@ impl Sessions {
         !session.is_gone && now.duration_since(session.at) < self.timeout
     }
 
-    /// Before it has applied its own registration, a broker would serve by an old image (KAFKA-13959).
+    /// A broker stays fenced until it has applied its own registration, or it would serve from a
+    /// stale image (KAFKA-13959).
     fn may_serve(&self, broker: &BrokerRegistration, now: Instant) -> bool {
         self.of(broker).is_some_and(|session| {
             self.is_fresh(session, now)
@@ -296,7 +302,7 @@ impl Sessions {
         }
     }
 
-    /// The id of a deleted topic stays for as long as a journal of any registered broker may name it.
+    /// A deleted topic's tombstone stays while any registered broker's journal may reference it.
     fn forgettable(&self, image: &MetadataImage) -> Option<Verdict> {
         let earliest = image.earliest_deletion()?;
         let finished = |broker| self.of(broker)?.beat.deletions_finished;

@@ -1,4 +1,5 @@
-//! How this node sees its cluster: for `corelog cluster describe`, `/health`, `/ready` and `/metrics`.
+//! This node's view of the cluster's status, for `corelog cluster describe`, `/health`, `/ready`
+//! and `/metrics`.
 
 mod replicas;
 
@@ -36,7 +37,7 @@ impl Controller {
                     false => heard.map(|at| at.elapsed()),
                 },
                 version: session.map(|it| it.beat.version.clone()),
-                // The last word of one that has ended is no news of it.
+                // The last heartbeat of a dead broker is stale.
                 trouble: session
                     .filter(|_| sessions.lives(broker, now()))
                     .and_then(|it| {
@@ -120,7 +121,8 @@ impl Controller {
         }
     }
 
-    /// A broker that serves goes on without a controller; a node that is no broker is there for nothing else.
+    /// An unfenced broker is ready even without an active controller. A dedicated controller node
+    /// is not.
     fn why_awaited(&self, image: &MetadataImage) -> Option<String> {
         match image.brokers.get(&self.own.config.broker_id) {
             Some(own) if own.stopping => Some("this broker is stopping".to_owned()),

@@ -1,15 +1,15 @@
-//! The metadata on disk, as one member of the quorum keeps it: a snapshot, and a log of the entries,
-//! votes and commits after it. `broker/docs/metadata_log.md` draws both.
+//! One quorum member's metadata on disk: a snapshot, and a log of the entries, votes and commit
+//! markers after it. `broker/docs/metadata_log.md` shows both formats.
 //!
-//! Invariant: what [`MetadataStore::write`] is given is durable when it returns. It becomes whole blocks
-//! that are only ever appended, under one checksum and one sync: a crash can tear the last write, which
-//! nobody was told about, and nothing before it. A bad write with a good one behind it is therefore
-//! damage, and the store does not open rather than forget what was agreed.
+//! Invariant: a [`MetadataStore::write`] is durable when it returns. It appends whole blocks under
+//! one checksum and one fsync, so a crash can tear only the last write, which was never
+//! acknowledged. An invalid write followed by a valid one is therefore corruption, and the store
+//! fails to open rather than lose committed entries.
 //!
-//! A full disk refuses what would need more of it, such as a new topic. What frees room, above all the
-//! deletion of a topic, is taken: the log holds space for it behind its end.
+//! A full disk rejects changes that need more space, such as a new topic. Changes that free space,
+//! above all topic deletion, succeed: the log preallocates space for them.
 //!
-//! Ignored on purpose: who decides what is written, and how it reaches other nodes.
+//! Out of scope: deciding what to write, and replicating it.
 
 mod empty;
 mod entry;
@@ -52,10 +52,10 @@ use crate::config::ByteSize;
 use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord};
 use crate::runtime::Storage;
 
-/// The metadata of this node, open for writing. One per broker, on the metadata thread.
+/// This node's metadata, open for writing. One per broker, on the metadata thread.
 ///
-/// A call that fails because the disk is full has changed nothing and may be made again. After any other
-/// error of the disk, and after a call that was dropped half done, nothing more is written.
+/// A call that fails on a full disk has no effect and may be retried. Any other I/O error, or
+/// cancelling a write, stops the store permanently.
 pub(crate) struct MetadataStore {
     storage: Storage,
     defaults: BrokerDefaults,
@@ -63,11 +63,10 @@ pub(crate) struct MetadataStore {
     ledger: Ledger,
     state: State,
     log: LogFile,
-    /// The first index that was truncated, until the disk says so too.
+    /// The first truncated index, until the truncation is persisted.
     unwritten_cut: Option<u64>,
     snapshot_interval: ByteSize,
-    /// The length of the log at which a snapshot is due: later than the interval says when the last
-    /// attempt found no room.
+    /// The log size at which the next snapshot is due. Postponed after an attempt on a full disk.
     snapshot_at: u64,
     stopped: Option<String>,
 }
@@ -89,12 +88,12 @@ impl MetadataStore {
         self.ledger.vote()
     }
 
-    /// The last entry that the snapshot holds; `None` on a node that has joined and was sent nothing yet.
+    /// The last entry in the snapshot; `None` on a new node that has received nothing yet.
     pub(crate) fn snapshot_id(&self) -> Option<EntryId> {
         self.ledger.snapshot_id()
     }
 
-    /// All entries behind the snapshot, committed or not.
+    /// All entries after the snapshot, committed or not.
     pub(crate) fn entries(&self) -> &[Entry] {
         self.ledger.entries()
     }
@@ -105,7 +104,7 @@ impl MetadataStore {
         newest.unwrap_or(&self.state.members)
     }
 
-    /// What the committed entries led to at the start, or what was noted or installed since.
+    /// The committed state: as loaded at startup, or as last applied or installed.
     pub(crate) fn state(&self) -> &State {
         &self.state
     }
@@ -114,18 +113,18 @@ impl MetadataStore {
         Arc::clone(&self.state.image)
     }
 
-    /// Takes what more committed entries have led to, for the next snapshot. An older state is ignored.
+    /// Records a newer committed state for the next snapshot. Ignores an older one.
     pub(crate) fn note_applied(&mut self, state: State) {
         if state.id > self.state.id {
             self.state = state;
         }
     }
 
-    /// Makes all that is given durable with one flush, or none of it. The entries follow each other, and
-    /// the first one voids an entry with its index and all behind it.
+    /// Persists all arguments atomically, with one fsync. `entries` must be consecutive, and
+    /// replace any existing entries from the first one's index on.
     ///
-    /// What the disk says already is not written again. That includes the commit of an entry that this
-    /// node wrote as the only voter, which is committed by being there.
+    /// Skips what is already persisted. That includes the commit marker of an entry that this node
+    /// wrote as sole voter, which is committed implicitly.
     pub(crate) async fn write(
         &mut self,
         vote: Option<Vote>,
@@ -140,7 +139,8 @@ impl MetadataStore {
             return Ok(());
         }
         self.begin_change();
-        // Writes to a file that was removed succeed, and other members would count on them.
+        // Check that the file still exists: writes to an unlinked file succeed, and other members
+        // would rely on them.
         let (path, has_others) = (
             log_path(self.log.number()),
             self.state.members.nodes.len() > 1,
@@ -163,7 +163,7 @@ impl MetadataStore {
         Ok(())
     }
 
-    /// Voids the entries behind `after`, durably with the next write.
+    /// Truncates the entries following `after`. Becomes durable with the next write.
     pub(crate) fn truncate(&mut self, after: Option<EntryId>) -> Result<(), MetadataError> {
         let from = after.map_or(0, |id| id.index + 1);
         if from < self.ledger.next_index() {
@@ -173,7 +173,7 @@ impl MetadataStore {
         Ok(())
     }
 
-    /// Refuses records for whose effect, or for whose entry, there is no room on this disk.
+    /// Fails if this disk lacks space for the log entry or for the partitions that it creates.
     pub(crate) async fn check_room(
         &mut self,
         records: &[MetadataRecord],
@@ -182,12 +182,13 @@ impl MetadataStore {
         Ok(room::check(&self.storage, &mut self.log, self.identity.broker, records).await?)
     }
 
-    /// The log has grown by the interval.
+    /// Whether the log has grown by the snapshot interval.
     pub(crate) fn wants_snapshot(&self) -> bool {
         self.log.position() >= self.snapshot_at
     }
 
-    /// Replaces the log by a snapshot of [`MetadataStore::state`], which keeps the entries behind that.
+    /// Replaces the log with a snapshot of [`MetadataStore::state`]. Later entries are carried in
+    /// the snapshot file.
     pub(crate) async fn take_snapshot(&mut self) -> Result<(), MetadataError> {
         let taken = self.begin_log(self.state.clone()).await;
         if taken.is_err() {
@@ -196,8 +197,8 @@ impl MetadataStore {
         taken
     }
 
-    /// Replaces snapshot and log by what another node's [`State::encode`] gave. Entries behind it stay only
-    /// if the log holds its very last one.
+    /// Replaces the snapshot and log with another node's [`State::encode`] output. Later entries
+    /// are kept only if the log contains the snapshot's last entry.
     pub(crate) async fn install_snapshot(&mut self, bytes: &[u8]) -> Result<State, MetadataError> {
         let state = State::decode(bytes, self.defaults.clone())?;
         if *state.image.cluster_id != *self.cluster_id() {
@@ -214,7 +215,8 @@ impl MetadataStore {
         Ok(self.log.close().await?)
     }
 
-    /// Creates the next log and then the snapshot that names it, each durable before the next step.
+    /// Creates the next log file, then the snapshot that references it, each durable before the
+    /// next step.
     async fn begin_log(&mut self, state: State) -> Result<(), MetadataError> {
         self.check_not_stopped()?;
         let ledger = self.ledger.behind(&state)?;
@@ -237,7 +239,7 @@ impl MetadataStore {
             Ok(file) => file,
             Err(error) => {
                 if error.is_full() {
-                    // No snapshot names it. Should it stay behind, the next one to be begun replaces it.
+                    // No snapshot references the file. If it stays, the next attempt replaces it.
                     let _ = self.storage.remove_file(&log_path(start.number)).await;
                 }
                 return Err(error);
@@ -266,14 +268,15 @@ impl MetadataStore {
         }
     }
 
-    /// Stops the store until [`MetadataStore::end_change`], which a future that is dropped never reaches.
+    /// Marks the store as stopped until [`MetadataStore::end_change`], so a cancelled write leaves
+    /// it stopped.
     fn begin_change(&mut self) {
         self.stopped = Some("a write was given up before it had ended".to_owned());
     }
 
-    /// After an error the store stays stopped: what the failed write left behind is not known, and a failed
-    /// sync must not be tried again. Not if the file system was merely full: then nothing was promised, and
-    /// the next write goes over what this one left.
+    /// After an error the store stays stopped: the file's contents are unknown, and a failed fsync
+    /// must not be retried. A full disk is the exception: nothing was acknowledged, and the next
+    /// write overwrites the partial one.
     fn end_change<T>(&mut self, result: std::io::Result<T>) -> Result<T, MetadataError> {
         let result = result.map_err(MetadataError::Io);
         let final_error = result.as_ref().err().filter(|error| !error.is_full());

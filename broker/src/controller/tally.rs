@@ -1,11 +1,12 @@
-//! What this node has decided about leaders and in-sync sets while it was the controller, for `/metrics`.
+//! Counts the elections and ISR changes that this node made as the active controller, for
+//! `/metrics`.
 
 use std::sync::Arc;
 
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::metrics::Decided;
 
-/// Adds what one turn has changed.
+/// Adds the changes between two images to the counters.
 pub(super) fn with_turn(
     mut decided: Decided,
     before: &MetadataImage,

@@ -2,7 +2,7 @@
 
 use crate::metadata::TOPIC_NAME_BYTES_MAX;
 
-/// What is wrong with the name, in words.
+/// Validates a topic name. The error is a message for the client.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("a topic's name must not be empty".to_owned());
@@ -25,7 +25,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-/// The name as metric systems see it, which do not tell `.` from `_`: two topics must not share it.
+/// Metric names do not distinguish `.` from `_`, so two topics must not share this key.
 pub(super) fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }

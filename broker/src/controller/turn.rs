@@ -1,8 +1,9 @@
-//! All that waits for the controller is decided in one turn, and becomes one entry of the log.
+//! The controller's event loop: processes the queued events as one batch, which becomes one log
+//! entry.
 //!
-//! Each piece of work sees the effects of those before it, on an image that nobody else sees and that is dropped
-//! with the turn. No answer leaves before the entry is committed; one that changes nothing waits until a majority has
-//! confirmed that this node still is the controller.
+//! Each event sees the effects of earlier ones, in a private image that is dropped with the batch.
+//! No response is sent before the entry is committed. A batch without changes waits until a
+//! majority confirms that this node is still the leader.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -22,17 +23,17 @@ use crate::metadata::{BrokerRegistration, FeatureLevels, MetadataImage, Metadata
 use crate::metrics::Decided;
 use crate::runtime::{now, oneshot, queue, random_u64};
 
-/// Pieces of work that may wait, and that one turn takes at most. At the bound, senders wait.
+/// The queue's capacity, and the largest batch. Senders wait while the queue is full.
 pub(super) const TURN_JOBS: usize = 64;
 
 pub(super) enum Work {
     Command(Command),
     Register(Register),
-    /// The only member of its cluster registers, and serves at once.
+    /// Registers the cluster's only member, unfenced.
     RegisterAlone(BrokerRegistration),
-    /// Whatever the sessions ask for when its turn has come.
+    /// Applies the session actions that are due when the event is processed.
     Sessions,
-    /// Those of partitions with one replica, if all brokers have seen them.
+    /// Clears the recovering state of single-replica partitions, if all brokers have seen it.
     EndRecoveries,
 }
 
@@ -42,9 +43,9 @@ pub(super) struct Job {
 }
 
 pub(super) struct Done {
-    /// Of a command.
+    /// Set for commands only.
     pub outcome: Option<Outcome>,
-    /// Of the image behind the turn.
+    /// The image's offset after the batch.
     pub offset: i64,
     pub has_changed: bool,
 }
@@ -56,24 +57,25 @@ pub(super) struct Turns {
     pub sessions: Rc<RefCell<Sessions>>,
 }
 
-/// The records of a turn so far, and the image that they are added to when somebody needs it.
+/// The batch's records so far, and an image to which they are applied lazily.
 struct Draft<'a> {
     image: Cow<'a, MetadataImage>,
     records: Vec<MetadataRecord>,
-    /// So many of the records are in the image.
+    /// How many of `records` are applied to `image`.
     applied: usize,
-    /// To be told once they are true.
+    /// Logged after the commit.
     verdicts: Vec<Verdict>,
 }
 
 impl Turns {
-    /// Ends when nobody can hand work over any more.
+    /// Runs until all senders are dropped.
     pub(super) async fn take(self, mut waiting: queue::Receiver<Job>) {
         while let Some(first) = waiting.recv().await {
             let others = std::iter::from_fn(|| waiting.try_recv());
             let jobs: Vec<Job> = [first].into_iter().chain(others).take(TURN_JOBS).collect();
             match self.turn(&jobs).await {
-                // What a full disk has no room for must not keep a deletion from freeing some.
+                // Retry one by one: an event that a full disk rejects must not block a deletion
+                // that frees space.
                 Err(ControllerError::Storage { .. }) if jobs.len() > 1 => {
                     for job in jobs {
                         let jobs = vec![job];
@@ -86,7 +88,7 @@ impl Turns {
         }
     }
 
-    /// One result for each job, or one error for all.
+    /// Returns one result per event, or one error for the whole batch.
     async fn turn(
         &self,
         jobs: &[Job],
@@ -198,7 +200,8 @@ impl Turns {
         Ok(())
     }
 
-    /// The members of the quorum and the feature levels that each was last heard to know, if the command asks.
+    /// The quorum's members with the feature levels in their last heartbeats. Only `Finalize` needs
+    /// them.
     fn members_for(&self, command: &Command) -> Vec<(BrokerId, Option<FeatureLevels>)> {
         if !matches!(command, Command::Finalize { .. }) {
             return Vec::new();
@@ -210,7 +213,8 @@ impl Turns {
 }
 
 impl Draft<'_> {
-    /// A turn of one job copies no image here, and one of many copies each topic once.
+    /// Applies the pending records. A batch of one event copies no image; a larger one copies each
+    /// changed topic once.
     fn image(&mut self) -> Result<&MetadataImage, ControllerError> {
         for record in &self.records[self.applied..] {
             let applied = self.image.to_mut().apply_in_place(record);
@@ -223,7 +227,7 @@ impl Draft<'_> {
     }
 }
 
-/// Who asked may have gone away; the change stands.
+/// The change stands even if the caller has gone away.
 fn answer(jobs: Vec<Job>, result: Result<Vec<Result<Done, ControllerError>>, ControllerError>) {
     if let Err(error @ ControllerError::Storage { .. }) = &result {
         tracing::error!(%error, "a metadata change was refused");
@@ -247,15 +251,15 @@ fn tell(verdict: &Verdict) {
     }
 }
 
-/// One that no topic has or had.
+/// An id that no existing or tombstoned topic has.
 fn new_topic_id(image: &MetadataImage) -> TopicId {
     let mut drawn = std::iter::repeat_with(random_id);
     let free = drawn.find(|id| image.topic_by_id(*id).is_none() && !image.is_deleted(*id));
     free.expect("there is no end to them")
 }
 
-/// A random UUID (version 4) that does not begin with `-` where it is shown: command lines would take it for an
-/// option. Kafka spells the ids of clusters as those of topics.
+/// A random version 4 UUID whose text form does not start with `-`, which command lines would parse
+/// as an option. Also used for cluster ids, which Kafka formats like topic ids.
 pub(super) fn random_id() -> TopicId {
     loop {
         let random = (u128::from(random_u64()) << 64) | u128::from(random_u64());

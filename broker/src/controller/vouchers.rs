@@ -1,8 +1,9 @@
-//! What the voters' answers to heartbeats say of how fresh this node's image is. Pure.
+//! Derives from the voters' heartbeat responses when this node's image was last known to be
+//! current. Leader leases are based on that time. No I/O.
 //!
-//! The first entry beyond those that a node has applied is committed by a majority of the voters that it knows,
-//! whatever the entry does to them. So if such a majority held no more than it has applied when they were asked, nothing
-//! more was committed then. That needs no controller.
+//! Committing the first unapplied entry needs a majority of the voters that this node knows, even
+//! if the entry changes them. So if such a majority had no unapplied entry when asked, nothing
+//! newer was committed at that time. This works without a controller.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::runtime::Instant;
 pub(super) struct Vouchers(BTreeMap<NodeNumber, Freshness>);
 
 impl Vouchers {
-    /// A node was asked at that time, and its log ended at that index.
+    /// Records that `node` responded with `last_index` to a heartbeat sent at `asked`.
     pub(super) fn note(&mut self, node: NodeNumber, asked: Instant, last_index: u64) {
         self.0
             .entry(node)
@@ -24,7 +25,8 @@ impl Vouchers {
             .vouch(asked, point(last_index));
     }
 
-    /// The latest time at which nothing beyond the entry `applied` was committed. The members are those at that entry.
+    /// The latest time at which nothing beyond index `applied` was committed. `members` is the
+    /// membership at that index.
     pub(super) fn as_of(&mut self, applied: u64, members: &Members) -> Option<Instant> {
         self.0.retain(|node, _| members.nodes.contains_key(node));
         self.0.values_mut().for_each(|it| it.reach(point(applied)));

@@ -1,10 +1,10 @@
-//! What the controller says in its log of records that are committed and put data or producers at risk.
+//! Warnings that the controller logs for committed records that put data or availability at risk.
 
 use std::sync::Arc;
 
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
 
-/// `image` holds the records.
+/// `image` must already include `records`.
 pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
     let minimum = |record: &MetadataRecord| match record {
         MetadataRecord::TopicCreated { id, .. } | MetadataRecord::TopicConfigChanged { id, .. } => {
@@ -39,7 +39,8 @@ pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<Strin
     minimums.chain(elections).chain(waits).collect()
 }
 
-/// Of partitions whose live replicas have all reported their logs, and that still have no leader.
+/// Warns of partitions that are still leaderless although all live replicas have reported their
+/// logs.
 fn of_absent_replicas(
     image: &MetadataImage,
     topic: &TopicImage,

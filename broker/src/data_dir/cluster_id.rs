@@ -1,5 +1,5 @@
-//! The cluster's id in `meta.properties`, as the metadata thread reads and completes it. A node that has
-//! others to ask learns it only when it founds or joins a cluster.
+//! Reads and sets the cluster id in `meta.properties` from the metadata thread. A node with
+//! `cluster.nodes` learns the id only when it bootstraps or joins a cluster.
 
 use std::io;
 use std::path::Path;
@@ -7,10 +7,9 @@ use std::path::Path;
 use super::{META, META_BYTES_MAX, properties};
 use crate::runtime::Storage;
 
-/// What `meta.properties` says of the cluster.
 pub(crate) struct NamedCluster {
     pub id: Option<String>,
-    /// The id was added when the folder became a member: it has had metadata.
+    /// The id was added when the node became a member, so the directory has had metadata.
     pub was_adopted: bool,
     /// `None` without the file, as on a simulated disk.
     text: Option<String>,

@@ -1,10 +1,12 @@
+//! Errors from opening the data directory.
+
 use std::io;
 
 use corelog_protocol::BrokerId;
 
 use crate::config::ByteSize;
 
-/// Why a data folder cannot be used.
+/// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     #[error("cannot {what} `{path}`: {source}")]

@@ -1,4 +1,4 @@
-//! How large the files of the commit journals may be on this disk, and which files no shard uses any more.
+//! Sizes the commit journal's files to fit the disk, and removes those that no shard uses.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -12,20 +12,20 @@ use crate::log::{LEAST_HELD_BACK, ShardFile};
 use crate::runtime::{first_reserve, holder_of_reserve};
 
 const FOLDER: &str = "journal";
-/// What `st_blocks` counts in, whatever the file system's own blocks (stat(2)).
+/// The unit of `st_blocks`, regardless of the file system's block size (stat(2)).
 const COUNTED_BYTES: u64 = 512;
 /// The smallest file that a journal works with.
 const SMALLEST: ByteSize = ByteSize::mib(1);
-/// An append that does not bypass the journal takes this part of a file at most.
+/// A journal file is at least this many times the largest append that does not bypass it.
 const BYPASS_SHARE: u64 = 4;
 
 impl DataDir {
-    /// The size of a journal's file: `journal.file.bytes`, or less where the journals would take more than
-    /// half of what the disk has left beside those there are. So a restart changes nothing on a disk that
-    /// filled up meanwhile.
+    /// Returns the journal file size: `journal.file.bytes`, or less if the journals would grow by
+    /// more than half of the free space. Existing journal files count as allocated, so a restart on
+    /// a full disk keeps their size.
     ///
     /// # Errors
-    /// The smallest do not fit.
+    /// If even the smallest journals do not fit.
     pub fn fit_journals(
         &self,
         config: &BrokerConfig,
@@ -49,7 +49,7 @@ impl DataDir {
         if stat.f_blocks == 0 {
             return Ok(wanted); // it does not say
         }
-        // Shards that are new will hold room back, too.
+        // New shards will also allocate their disk reserve.
         let is_new = |shard: &u16| !self.path().join(first_reserve(&shard.to_string())).exists();
         let held_back = (0..shards).filter(is_new).count() as u64 * LEAST_HELD_BACK;
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
@@ -82,8 +82,8 @@ impl DataDir {
         Ok(fitting)
     }
 
-    /// Removes journals that `shards` with so many `files` each do not use, and whatever other shards
-    /// left: once every shard serves, what they held is in the segments.
+    /// Removes the journal files beyond `files` per shard, and all files of shards beyond `shards`.
+    /// Call once every shard serves: their contents are then in the segments.
     pub fn remove_unused(&self, shards: usize, files: usize) -> Result<(), DataDirError> {
         let is_unused = |(shard, file): (ShardId, ShardFile)| {
             usize::from(shard.get()) >= shards
@@ -107,7 +107,7 @@ impl DataDir {
     }
 }
 
-/// `wanted`, or a half of it, or a quarter and so on, in whole blocks.
+/// Halves `wanted` until it fits, rounding down to whole blocks. `None` below `smallest`.
 fn largest_that(wanted: u64, smallest: u64, fits: impl Fn(u64) -> bool) -> Option<u64> {
     const BLOCK: u64 = crate::runtime::BLOCK as u64;
     let halves = std::iter::successors(Some(wanted), |bytes| Some(bytes / 2));

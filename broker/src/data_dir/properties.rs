@@ -1,4 +1,5 @@
-//! `meta.properties`: Kafka's file (`org.apache.kafka.metadata.properties`), with our format version.
+//! `meta.properties`: Kafka's file (`org.apache.kafka.metadata.properties`), with our format
+//! version.
 
 use std::path::Path;
 
@@ -11,12 +12,12 @@ use crate::metadata::DirectoryId;
 /// The version of Kafka's file.
 const KAFKA_VERSION: &str = "1";
 
-/// The version of what stands below the folder: journals, checkpoints, metadata.
+/// The format version of the directory's contents: journals, checkpoints and metadata.
 pub(crate) const FORMAT_VERSION: u32 = 2;
 
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 const FORMAT: &str = "corelog.format.version";
-/// There when the cluster's id was added at the founding or joining.
+/// Present if the cluster id was added on bootstrapping or joining.
 pub(super) const ADOPTED: &str = "corelog.cluster.id.adopted";
 
 /// Why the file cannot be used.
@@ -25,11 +26,10 @@ pub(super) enum Unusable {
     NewerFormat {
         found: u32,
     },
-    /// What is wrong, in words.
+    /// Describes the corruption.
     Damaged(String),
 }
 
-/// True for a file that Kafka wrote, and not this broker.
 pub(super) fn are_kafkas(text: &str) -> bool {
     text.contains("cluster.id=") && !text.to_lowercase().contains("corelog")
 }
@@ -58,11 +58,11 @@ pub(super) fn with_newest_format(text: &str) -> String {
     text.split_inclusive('\n').map(raise).collect()
 }
 
-/// What a data folder says about itself. Its ids never change once it has metadata.
+/// A data directory's identity. Its ids never change once it has metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Properties {
     pub(super) format: u32,
-    /// Empty until a node with `cluster.nodes` has founded or joined a cluster.
+    /// Empty until a node with `cluster.nodes` has bootstrapped or joined a cluster.
     pub(crate) cluster_id: String,
     pub(super) was_adopted: bool,
     pub(crate) node_id: BrokerId,
@@ -70,9 +70,9 @@ pub(crate) struct Properties {
 }
 
 impl Properties {
-    /// Draws the ids of a new folder.
+    /// Generates the ids of a new data directory.
     pub(super) fn draw(config: &BrokerConfig) -> Self {
-        // Kafka's cluster and directory ids are UUIDs in the same spelling as its topic ids.
+        // Kafka formats cluster and directory ids like topic ids.
         let random_id = || TopicId::random().to_string();
         Self {
             format: FORMAT_VERSION,
@@ -86,7 +86,7 @@ impl Properties {
         }
     }
 
-    /// An id that somebody wrote by hand, in another spelling than Kafka's, is none.
+    /// A hand-written id that is not in Kafka's format counts as unknown.
     pub(crate) fn directory(&self) -> DirectoryId {
         let id = self.directory_id.parse::<TopicId>();
         id.map_or(DirectoryId::UNKNOWN, |id| {
@@ -110,7 +110,7 @@ impl Properties {
         )
     }
 
-    /// Reads what [`Properties::to_text`] wrote; keys that a later version added are left aside.
+    /// Parses the output of [`Properties::to_text`], ignoring unknown keys.
     pub(super) fn parse(text: &str) -> Result<Self, Unusable> {
         let cluster_id = value(text, CLUSTER_ID);
         let was_adopted = value(text, ADOPTED).is_some();
@@ -119,7 +119,7 @@ impl Properties {
         };
         let invalid =
             |name: &str, value: &str| Unusable::Damaged(format!("`{name}` cannot be `{value}`"));
-        // First the format, because a newer one may mean anything by the other keys.
+        // Check the format first, because a newer one may redefine the other keys.
         let spelt = value(FORMAT)?;
         let format = match spelt.parse() {
             Ok(format @ 1..=FORMAT_VERSION) => format,
@@ -146,7 +146,7 @@ impl Properties {
         })
     }
 
-    /// Refuses a folder that is not this broker's.
+    /// Rejects a data directory of another broker or cluster.
     pub(super) fn check(&self, folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
         let path = || folder.display().to_string();
         if self.node_id != config.broker_id {

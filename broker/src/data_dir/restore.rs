@@ -1,6 +1,8 @@
-//! A member of a cluster writes a damaged or missing `meta.properties` anew: its metadata names the same ids, under a
-//! checksum. If the metadata is lost too, the folder draws a new directory id. The controller then takes it for a
-//! replaced disk, and admits it only if other brokers hold all that is committed.
+//! Restores a cluster member's corrupt or missing `meta.properties` from the metadata snapshot,
+//! which has the same ids under a checksum.
+//!
+//! If the metadata is lost too, a new directory id is generated. The controller then treats the
+//! node as a replaced disk, and admits it only if other brokers have all committed records.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -13,7 +15,7 @@ use crate::controller::{SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
 use crate::metadata::DirectoryId;
 use crate::runtime::unix_millis;
 
-/// Does nothing where the file is sound, or the metadata may be another folder's.
+/// Does nothing if the file is intact, or if the metadata may belong to another data directory.
 pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
     if config.cluster_nodes.len() < 2 {
         return Ok(());
@@ -53,8 +55,8 @@ pub(super) fn restore_properties(folder: &Path, config: &BrokerConfig) -> Result
     Ok(())
 }
 
-/// For a folder whose snapshot is unusable. Its journal shows that a broker has run in it, and keeps the metadata
-/// thread from founding a cluster.
+/// For a data directory without a usable snapshot. Requires a journal, which proves that a broker
+/// has run here and stops the metadata thread from bootstrapping a cluster.
 fn draw_properties(folder: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
     if !kept(folder)?.contains(&("journal", true)) {
         return Ok(());
@@ -82,7 +84,8 @@ fn quarantine(folder: &Path, text: &str) -> Result<(), DataDirError> {
     sync(&folder.join("quarantine"))
 }
 
-/// Directory ids are random, so two that differ in one character at most are the same folder's.
+/// Whether `found` is a corrupted form of `right`. Directory ids are random, so two that differ in
+/// at most one character belong to the same directory.
 fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool {
     let (one, other) = (found.directory_id.chars(), right.directory_id.chars());
     let lengths = one.clone().count().abs_diff(other.clone().count());
@@ -90,7 +93,7 @@ fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool 
     let is_other_cluster = !found.cluster_id.is_empty() && found.cluster_id != cluster_id;
     match differences {
         0 => found.node_id != right.node_id || is_other_cluster,
-        // A character that has become a line break leaves no id at all.
+        // A character corrupted into a line break makes the id unparsable.
         differences => {
             differences == 1
                 || found.directory() == DirectoryId::UNKNOWN
@@ -99,7 +102,7 @@ fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool 
     }
 }
 
-/// What is wrong with the metadata is for the metadata thread to tell.
+/// Ignores errors, which the metadata thread reports later.
 fn owner_of_metadata(folder: &Path) -> Option<SnapshotOwner> {
     let mut file = File::open(folder.join(SNAPSHOT))
         .ok()?

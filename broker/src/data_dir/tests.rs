@@ -109,7 +109,7 @@ fn a_newer_or_damaged_format_is_refused() {
         ),
         "{newer}"
     );
-    // A newer format may mean anything by the other keys.
+    // A newer format may redefine the other keys.
     let newer = refuse("corelog.format.version=9\n");
     assert!(
         matches!(newer, DataDirError::NewerFormat { found: 9, .. }),
@@ -135,7 +135,7 @@ fn a_newer_or_damaged_format_is_refused() {
         let refused = refuse(&text.replace(from, to)).to_string();
         assert!(refused.contains(reason), "{refused}");
     }
-    // Keys of Kafka's that we do not know change nothing.
+    // Unknown Kafka keys are ignored.
     fs::write(&meta, format!("{text}controller.mode=1\n")).unwrap();
     assert!(DataDir::open(&config(folder.path())).is_ok());
 }
@@ -167,7 +167,7 @@ fn what_lies_in_data_before_the_first_start_is_to_be_taken_over() {
     assert!(folder.path().join("import/orders-0").is_dir());
 }
 
-/// Somebody restored `data` alone, or lost the rest. What the journal held is not in the segments.
+/// Only `data` was restored or survived. The segments lack the records that were in the journal.
 #[test]
 fn partitions_of_ours_without_their_journal_are_not_taken_for_kafka_s() {
     let leftovers: [(&[&str], &str); 3] = [
@@ -281,7 +281,7 @@ fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
     let (cluster, directory) = ids(&listed);
     assert_eq!(cluster, "");
     assert_ne!(directory, DirectoryId::UNKNOWN);
-    // Until it has metadata, each start decides anew.
+    // Until there is metadata, each startup decides again.
     assert_ne!(ids(&alone).0, "");
     assert_eq!(ids(&listed), (String::new(), directory));
 
@@ -292,7 +292,7 @@ fn a_node_among_others_has_no_cluster_until_it_has_joined_one() {
     }
 }
 
-/// The folder of a member of a cluster, with nothing but the snapshot that names its ids.
+/// A cluster member's data directory, with only the snapshot that holds its ids.
 fn member_s_folder(path: &Path) -> BrokerConfig {
     let config = BrokerConfig {
         cluster_nodes: "1@a:1, 2@b:1".to_owned().try_into().unwrap(),

@@ -1,4 +1,5 @@
-//! What each record does to an image. Nothing is decided here: brokers of different versions must come to the same.
+//! Applies metadata records to an image. There is no policy here, because brokers of different
+//! versions must compute the same image.
 
 use std::sync::Arc;
 
@@ -7,8 +8,8 @@ use corelog_protocol::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use super::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
 use crate::config::TopicConfigError;
 
-/// A record that does not follow from the image: the log is damaged, or was written by a version
-/// that allowed what this one does not.
+/// A record that does not apply to the image: the log is corrupt, or was written by a more
+/// permissive version.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum ApplyError {
     #[error("the cluster was formed twice: as `{first}` and as `{second}`")]
@@ -169,7 +170,8 @@ impl MetadataImage {
                 {
                     self.settle_topic(*id)?;
                 } else if changes.iter().any(|it| it.eligible.is_some()) {
-                    // They may have been decided before another record of their entry lowered the minimum.
+                    // The ELR may have been computed before another record of the same entry
+                    // lowered min ISR.
                     self.topic_mut(*id)?.drop_overtaken_eligible();
                 }
             }
@@ -214,7 +216,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// Copies the topic if another image holds it too.
+    /// Copies the topic if another image shares it.
     fn topic_mut(&mut self, id: TopicId) -> Result<&mut TopicImage, ApplyError> {
         let topic = self.topics.get_mut(&id);
         topic
@@ -222,7 +224,7 @@ impl MetadataImage {
             .ok_or(ApplyError::UnknownTopic { id })
     }
 
-    /// After a change of what the topic sets, or of its replication factor.
+    /// Recomputes the effective config after the topic's overrides or replication factor change.
     fn settle_topic(&mut self, id: TopicId) -> Result<(), ApplyError> {
         let defaults = self.topic_defaults.clone();
         defaults.give(self.topic_mut(id)?)

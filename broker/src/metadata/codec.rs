@@ -1,4 +1,4 @@
-//! The bytes of one metadata record. `broker/docs/metadata_log.md` draws them.
+//! Encodes and decodes metadata records. `broker/docs/metadata_log.md` shows the format.
 
 mod partitions;
 mod registration;
@@ -14,7 +14,7 @@ use super::{FeatureLevels, MetadataRecord, SettingsOwner};
 /// Bytes before a record's body: length, CRC, kind, version.
 const HEADER_BYTES: usize = 10;
 
-/// Why bytes are not a metadata record.
+/// Why a metadata record cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
     #[error("the record ends {missing} bytes too early, in its {what}")]
@@ -120,12 +120,12 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     record[4..8].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Reads the record at the beginning of `bytes`; also returns the bytes behind it.
+/// Decodes the record at the start of `bytes`, and also returns the remaining bytes.
 pub(crate) fn decode_record(bytes: &[u8]) -> Result<(MetadataRecord, &[u8]), RecordError> {
     let mut header = Reader::new(bytes);
     let length = header.u32("length")?;
     let found = header.u32("checksum")?;
-    // The record's bytes stay in place: a length that lies is found out before it is used.
+    // Borrows the body, so a corrupt length causes no allocation.
     let checked = header.bytes("body", 2 + length as usize)?;
     let computed = record_crc(length, checked);
     if found != computed {

@@ -1,5 +1,5 @@
-//! What brokers give their topics: what they were started with, or the cluster's defaults once there are
-//! several, and above that what was changed while they ran.
+//! Resolves topic config defaults. The base is the broker's static config, or the cluster-wide
+//! defaults once there are several brokers. Dynamic broker configs override it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use crate::config::{
     BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
 };
 
-/// Where nobody has set `min.insync.replicas`, partitions of so many replicas or more have [`SAFE_MINIMUM`]: else one
-/// broker alone could acknowledge acks=all.
+/// If `min.insync.replicas` is not set anywhere, partitions with at least this many replicas use
+/// [`IMPLICIT_MIN_ISR`]. Otherwise one broker alone could acknowledge acks=all.
 pub(super) const SAFE_FACTOR: usize = 3;
 const SAFE_MINIMUM: u16 = 2;
 
-/// What this broker was started with to give its topics.
+/// The topic defaults in this broker's static config.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct BrokerDefaults {
     pub broker: BrokerId,
     pub topics: Arc<TopicConfig>,
 }
 
-/// What this broker gives its topics now.
+/// This broker's effective topic defaults.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct TopicDefaults {
     pub config: Arc<TopicConfig>,
-    /// Somebody has set `min.insync.replicas` for all brokers, be it to the built-in value.
+    /// `min.insync.replicas` is set explicitly for all brokers, even if to the built-in value.
     has_minimum: bool,
 }
 
@@ -45,7 +45,7 @@ impl TopicDefaults {
         }
     }
 
-    /// Works out the topic's settings in force.
+    /// Computes the topic's effective config.
     pub(super) fn give(&self, topic: &mut TopicImage) -> Result<(), ApplyError> {
         topic.config = resolve(&self.config, &topic.name, &topic.configs)?;
         let minimum = self.safe_minimum(&topic.configs, topic.replication_factor());
@@ -57,7 +57,7 @@ impl TopicDefaults {
         Ok(())
     }
 
-    /// What stands in for the built-in `min.insync.replicas`, if anything.
+    /// The value that replaces the built-in `min.insync.replicas`, if any.
     fn safe_minimum(&self, configs: &Settings, replication_factor: usize) -> Option<u16> {
         let is_set = self.has_minimum || configs.contains_key(MIN_IN_SYNC);
         (!is_set && replication_factor >= SAFE_FACTOR).then_some(SAFE_MINIMUM)
@@ -80,20 +80,21 @@ impl Default for BrokerDefaults {
 }
 
 impl MetadataImage {
-    /// A setting of this broker's that somebody changed while it ran.
+    /// The dynamic value of one of this broker's configs, if set.
     pub(crate) fn changed(&self, name: &str) -> Option<&str> {
         let own = SettingsOwner::Broker(self.started_with.broker);
         let mut owners = [&own, &SettingsOwner::AllBrokers].into_iter();
         owners.find_map(|owner| Some(self.settings(owner).get(name)?.as_str()))
     }
 
-    /// What stands in place of the brokers' own configurations; `None` while there was never more than one.
+    /// The topic defaults that override the brokers' static configs. `None` if there has only ever
+    /// been one broker.
     pub(crate) fn cluster_defaults(&self) -> Option<&Settings> {
         self.cluster_defaults.as_ref()
     }
 
-    /// The settings in which this broker's configuration differs from the cluster's defaults, as `name=value` with
-    /// the value that counts.
+    /// This broker's static configs that the cluster-wide defaults override, as `name=value` with
+    /// the effective value.
     pub(crate) fn overruled_defaults(&self) -> Vec<String> {
         let Some(cluster) = &self.cluster_defaults else {
             return Vec::new();
@@ -105,7 +106,7 @@ impl MetadataImage {
             .collect()
     }
 
-    /// What a broker would give its topics if these owners had other settings.
+    /// The topic defaults that `broker` would have with the `changed` dynamic configs.
     pub(crate) fn defaults_with(
         &self,
         broker: BrokerId,
@@ -122,14 +123,16 @@ impl MetadataImage {
         };
         let for_all = for_all.with_changed(layers[0]);
         let mut own = for_all.with_changed(layers[1]);
-        // The controller and every leader must mean the same minimum, or eligible replicas would lack records.
+        // The controller and every leader must agree on min ISR, or ELR members could lack
+        // committed records.
         if self.replicates() {
             own.min_insync_replicas = for_all.min_insync_replicas;
         }
         own
     }
 
-    /// Every setting of a topic that has these of its own and so many replicas, and where each comes from.
+    /// Describes every config, with its source, for a topic with these overrides and this
+    /// replication factor.
     pub(crate) fn describe_settings(
         &self,
         configs: &Settings,
@@ -152,7 +155,7 @@ impl MetadataImage {
         self.describe_settings(&topic.configs, topic.replication_factor())
     }
 
-    /// Gives the topics what this broker gives them now.
+    /// Recomputes this broker's topic defaults, and every topic's effective config.
     pub(super) fn settle_defaults(&mut self) -> Result<(), ApplyError> {
         let defaults = self.defaults_with(self.started_with.broker, &BTreeMap::new());
         let for_all = self.settings(&SettingsOwner::AllBrokers);
@@ -170,11 +173,11 @@ impl MetadataImage {
     }
 }
 
-/// What a broker's configuration gives topics, where that is not the built-in default, under the broker's names.
+/// The topic defaults in `config` that differ from the built-in ones, by broker config name.
 pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
     let mut settings: Settings =
         differences(&config.topic_defaults, &TopicConfig::default()).collect();
-    // Set to the built-in value, it still means another thing than not set.
+    // An explicit value disables the implicit min ISR, even if it equals the built-in one.
     if config.is_chosen(MIN_IN_SYNC) {
         let minimum = config.topic_defaults.min_insync_replicas;
         settings.insert(MIN_IN_SYNC.to_owned(), minimum.to_string());
@@ -182,7 +185,7 @@ pub(crate) fn topic_defaults_of(config: &BrokerConfig) -> Settings {
     settings
 }
 
-/// The settings of `config` that `other` has otherwise, under the broker's names.
+/// The values in `config` that differ from `other`, by broker config name.
 fn differences(
     config: &TopicConfig,
     other: &TopicConfig,
@@ -193,7 +196,7 @@ fn differences(
     })
 }
 
-/// All settings in force of a topic that sets `configs` itself.
+/// The effective config of a topic with the overrides `configs`.
 fn resolve(
     defaults: &Arc<TopicConfig>,
     name: &str,
@@ -203,7 +206,8 @@ fn resolve(
         return Ok(Arc::clone(defaults));
     }
     match defaults.with_explicit(configs) {
-        // What the cluster writes itself stays as it is, whatever its brokers give their topics.
+        // Internal topics are never recompressed or timestamp-checked, whatever the broker defaults
+        // are.
         Ok(config) if is_internal(name) => Ok(Arc::new(TopicConfig {
             compression_type: CompressionType::Producer,
             message_timestamp_before_max_ms: None,

@@ -1,18 +1,20 @@
-//! Feature levels: which records and messages a cluster may write, and which a node can read.
+//! Feature levels, like Kafka's `metadata.version`: which records and messages a cluster may write,
+//! and which a node can read.
 //!
-//! Nothing of a level is written before the cluster is at that level, so until then every node can go back to a
-//! build that lacks it.
+//! A level's formats are not written until the cluster reaches that level. Until then, any node can
+//! be downgraded to a build that lacks it.
 
 use serde::{Deserialize, Serialize};
 
 /// A quorum, several brokers, and one replica of each partition.
 pub(crate) const FIRST_LEVEL: u16 = 1;
-/// Several replicas of a partition, and all that moves them and their leaders.
+/// Replicated partitions, reassignments and leader changes.
 pub(crate) const REPLICATION_LEVEL: u16 = 2;
-/// A replica whose broker has crashed leads only after its log was compared with the other replicas' logs.
+/// A replica whose broker has crashed leads only after its log was compared with the other
+/// replicas' logs.
 pub(crate) const COMPARISON_LEVEL: u16 = 3;
 
-/// The levels of the cluster's records and messages that a node can work with, both included.
+/// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct FeatureLevels {
     pub lowest: u16,
@@ -20,13 +22,13 @@ pub(crate) struct FeatureLevels {
 }
 
 impl FeatureLevels {
-    /// Those of this build.
+    /// The range that this build supports.
     pub(crate) const OWN: Self = Self {
         lowest: FIRST_LEVEL,
         highest: COMPARISON_LEVEL,
     };
 
-    /// There is a level that both can work with.
+    /// Whether the two ranges overlap.
     pub(crate) fn meet(self, other: Self) -> bool {
         self.lowest.max(other.lowest) <= self.highest.min(other.highest)
     }
@@ -36,7 +38,7 @@ impl FeatureLevels {
     }
 }
 
-/// Those of a node that does not name its levels.
+/// The range assumed for a node that reports none.
 impl Default for FeatureLevels {
     fn default() -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! The fields that records are made of: little-endian numbers, texts and lists.
+//! The field encodings of metadata records: little-endian integers, strings and lists.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +68,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Takes fields from the front of a record, and says what is missing.
+/// Reads a record's fields in order. Errors name the field.
 pub(super) struct Reader<'a>(FieldReader<'a>);
 
 impl<'a> Reader<'a> {
@@ -133,8 +133,8 @@ impl<'a> Reader<'a> {
         self.array(what).map(i64::from_le_bytes)
     }
 
-    /// A number of items of at least `item_bytes` each: more than the bytes at hand can hold is
-    /// refused before anything is reserved for them.
+    /// Reads the count of a list whose items take at least `item_bytes`. Rejects a count that the
+    /// remaining bytes cannot hold, before anything is allocated.
     pub(super) fn count(
         &mut self,
         what: &'static str,

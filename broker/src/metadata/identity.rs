@@ -1,4 +1,4 @@
-//! What tells one data folder from another, and one start of a broker from the next.
+//! Directory ids, broker incarnations, and how an incarnation ended.
 
 use std::fmt;
 
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::runtime::random_u64;
 
-/// Names a data folder for as long as it exists. A new disk under an old broker id has another.
+/// Identifies a data directory for its lifetime. A replacement disk gets a new id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct DirectoryId([u8; 16]);
 
 impl DirectoryId {
-    /// Of a registration of version 1, which names none. Never drawn.
+    /// Used for version 1 registrations, which have none. Never generated.
     pub(crate) const UNKNOWN: Self = Self([0; 16]);
 
     /// A random UUID (version 4).
@@ -44,12 +44,13 @@ impl fmt::Debug for DirectoryId {
     }
 }
 
-/// Names one start of a broker. It is known before the cluster has heard of that start, as the broker epoch is not.
+/// Identifies one run of a broker process. Unlike the broker epoch, it is known before
+/// registration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Incarnation(u64);
 
 impl Incarnation {
-    /// Of a registration of version 1, which names none. Never drawn.
+    /// Used for version 1 registrations, which have none. Never generated.
     pub(crate) const UNKNOWN: Self = Self(0);
 
     pub(crate) fn draw() -> Self {
@@ -71,7 +72,7 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// What a broker knows at its start of the last start that was registered.
+/// A starting broker's record of its last registered incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct LastRun {
     pub incarnation: Incarnation,
@@ -80,16 +81,16 @@ pub(crate) struct LastRun {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum RunEnd {
-    /// Everything that it held was flushed.
+    /// A clean shutdown: everything was fsynced.
     Stopped,
-    /// The process ended, and the kernel went on.
+    /// The process died, but the kernel kept running.
     Killed,
-    /// Or it is not known.
+    /// A power failure, or an unknown cause.
     PowerLost,
 }
 
 impl RunEnd {
-    /// All that had reached this durability is still there.
+    /// Whether records written at `durability` survive this kind of shutdown.
     pub(crate) fn keeps(self, durability: Durability) -> bool {
         match durability {
             Durability::Sync => true,

@@ -1,3 +1,5 @@
+//! The immutable image of the cluster's metadata.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,9 +12,10 @@ use super::{
 };
 use crate::config::{Settings, TopicConfig};
 
-/// The cluster at one metadata offset. Never changes; shared by `Arc` between the cores.
+/// The cluster's metadata at one offset. Immutable, and shared between shards through `Arc`.
 ///
-/// The next image shares with it all that its records do not touch, and copies a topic once however many do.
+/// The next image shares everything that its records do not touch, and copies each changed topic
+/// once.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct MetadataImage {
     /// The offset of the last record applied; -1 before the first.
@@ -20,23 +23,23 @@ pub(crate) struct MetadataImage {
     /// The epoch of the controller that wrote it.
     pub epoch: i32,
     pub cluster_id: Arc<str>,
-    /// Which records and messages may be written. It never falls.
+    /// Determines which records and messages may be written. Never decreases.
     pub feature_level: u16,
     pub brokers: BTreeMap<BrokerId, BrokerRegistration>,
-    /// Producer ids below this one were handed out to brokers.
+    /// Producer ids below this one are allocated.
     pub next_producer_id: ProducerId,
-    /// Otherwise some lie elsewhere: see [`MetadataRecord::GroupsLieAsInKafka`].
+    /// Whether groups map to partitions as in Kafka: see
+    /// [`MetadataRecord::KafkaGroupPartitioning`].
     pub groups_lie_as_in_kafka: bool,
     pub(super) topics: BTreeMap<TopicId, Arc<TopicImage>>,
     pub(super) topic_ids: Arc<BTreeMap<Arc<str>, TopicId>>,
-    /// Deleted topics that a journal may still name, and the offset at which each was deleted.
+    /// Tombstones of topics that a journal may still reference, with the offset of each deletion.
     pub(super) deleted_topics: Arc<BTreeMap<TopicId, i64>>,
-    /// What brokers, groups and subscriptions to metrics set themselves; nothing is left out.
+    /// The dynamic configs of brokers, groups and client metrics subscriptions.
     pub(super) settings: Arc<BTreeMap<SettingsOwner, Settings>>,
-    /// `None` until a second broker registers: the only one gives its topics what it was started with.
+    /// `None` until a second broker registers. A single broker uses its static config.
     pub(super) cluster_defaults: Option<Settings>,
     pub(super) started_with: BrokerDefaults,
-    /// What this broker gives a topic for settings that it does not set itself.
     pub(super) topic_defaults: TopicDefaults,
 }
 
@@ -61,28 +64,28 @@ impl MetadataImage {
         }
     }
 
-    /// The brokers that are not fenced, in the order of their ids.
+    /// The unfenced brokers, sorted by id.
     pub(crate) fn live_brokers(&self) -> impl Iterator<Item = &BrokerRegistration> + Clone {
         self.brokers.values().filter(|broker| !broker.fenced)
     }
 
-    /// It is registered and not fenced.
+    /// Whether the broker is registered and unfenced.
     pub(crate) fn is_live(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|it| !it.fenced)
     }
 
-    /// It may join an in-sync set with what it had copied under that broker epoch (KIP-903).
+    /// Whether a replica that caught up under `broker_epoch` may join an ISR (KIP-903).
     pub(crate) fn may_join(&self, broker: BrokerId, broker_epoch: i64) -> bool {
         let broker = self.brokers.get(&broker);
         broker.is_some_and(|it| it.broker_epoch == broker_epoch && !it.fenced && !it.stopping)
     }
 
-    /// Its feature level allows several replicas of a partition.
+    /// Whether the feature level allows more than one replica per partition.
     pub(crate) fn replicates(&self) -> bool {
         self.feature_level >= REPLICATION_LEVEL
     }
 
-    /// Its feature level lets elections compare the logs of the replicas.
+    /// Whether the feature level allows elections by log comparison.
     pub(crate) fn compares_logs(&self) -> bool {
         self.feature_level >= COMPARISON_LEVEL
     }
@@ -100,7 +103,7 @@ impl MetadataImage {
         self.topic_ids.values().map(|id| &self.topics[id])
     }
 
-    /// All topics in order of their ids, which spares a look-up for each.
+    /// All topics sorted by id. Cheaper than `topics`, which does one lookup per topic.
     pub(crate) fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values()
     }
@@ -114,12 +117,12 @@ impl MetadataImage {
         Some((topic, topic.partition(partition)?))
     }
 
-    /// Topics deleted that a journal may still name.
+    /// Deleted topics that a journal may still reference.
     pub(crate) fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
         self.deleted_topics.keys().copied()
     }
 
-    /// The offset of the earliest deletion that is not forgotten.
+    /// The offset of the oldest topic tombstone.
     pub(crate) fn earliest_deletion(&self) -> Option<i64> {
         self.deleted_topics.values().copied().min()
     }
@@ -129,23 +132,23 @@ impl MetadataImage {
         self.deleted_topics.contains_key(&id)
     }
 
-    /// What this broker gives a topic for settings that it does not set itself.
+    /// This broker's effective topic defaults.
     pub(crate) fn topic_defaults(&self) -> &TopicConfig {
         &self.topic_defaults.config
     }
 
-    /// What somebody set for it; nothing of what it has from elsewhere.
+    /// The dynamic configs set on `owner`, without inherited values.
     pub(crate) fn settings(&self, owner: &SettingsOwner) -> &Settings {
         static NONE: Settings = Settings::new();
         self.settings.get(owner).unwrap_or(&NONE)
     }
 
-    /// All who set something themselves, beside topics.
+    /// All resources with dynamic configs, except topics.
     pub(crate) fn settings_owners(&self) -> impl Iterator<Item = (&SettingsOwner, &Settings)> {
         self.settings.iter()
     }
 
-    /// The image after `records`, of which the first has the offset after this image's.
+    /// Returns the image after `records`, which start at the next offset.
     pub(crate) fn apply<'a>(
         &self,
         records: impl IntoIterator<Item = &'a MetadataRecord>,
@@ -157,8 +160,7 @@ impl MetadataImage {
         Ok(image)
     }
 
-    /// As [`MetadataImage::apply`], without a copy; for an image that nobody shares yet. After an
-    /// error the image is of no use.
+    /// Like [`MetadataImage::apply`], without a copy. After an error the image must be discarded.
     pub(crate) fn apply_in_place(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         let offset = self.offset + 1;
         self.change(offset, record)?;
@@ -166,14 +168,15 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// The records that lead from the empty image to this one, apart from its offset and epoch.
+    /// The records that rebuild this image from an empty one, except for its offset and epoch.
     pub(crate) fn to_records(&self) -> Vec<MetadataRecord> {
         let formed = MetadataRecord::ClusterFormed {
             cluster_id: self.cluster_id.to_string(),
         };
         let level = self.feature_level;
         let level = (level > FIRST_LEVEL).then_some(MetadataRecord::FeatureLevelRaised { level });
-        // Brokers before topics: a registration raises the epochs of the topics before it.
+        // Brokers before topics, because a registration bumps the leader epochs of existing
+        // partitions.
         let brokers = self
             .brokers
             .values()
@@ -232,7 +235,7 @@ impl MetadataImage {
         Ok(image)
     }
 
-    /// Equal on all brokers for images of one offset: it leaves out what each broker fills in from its own
+    /// A checksum that is equal on all brokers at the same offset. Excludes values from the local
     /// configuration.
     #[cfg(test)]
     pub(crate) fn digest(&self) -> u32 {

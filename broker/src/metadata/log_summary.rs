@@ -1,16 +1,18 @@
-//! What a replica reports of its log while its partition has no leader, and how two such logs compare.
+//! The log summaries that replicas of a leaderless partition report, and how an election compares
+//! them.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 
-/// The newest leader epochs that a summary holds. Logs that differ by more epochs are compared by epoch alone.
+/// How many recent leader epochs a summary holds. Logs that differ by more epochs are compared by
+/// epoch alone.
 const EPOCHS_MAX: usize = 8;
 
 /// The report of one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LogReport {
     pub broker: BrokerId,
-    /// `None`: the log is damaged or cannot be opened.
+    /// `None`: the log is corrupt or cannot be opened.
     pub log: Option<LogSummary>,
 }
 
@@ -19,12 +21,13 @@ pub(crate) struct LogReport {
 pub(crate) struct LogSummary {
     pub log_start_offset: Offset,
     pub log_end_offset: Offset,
-    /// In order, each with its start offset. The last has no record if this replica led it and wrote nothing.
+    /// Ascending, each with its start offset. The last epoch is empty if this replica led it and
+    /// wrote nothing.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl LogSummary {
-    /// `epochs` are all that the log has.
+    /// `epochs` is the log's full leader epoch history.
     pub(crate) fn new(start: Offset, end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
         Self {
             log_start_offset: start,
@@ -33,8 +36,8 @@ impl LogSummary {
         }
     }
 
-    /// Whether `other` is a prefix of this log. Two logs that have the same leader epoch at an offset are equal up
-    /// to that offset (KIP-101).
+    /// Whether `other` is a prefix of this log. Two logs that have the same leader epoch at an
+    /// offset are equal up to that offset (KIP-101).
     pub(crate) fn contains(&self, other: &Self) -> bool {
         let end = other.log_end_offset;
         let is_deleted = end <= self.log_start_offset || end <= other.log_start_offset;
@@ -42,20 +45,21 @@ impl LogSummary {
             && (is_deleted || self.epoch_before(end) == other.epoch_before(end))
     }
 
-    /// Whether this log is the better leader, of two that both should hold all committed records. The longer log
-    /// wins if the other is its prefix. Of logs that have diverged, the one with the later leader epoch wins: that
-    /// epoch's leader had all that was committed before it.
+    /// Whether this log makes the better leader, given that both should have all committed records.
+    /// If one is a prefix of the other, the longer wins. If they have diverged, the later leader
+    /// epoch wins: its leader had everything committed before it.
     pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
         let rank = |log: &Self| (log.epochs.last().map(|it| it.0), log.log_end_offset);
         match (self.contains(other), other.contains(self)) {
-            // A replica whose start is lower has missed a DeleteRecords.
+            // The replica with the lower log start offset has missed a DeleteRecords.
             (true, true) => self.log_start_offset > other.log_start_offset,
             (false, false) => rank(self) > rank(other),
             (is_longer, _) => is_longer,
         }
     }
 
-    /// Whether this log has all records of `other`, further ones, and none that `other` has deleted.
+    /// Whether this log has all records of `other`, further ones, and none that `other` has
+    /// deleted.
     pub(crate) fn extends(&self, other: &Self) -> bool {
         self.contains(other)
             && self.log_end_offset > other.log_end_offset

@@ -1,8 +1,8 @@
-//! What the cluster agreed on: brokers, topics, partitions, settings.
+//! Cluster metadata: brokers, topics, partitions and configs.
 //!
-//! An immutable image, and the records that lead from one image to the next. Pure: records come
-//! in, images go out; the controller makes the records durable and the shards act on the images.
-//! The records' bytes are drawn in `broker/docs/metadata_log.md`.
+//! Defines an immutable image and the records that produce the next one. No I/O: the controller
+//! persists the records, and the shards act on the images. `broker/docs/metadata_log.md` shows the
+//! record format.
 
 mod apply;
 mod codec;
@@ -37,11 +37,11 @@ pub(crate) use registration::{BrokerRegistration, KafkaPorts};
 pub(crate) use settings_owner::SettingsOwner;
 pub(crate) use topic::TopicImage;
 
-/// The longest name of a topic, in bytes: a partition's folder is named after its topic, and file names end
-/// at 255 bytes.
+/// The maximum length of a topic name. Partition directories are named after the topic, and file
+/// names are limited to 255 bytes.
 pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// True for the names of topics that the cluster keeps for itself.
+/// Whether `topic` is `__consumer_offsets` or `__transaction_state`.
 pub(crate) fn is_internal(topic: &str) -> bool {
     topic == OFFSETS_TOPIC || topic == TRANSACTIONS_TOPIC
 }

@@ -1,61 +1,64 @@
-//! A partition as an image holds it, and what a record changes of it.
+//! A partition's state in the metadata image, and changes to it.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex};
 use smallvec::SmallVec;
 
 use super::LogReport;
 
-/// Brokers that hold a partition. Up to four lie in the list itself, so a copy of a topic allocates nothing for them.
+/// A list of brokers. Up to four are stored inline, so copying a topic does not allocate for them.
 pub(crate) type Replicas = SmallVec<[BrokerId; 4]>;
 
-/// One partition. Below feature level 2 it has one replica, and nothing behind `partition_epoch` is set. Below
-/// level 3 nothing behind `is_handed_over` is set.
+/// One partition's state. Below feature level 2 it has one replica, and the fields after
+/// `partition_epoch` are unset. Below level 3 the fields after `is_leader_transferred` are unset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PartitionImage {
-    /// `None` while no replica lives that may lead.
+    /// `None` while no electable replica is live.
     pub leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
-    /// The first is the preferred leader. During a reassignment the target comes first, and then those that go.
+    /// The preferred leader is first. During a reassignment, the target replicas precede those
+    /// being removed.
     pub replicas: Replicas,
-    /// Of several replicas only live ones, so it is empty without a leader. A partition's only replica stays in it.
+    /// The ISR. Contains only live replicas, and so is empty without a leader, except that a
+    /// partition's only replica always stays in it.
     pub in_sync_replicas: Replicas,
     /// Raised by every change of this partition.
     pub partition_epoch: i32,
-    /// They left the in-sync set when that went below the minimum, so they hold all that is committed (KIP-966).
-    /// Empty while the set has the minimum.
+    /// The ELR (KIP-966): replicas that left the ISR as it fell below min ISR, and so have all
+    /// committed records. Empty while the ISR meets min ISR.
     pub eligible: Replicas,
-    /// While there is no leader: who leads if all in-sync and eligible replicas turn out to have lost records.
+    /// While there is no leader: the fallback if all ISR and ELR members turn out to have lost
+    /// records.
     pub last_known_leader: Option<BrokerId>,
-    /// Those of the replicas that it did not have before the reassignment.
+    /// The replicas that the reassignment adds.
     pub adding: Replicas,
-    /// Those of the replicas that go when the reassignment ends. One that a cancelled reassignment had brought in
-    /// sync is in both lists.
+    /// The replicas to remove when the reassignment completes. A replica that a cancelled
+    /// reassignment brought into the ISR is also in `adding`.
     pub removing: Replicas,
-    /// The leader of this epoch may have lacked committed records: followers give up what it lacked. It ends when
-    /// all replicas are in sync.
+    /// The epoch of an unclean election. Its leader may lack committed records, which followers
+    /// truncate. Cleared when all replicas are in the ISR.
     pub recovering_since: Option<LeaderEpoch>,
-    /// The controller wishes the leader to hand over to this replica, which is in sync.
+    /// The ISR member to which the controller asks the leader to transfer leadership.
     pub successor: Option<BrokerId>,
-    /// The leader of the epoch before this one has handed over, and serves no more.
+    /// This epoch began with a leader transfer, so the previous leader has stopped serving.
     pub is_handed_over: bool,
-    /// Eligible replicas whose broker has crashed since they were in sync. A start after a crash cannot prove that
-    /// its disk has lost nothing, so they lead only by a comparison of logs.
+    /// ELR members whose broker has crashed since they were in the ISR. They cannot prove that
+    /// their disk lost nothing, so they can lead only after a log comparison.
     pub unverified: Replicas,
-    /// Replicas that were in sync or eligible until fewer than two were. They may hold committed records that a bad
-    /// disk has taken from the last eligible replica.
+    /// The last known ELR: former ISR or ELR members, tracked while the ISR is small. They may have
+    /// committed records that the last ELR member lost to a disk fault.
     pub last_known_eligible: Replicas,
-    /// While there is no leader: what the replicas have reported of their logs.
+    /// While there is no leader: the replicas' log reports.
     pub log_ends: Vec<LogReport>,
-    /// The leader of this epoch was elected by a comparison of logs, so nothing proves that older records which it
-    /// lacks were never committed. It ends when all replicas are in sync.
+    /// The epoch of an election by log comparison. Older records that its leader lacks are not
+    /// provably uncommitted. Cleared when all replicas are in the ISR.
     pub compared_since: Option<LeaderEpoch>,
 }
 
-/// What changes of a partition; `None` stays as it is. Its partition epoch rises, even if nothing else changes.
+/// A change to a partition; `None` leaves a field unchanged. Always bumps the partition epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PartitionChange {
     pub partition: PartitionIndex,
-    /// Who leads from now on, if anybody. The leader epoch rises.
+    /// The new leader, or no leader. Bumps the leader epoch.
     pub leader: Option<Option<BrokerId>>,
     pub replicas: Option<Replicas>,
     pub in_sync_replicas: Option<Replicas>,
@@ -63,15 +66,15 @@ pub(crate) struct PartitionChange {
     pub last_known_leader: Option<Option<BrokerId>>,
     pub adding: Option<Replicas>,
     pub removing: Option<Replicas>,
-    /// True: since the leader epoch that the partition has after this change.
+    /// True sets `recovering_since` to the resulting leader epoch; false clears it.
     pub is_recovering: Option<bool>,
     pub successor: Option<Option<BrokerId>>,
-    /// Only with a leader.
+    /// Ignored unless `leader` is set.
     pub is_handed_over: bool,
     pub unverified: Option<Replicas>,
     pub last_known_eligible: Option<Replicas>,
     pub log_ends: Option<Vec<LogReport>>,
-    /// True: since the leader epoch that the partition has after this change.
+    /// True sets `compared_since` to the resulting leader epoch; false clears it.
     pub is_compared: Option<bool>,
 }
 
@@ -98,7 +101,7 @@ impl PartitionImage {
         }
     }
 
-    /// How many replicas it has, or had before the reassignment that is under way.
+    /// The number of replicas, excluding those that a reassignment is adding.
     pub(crate) fn replication_factor(&self) -> usize {
         self.replicas.len().saturating_sub(self.adding.len())
     }
@@ -107,24 +110,24 @@ impl PartitionImage {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// The replicas that it has when no reassignment is under way any more.
+    /// The replicas after any reassignment completes.
     pub(crate) fn target(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let replicas = self.replicas.iter().copied();
         replicas.filter(|it| !self.removing.contains(it))
     }
 
-    /// Those that hold all that is committed: the in-sync and the eligible replicas.
+    /// The replicas that have all committed records.
     pub(crate) fn holders(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
     }
 
-    /// What this replica has reported of its log since the partition lost its leader.
+    /// The replica's log report since the partition lost its leader.
     pub(crate) fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
         self.log_ends.iter().find(|it| it.broker == broker)
     }
 
-    /// The replicas without whose logs there is no comparison. Of two eligible replicas one is complete, unless two
-    /// disks are bad.
+    /// The replicas whose logs a comparison requires. Two ELR members are enough: one is complete
+    /// unless two disks are faulty.
     pub(crate) fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let others = match self.eligible.len() {
             0 | 1 => &self.last_known_eligible[..],
@@ -136,13 +139,14 @@ impl PartitionImage {
         replicas.copied().chain(last_leader)
     }
 
-    /// Those of the [compared](Self::compared) replicas that have not reported, if the partition has no leader.
+    /// Those of the [compared](Self::compared) replicas that have not reported, if the partition
+    /// has no leader.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let compared = self.compared();
         compared.filter(|it| self.leader.is_none() && self.report_of(*it).is_none())
     }
 
-    /// A new term of office, also for the leader that it had. `None`: its epochs are used up.
+    /// Starts a new leader epoch, even for the same leader. `None` if an epoch overflows.
     pub(super) fn lead(&mut self, leader: Option<BrokerId>) -> Option<()> {
         self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().checked_add(1)?);
         self.partition_epoch = self.partition_epoch.checked_add(1)?;
@@ -151,7 +155,7 @@ impl PartitionImage {
         Some(())
     }
 
-    /// `None`: its epochs are used up.
+    /// Applies `change`. `None` if an epoch overflows.
     pub(super) fn change(&mut self, change: &PartitionChange) -> Option<()> {
         fn take<T: Clone>(field: &mut T, changed: Option<&T>) {
             if let Some(changed) = changed {
@@ -192,7 +196,7 @@ impl PartitionImage {
 }
 
 impl PartitionChange {
-    /// It only raises the partition epoch.
+    /// A change that only bumps the partition epoch.
     #[cfg(test)]
     pub(crate) fn of(partition: PartitionIndex) -> Self {
         Self {
@@ -214,7 +218,8 @@ impl PartitionChange {
         }
     }
 
-    /// What makes `new` of `old`. An epoch that differs rises by one, however far apart the two are.
+    /// The change from `old` to `new`. A differing epoch is bumped by one, however large the
+    /// difference.
     pub(crate) fn between(
         partition: PartitionIndex,
         old: &PartitionImage,

@@ -1,10 +1,12 @@
+//! Maps partitions to shards.
+
 use corelog_protocol::{PartitionIndex, ShardId, TopicId};
 
 /// The shard that owns a partition on a broker with `shards` shards.
 ///
-/// Computed, never stored: a broker that starts with another number of cores just works. The
-/// partitions of one topic go round the shards, so that they spread evenly however few they are;
-/// each topic begins at another shard.
+/// Computed, never stored, so a broker can restart with a different number of cores. A topic's
+/// partitions are assigned round-robin, so even a few spread evenly. The first shard depends on the
+/// topic id.
 pub(crate) fn shard_of(topic_id: TopicId, partition: PartitionIndex, shards: u16) -> ShardId {
     assert!(shards > 0, "a broker has at least one shard");
     let start = u64::from(crc32c::crc32c(topic_id.as_bytes()));

@@ -1,4 +1,4 @@
-//! What the cluster knows of a broker.
+//! Broker registrations.
 
 use std::ops::Range;
 
@@ -8,55 +8,56 @@ use serde::{Deserialize, Serialize};
 use super::{DirectoryId, FeatureLevels, Incarnation};
 use crate::config::{BrokerConfig, KAFKA_NODES_PER_BROKER, ListenAddress, Settings};
 
-/// A broker as the cluster knows it: what its last start said of itself, and whether it serves.
+/// What a broker's latest incarnation registered, and its fencing and drain state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct BrokerRegistration {
     pub id: BrokerId,
-    /// What clients are told to connect to.
+    /// The address advertised to clients.
     pub host: String,
     pub port: u16,
-    /// The shards that the broker runs; a partition's shard follows from it.
+    /// The shard count, which determines each partition's shard.
     pub shards: u16,
-    /// The metadata offset of this registration: a later start of the broker has a higher one,
-    /// which fences what an earlier start left behind. The controller sets it.
+    /// The metadata offset of this registration. A later incarnation has a higher one, which fences
+    /// the earlier. Set by the controller.
     pub broker_epoch: i64,
     pub incarnation: Incarnation,
     pub directory: DirectoryId,
     pub rack: Option<String>,
-    /// What other brokers connect to.
+    /// The inter-broker address.
     pub peer_host: String,
     pub peer_port: u16,
-    /// `None`: it does not speak Kafka's protocol.
+    /// `None` if the broker has no Kafka listener.
     pub kafka: Option<KafkaPorts>,
     pub features: FeatureLevels,
-    /// What its configuration gives topics, where that is not the built-in default: [`topic_defaults_of`].
+    /// Its static topic defaults that differ from the built-in ones: [`topic_defaults_of`].
     ///
     /// [`topic_defaults_of`]: super::topic_defaults_of
     pub topic_defaults: Settings,
-    /// It leads nothing, gets no new partitions, and clients are not told of it. The controller sets it.
+    /// A fenced broker leads nothing, is the last choice for new replicas, and is hidden from
+    /// clients. Set by the controller.
     pub fenced: bool,
-    /// By an operator's wish it leads, and gets new partitions, only where no other broker can. The controller sets
-    /// it, and keeps it over the broker's restarts.
+    /// Drained by an operator: it leads and gets new partitions only if no other broker can. Set by
+    /// the controller, and kept across restarts.
     #[serde(default)]
     pub draining: bool,
-    /// This start is about to end: it is drained, and joins no in-sync set. The controller sets it.
+    /// In controlled shutdown: it is drained and joins no ISR. Set by the controller.
     #[serde(default)]
     pub stopping: bool,
 }
 
-/// Where Kafka's clients reach a broker.
+/// A broker's advertised Kafka listeners.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct KafkaPorts {
     pub host: String,
-    /// One for each of the nodes as which the broker is shown; never none.
+    /// One port per node that Kafka clients see. Never empty.
     pub ports: Vec<u16>,
     /// `kafka.shard.listeners`. False: the broker is one node, under its own id.
     pub per_shard: bool,
 }
 
 impl BrokerRegistration {
-    /// A broker of which no more is known than version 1 of the record says: it serves, and other brokers
-    /// find it where clients do.
+    /// A registration with only the fields of record version 1: unfenced, and with the client
+    /// address as inter-broker address.
     pub(crate) fn new(id: BrokerId, host: &str, port: u16, shards: u16) -> Self {
         Self {
             id,
@@ -82,7 +83,7 @@ impl BrokerRegistration {
         ListenAddress::new(&*self.peer_host, self.peer_port)
     }
 
-    /// The ids of the nodes as which Kafka's clients see it.
+    /// The node ids under which Kafka clients see this broker.
     pub(crate) fn kafka_node_ids(&self) -> Range<i64> {
         let id = i64::from(self.id.get());
         let kafka = self.kafka.as_ref();
@@ -91,7 +92,8 @@ impl BrokerRegistration {
 }
 
 impl KafkaPorts {
-    /// What a broker tells that listens on these ports, one for each node; `None` if on none.
+    /// The advertised listeners for the bound ports `listening`, one per node. `None` if there are
+    /// none.
     pub(crate) fn advertised(config: &BrokerConfig, listening: &[u16]) -> Option<Self> {
         let ports = match config.kafka_advertised_port {
             0 => listening.to_vec(),
@@ -104,7 +106,7 @@ impl KafkaPorts {
         })
     }
 
-    /// The ids of the nodes of the broker that has these ports.
+    /// The Kafka node ids of `broker`, one per port.
     pub(crate) fn node_ids(&self, broker: BrokerId) -> Range<i64> {
         let first = match self.per_shard {
             true => i64::from(broker.get()) * i64::from(KAFKA_NODES_PER_BROKER),

@@ -1,17 +1,19 @@
+//! The resources that have dynamic configs.
+
 use std::fmt;
 
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-/// Who has settings in the metadata, beside topics.
+/// A config resource other than a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum SettingsOwner {
-    /// Every broker, where it does not set something else itself.
+    /// The cluster-wide default, which a per-broker config overrides.
     AllBrokers,
     Broker(BrokerId),
     /// By the group's name; the group need not exist.
     Group(String),
-    /// By the name of a subscription to metrics of clients.
+    /// By the name of a client metrics subscription.
     ClientMetrics(String),
 }
 

@@ -164,8 +164,8 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
     ]
 }
 
-/// The fixture was written by version 1 and its lines never change: what they hold must stay readable,
-/// and version 1 must still be written as it was. A new kind of record is a new line.
+/// The fixture's lines never change: version 1 must stay readable, and must encode to the same
+/// bytes. Add a line for each new record kind.
 #[test]
 fn records_have_the_bytes_of_the_fixture() {
     let fixture = include_str!("../../fixtures/metadata_records_v1.hex");
@@ -209,7 +209,7 @@ fn a_record_of_a_newer_version_or_an_unknown_kind_is_refused() {
     assert_eq!(reseal(2, 2), RecordError::Version { found: 2 });
     assert_eq!(reseal(2, 0), RecordError::Version { found: 0 });
     assert_eq!(reseal(200, 1), RecordError::UnknownKind { found: 200 });
-    // Its four bytes read as a text's length that nothing follows.
+    // Its four bytes decode as the length of a missing string.
     assert_eq!(
         reseal(1, 1),
         RecordError::Truncated {
@@ -314,7 +314,7 @@ fn a_deleted_topic_is_remembered_until_no_journal_names_it() {
     let forgotten = kept.apply(&[forget(1)]).unwrap();
     assert!(!forgotten.is_deleted(TOPIC));
 
-    // The name is free again at once; the id never is while its tombstone stands.
+    // The name can be reused at once, but not the id while its tombstone exists.
     let again = TopicId::from_bytes([3; 16]);
     assert!(image.apply(&[created(again, "orders", 2)]).is_ok());
     assert!(image.apply(&[created(TOPIC, "orders", 2)]).is_err());
@@ -575,7 +575,7 @@ proptest! {
         prop_assert!(matches!(refused, RecordError::Truncated { .. }), "{}", refused);
     }
 
-    /// A body that passes its checksum and lies about its counts costs no more memory than it has.
+    /// A body with a valid checksum and false counts must not cause allocations beyond its size.
     #[test]
     fn a_sealed_body_of_noise_is_read_or_refused(kind in 0u8..21, version in 1u8..4, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = (body.len() as u32).to_le_bytes().to_vec();

@@ -1,4 +1,4 @@
-//! A topic as an image holds it.
+//! A topic's state in the metadata image.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,20 +14,21 @@ use crate::config::TopicConfig;
 pub(crate) struct TopicImage {
     pub id: TopicId,
     pub name: Arc<str>,
-    /// True for topics that the cluster keeps for itself.
+    /// True for `__consumer_offsets` and `__transaction_state`.
     pub internal: bool,
-    /// What the topic sets itself.
+    /// The topic's config overrides.
     pub configs: BTreeMap<String, String>,
-    /// All settings in force.
+    /// The effective config.
     pub config: Arc<TopicConfig>,
-    /// Nobody has set `min.insync.replicas`: what `config` says is for the partitions that have replicas enough.
+    /// `min.insync.replicas` is not set anywhere, so the value in `config` applies only to
+    /// partitions with enough replicas.
     pub(super) has_safe_minimum: bool,
     /// By partition index.
     pub partitions: Vec<PartitionImage>,
 }
 
 impl TopicImage {
-    /// Whether it has a partition of this index, which a client sent.
+    /// Whether a client-supplied partition index exists.
     pub(crate) fn has_partition(&self, index: i32) -> bool {
         let index = PartitionIndex::from_sentinel(index);
         index.is_some_and(|index| self.partition(index).is_some())
@@ -48,25 +49,26 @@ impl TopicImage {
             .map(move |(position, partition)| (index(position), partition))
     }
 
-    /// The name of a partition's folder: `orders-3`, as Kafka names it.
+    /// The name of a partition's directory: `orders-3`, as Kafka names it.
     pub(crate) fn partition_folder(&self, partition: PartitionIndex) -> String {
         format!("{}-{partition}", self.name)
     }
 
-    /// That of the partition with the most replicas.
+    /// The highest replication factor among the partitions.
     pub(crate) fn replication_factor(&self) -> usize {
         let partitions = self.partitions.iter();
         let factors = partitions.map(PartitionImage::replication_factor);
         factors.max().unwrap_or(0)
     }
 
-    /// How many replicas of this partition of it must be in sync for anything to be committed. A leader may ask
-    /// for more, never for fewer: the eligible replicas count on it.
+    /// The partition's effective min ISR, below which nothing is committed. A leader may require
+    /// more but never fewer, because the ELR relies on it.
     pub(crate) fn min_in_sync(&self, partition: &PartitionImage) -> usize {
         self.min_in_sync_of(partition.replication_factor())
     }
 
-    /// With so many replicas, one stopped broker stops all produces with acks=all, though others hold the records.
+    /// Whether min ISR equals a replication factor above 1, so that one stopped broker blocks all
+    /// acks=all produces.
     pub(crate) fn needs_all_of(&self, factor: usize) -> bool {
         factor > 1 && self.min_in_sync_of(factor) >= factor
     }
@@ -79,7 +81,8 @@ impl TopicImage {
         wanted.min(factor).max(1)
     }
 
-    /// Where the in-sync set has the minimum, the high watermark moves without the eligible replicas.
+    /// Clears the ELR of partitions that meet min ISR, since their high watermark advances without
+    /// its members.
     pub(super) fn drop_overtaken_eligible(&mut self) {
         for at in 0..self.partitions.len() {
             let partition = &self.partitions[at];

@@ -1,4 +1,4 @@
-//! Where the other nodes are.
+//! The addresses of the other nodes, and their DNS resolution.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,15 +11,15 @@ use corelog_protocol::BrokerId;
 use crate::config::{ClusterNodes, ListenAddress};
 use crate::runtime::{self, Instant, Semaphore};
 
-/// How long it is believed that an address is a node's, and that it is not. The second also bounds how often
-/// strangers make this thread ask the resolver.
+/// How long it is cached that a source address does, or does not, belong to a node. The negative
+/// TTL also limits how often unknown clients can trigger DNS lookups.
 const KNOWN_FOR: Duration = Duration::from_secs(60);
 const UNKNOWN_FOR: Duration = Duration::from_secs(1);
 
 pub(super) struct Addresses {
     listed: ClusterNodes,
     learnt: RefCell<BTreeMap<BrokerId, ListenAddress>>,
-    /// What their names stood for, and when that was asked.
+    /// The time and result of the last lookup of the nodes' host names.
     resolved: RefCell<Option<(Instant, BTreeSet<IpAddr>)>>,
     resolving: Semaphore,
 }
@@ -34,7 +34,7 @@ impl Addresses {
         }
     }
 
-    /// Notes the address that a node has told, or with `None` forgets it. True if it is dialled otherwise now.
+    /// Sets or clears a node's advertised address. Returns whether its address list changed.
     pub(super) fn set(&self, broker: BrokerId, address: Option<ListenAddress>) -> bool {
         let before = self.of(broker);
         match address {
@@ -48,8 +48,8 @@ impl Addresses {
         is_changed
     }
 
-    /// In the order in which they are tried. The listed one comes second, and still counts: where all nodes have
-    /// moved, only the configuration can say so.
+    /// A node's addresses in connection order: the advertised one, then the one in `cluster.nodes`.
+    /// The latter is needed when all nodes have moved.
     pub(super) fn of(&self, broker: BrokerId) -> Vec<ListenAddress> {
         let learnt = self.learnt.borrow();
         let both = learnt.get(&broker).into_iter();
@@ -58,7 +58,7 @@ impl Addresses {
         both
     }
 
-    /// Whether a connection from there may be a node's.
+    /// Whether `source` is loopback or a known node's address.
     pub(super) async fn has(&self, source: IpAddr) -> bool {
         let source = source.to_canonical();
         let listed = self.listed.iter().map(|(_, address)| address.clone());
@@ -79,7 +79,7 @@ impl Addresses {
             match found.contains(&source) {
                 true if asked.elapsed() < KNOWN_FOR => return true,
                 false if asked.elapsed() < UNKNOWN_FOR => return false,
-                // Also for a caller that leaves before the answer comes.
+                // Update before the lookup, in case the caller is cancelled during it.
                 _ => *asked = runtime::now(),
             }
         }
@@ -94,7 +94,7 @@ impl Addresses {
     }
 }
 
-/// What the address stands for now.
+/// Resolves an address, without caching.
 pub(super) async fn resolve(address: &ListenAddress) -> io::Result<Vec<SocketAddr>> {
     if let Some(plain) = plain(address) {
         return Ok(vec![plain]);
@@ -103,13 +103,13 @@ pub(super) async fn resolve(address: &ListenAddress) -> io::Result<Vec<SocketAdd
     runtime::beside(move || look_up(&name)).await?
 }
 
-/// The address, if it needs no resolver.
+/// Parses the address if its host is an IP literal.
 fn plain(address: &ListenAddress) -> Option<SocketAddr> {
     let ip: IpAddr = address.host().trim_matches(['[', ']']).parse().ok()?;
     Some(SocketAddr::new(ip.to_canonical(), address.port()))
 }
 
-/// Blocks.
+/// A blocking DNS lookup.
 fn look_up(name: &ListenAddress) -> io::Result<Vec<SocketAddr>> {
     Ok((name.host(), name.port()).to_socket_addrs()?.collect())
 }

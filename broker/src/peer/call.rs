@@ -1,4 +1,4 @@
-//! A call, as its two ends see it.
+//! The request, response and error types of inter-broker RPCs.
 
 use bytes::Bytes;
 use corelog_protocol::native::ErrorResponse;
@@ -9,19 +9,19 @@ use serde::de::DeserializeOwned;
 use super::wire::MAX_BODY_BYTES;
 use crate::config::ListenAddress;
 
-/// What one node asks of another. Both bodies travel with the names of their fields, so that a later version can
-/// add one that has a default.
+/// An RPC request. Requests and responses are MessagePack with field names, so a later version can
+/// add a field that has a default.
 pub(crate) trait Call: Serialize + DeserializeOwned {
-    /// 1 to 19 are the quorum's, 20 to 39 the controller's, 40 to 59 the shards'.
+    /// The RPC's type id: 1 to 19 for the quorum, 20 to 39 for the controller, 40 to 59 for shards.
     const KIND: u16;
     type Answer: Serialize + DeserializeOwned;
 }
 
-/// The kind of the call that asks who is there: the only one for a caller that has not named the node it means.
-/// Such a greeting is good at any node, so whoever was dialled may have passed it on.
+/// The kind of the `Identify` RPC, the only one allowed after a handshake that names no target
+/// node. Such a handshake is valid at any node, so it may have been relayed.
 pub(crate) const IDENTIFY: u16 = 20;
 
-/// The thread of a node that a connection leads to.
+/// The thread of a node that serves a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Seat {
     Metadata,
@@ -37,18 +37,18 @@ impl Seat {
     }
 }
 
-/// Why a call has no answer.
+/// Why an RPC got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// The machine is there, and no process on it has the port.
+    /// The host is reachable, but nothing listens on the port.
     #[error("connection refused")]
     Refused(ListenAddress),
     #[error("{0}")]
     NotSent(String),
-    /// One side did not accept the other, or the call. Trying again helps only when somebody has changed something.
+    /// The handshake or the request was rejected. A retry fails too until the cause is fixed.
     #[error("{0}")]
     TurnedAway(String),
-    /// The call was sent; then the connection ended, or what came back is no answer.
+    /// The request was sent, but the connection closed or the response was invalid.
     #[error("the answer was lost: {0}")]
     Closed(String),
     #[error("no answer came in time")]
@@ -56,28 +56,28 @@ pub(crate) enum LinkError {
 }
 
 impl LinkError {
-    /// Whether the call may have been carried out, or may be yet.
+    /// Whether the request may have been executed, or still may be.
     pub(crate) fn may_have_arrived(&self) -> bool {
         matches!(self, Self::Closed(_) | Self::TimedOut)
     }
 }
 
-/// A call that has arrived.
+/// An incoming request, not yet decoded.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) kind: u16,
     pub(super) body: Bytes,
 }
 
-/// What goes back for a [`Request`].
+/// The encoded response to a [`Request`].
 #[derive(Debug)]
 pub(crate) struct Reply(pub(super) Result<Vec<u8>, ErrorResponse>);
 
-/// The one code of an error frame that says that the call was carried out.
+/// The only error code that means that the request was executed.
 pub(super) const ANSWER_LOST: ErrorCode = ErrorCode::UnknownServerError;
 
 impl Request {
-    /// Reads the call, which is of the kind `C`, and has it carried out.
+    /// Decodes the request as `C`, runs the handler, and encodes its response.
     pub(crate) async fn answer<C: Call>(
         self,
         carry_out: impl AsyncFnOnce(C) -> C::Answer,
@@ -98,12 +98,12 @@ impl Request {
         }
     }
 
-    /// For a node that cannot answer yet.
+    /// Responds with BROKER_NOT_AVAILABLE.
     pub(crate) fn too_early(self, why: &str) -> Reply {
         Reply::error(ErrorCode::BrokerNotAvailable, why.to_owned())
     }
 
-    /// For a kind that this seat does not serve.
+    /// Responds with UNSUPPORTED_VERSION, for a kind that this endpoint does not serve.
     pub(crate) fn unknown(self) -> Reply {
         let words = format!(
             "calls of kind {} are unknown here: {SAME_VERSION}",
@@ -133,7 +133,7 @@ pub(super) fn encode(body: &impl Serialize) -> Result<Vec<u8>, String> {
 
 pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, rmp_serde::decode::Error> {
     let mut reader = rmp_serde::Deserializer::from_read_ref(body);
-    // Fields that are skipped may nest as they like, on this thread's stack.
+    // Skipping unknown fields recurses, so limit their depth to protect the stack.
     reader.set_max_depth(64);
     T::deserialize(&mut reader)
 }

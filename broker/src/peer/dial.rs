@@ -1,4 +1,4 @@
-//! From the addresses of a node to a greeted connection with one of its seats.
+//! Connects to a node's endpoint and performs the handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,21 +16,21 @@ use super::wire::{self, Reader};
 use crate::config::ListenAddress;
 use crate::runtime::{self, Connection, WriteHalf};
 
-/// Long enough for the kernel to repeat a lost first packet once.
+/// Long enough for one SYN retransmission.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whom a node dials.
+/// The target of an outgoing connection.
 pub(super) struct Callee {
     pub(super) node: Rc<Node>,
-    /// `None`: whoever is there.
+    /// `None` accepts any node.
     pub(super) to: Option<BrokerId>,
     pub(super) seat: Seat,
-    /// Tried in turn; never none.
+    /// Tried in order. Never empty.
     pub(super) addresses: Vec<ListenAddress>,
 }
 
 impl Callee {
-    /// Of several failures it returns the first that does not say that nobody is there.
+    /// If all addresses fail, prefers the first error other than "connection refused".
     pub(super) async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
         let mut failures = Vec::new();
         for address in &self.addresses {

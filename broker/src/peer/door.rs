@@ -1,4 +1,5 @@
-//! The way of a node's connection from the thread that accepted it to the seat that it asks for.
+//! Routes an incoming peer connection from the accepting thread to the endpoint that its first
+//! frame names.
 
 use std::io;
 use std::pin::pin;
@@ -18,34 +19,35 @@ use super::wire::GREETING;
 use crate::log_limit::LogLimit;
 use crate::runtime::{self, AcceptedSocket, Connection, Listener};
 
-/// Connections that wait for one seat to take them up. One more is closed, and its caller dials again.
+/// Connections queued per endpoint. Further ones are closed, and the peer reconnects.
 const WAITING_FOR_A_SEAT: usize = 256;
-/// Connections to a port for nodes alone whose first frame has not come, and how long it may take.
+/// Limits on the connections to the inter-broker port that have not sent their first frame.
 const SILENT: usize = 64;
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after an accept failed: most likely the process has no file descriptor left.
+/// The delay after a failed accept, most likely caused by a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Room for one read of a first frame.
+/// The buffer size for reading a first frame.
 const READ_BYTES: usize = 256;
 
-/// Leads to every seat of this node, from any thread.
+/// Sends connections to any endpoint of this node, from any thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Door {
     metadata: mpsc::Sender<Incoming>,
     shards: Arc<[mpsc::Sender<Incoming>]>,
 }
 
-/// The other side of a [`Door`].
+/// The receiving ends of a [`PeerAcceptor`].
 pub(crate) struct Seats {
     pub(crate) metadata: Arrivals,
     pub(crate) shards: Vec<Arrivals>,
 }
 
-/// The connections for one seat.
+/// The queue of connections for one endpoint.
 #[derive(Debug)]
 pub(crate) struct Arrivals(mpsc::Receiver<Incoming>);
 
-/// A connection that has come to its seat. It is a stranger's until [`serve`](super::serve) has greeted it.
+/// A connection delivered to its endpoint. It is unauthenticated until [`serve`](super::serve)
+/// completes the handshake.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     pub(super) socket: AcceptedSocket,
@@ -53,7 +55,7 @@ pub(crate) struct Incoming {
     pub(super) seat: Seat,
 }
 
-/// The door of a node with so many shards.
+/// Creates the acceptor and the endpoint queues of a node with `shards` shards.
 pub(crate) fn door(shards: u16) -> (Door, Seats) {
     let seat = || {
         let (sender, receiver) = mpsc::channel(WAITING_FOR_A_SEAT);
@@ -69,22 +71,22 @@ pub(crate) fn door(shards: u16) -> (Door, Seats) {
 }
 
 impl Arrivals {
-    /// `None` once nobody accepts any more. Cancel safe.
+    /// `None` once all acceptors are dropped. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Incoming> {
         self.0.recv().await
     }
 }
 
 impl Door {
-    /// Whether a connection whose first frame has this header is a node's.
+    /// Whether a first frame with this header starts a peer connection.
     pub(crate) fn is_for(header: &FrameHeader) -> bool {
         header.api == PeerHello::API
             && header.metadata_length <= GREETING.max_metadata
             && header.payload_length == 0
     }
 
-    /// Hands a connection on, with all that was read of it. One that names no seat of this node goes to the metadata
-    /// thread, which tells it so.
+    /// Routes a connection, with the bytes already read. One that names no valid endpoint goes to
+    /// the metadata thread, which responds with the error.
     pub(crate) fn pass(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
         let to_shard = |shard: ShardId| {
             let sender = self.shards.get(usize::from(shard.get()))?;
@@ -107,8 +109,8 @@ impl Door {
         }
     }
 
-    /// Reads until it shows whose connection this is, or until `patience` ends, and hands on a node's. Any other
-    /// comes back with what was read of it, unless it has ended.
+    /// Reads the first frame, until `give_up` resolves, and routes a peer connection. Returns any
+    /// other open connection with the bytes read.
     pub(crate) async fn sort(
         &self,
         socket: AcceptedSocket,
@@ -132,10 +134,10 @@ impl Door {
     }
 }
 
-/// What the first bytes of a connection say.
+/// The classification of a connection's first bytes.
 enum Opening<'a> {
     Unfinished,
-    /// With the table of its greeting.
+    /// A peer connection, with its encoded `PeerHello`.
     Node(&'a [u8]),
     Other,
 }
@@ -152,7 +154,7 @@ fn opening(bytes: &[u8]) -> Opening<'_> {
     }
 }
 
-/// Whether a node has connected.
+/// Returns whether this is a peer connection.
 async fn read_opening(socket: &mut Connection, bytes: &mut BytesMut) -> io::Result<bool> {
     loop {
         bytes.reserve(READ_BYTES);
@@ -167,7 +169,7 @@ async fn read_opening(socket: &mut Connection, bytes: &mut BytesMut) -> io::Resu
     }
 }
 
-/// Accepts on a port for nodes alone, for as long as it is polled.
+/// The accept loop of the dedicated inter-broker port.
 pub(crate) async fn accept(listener: Listener, door: Door) {
     let room = WaitingRoom::default();
     let mut log_limit = LogLimit::default();
@@ -188,12 +190,12 @@ pub(crate) async fn accept(listener: Listener, door: Door) {
             if let Some((socket, bytes_read)) = door.sort(socket, patience).await
                 && matches!(opening(&bytes_read), Opening::Other)
             {
-                // To be told that this is the wrong port.
+                // The handshake tells the client that this is the wrong port.
                 door.pass(socket, bytes_read);
             }
         };
         runtime::spawn(sort).detach();
-        // Who has lost its place goes before the next one comes.
+        // Let an evicted connection close before accepting the next.
         runtime::yield_now().await;
     }
 }

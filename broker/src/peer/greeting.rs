@@ -1,8 +1,9 @@
-//! The first four frames of a connection: who calls whom, and that both know the secret.
+//! The four-frame handshake that identifies both nodes and proves that each knows `cluster.secret`.
 //!
-//! The caller proves it first, so that a stranger who connects gets nothing to guess the secret from. Both proofs
-//! cover all that was said before them, and name their side: neither can be replayed or sent back. That includes the
-//! node meant, so a greeting that names one is good at no other.
+//! The initiator proves it first, so an unknown client gets no material for guessing the secret.
+//! Each proof is an HMAC over the transcript and the sender's role, so it cannot be replayed or
+//! reflected. The transcript includes the target's id, so a handshake for one node is invalid at
+//! any other.
 
 use std::cell::Cell;
 use std::net::IpAddr;
@@ -23,14 +24,13 @@ use crate::runtime::{self, WriteHalf};
 
 /// For all four frames.
 pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
-/// The only version of the messages there is.
+/// The only version of the peer protocol.
 const VERSION: u16 = 1;
 
 const CALLER: &[u8] = b"corelog caller";
 const CALLED: &[u8] = b"corelog called";
 const SAME_SECRET: &str = "give every node the same `cluster.secret`";
 
-/// Why a greeting did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unwelcome {
     #[error("{}", .0.message)]
@@ -39,15 +39,15 @@ pub(super) enum Unwelcome {
     Broken(#[from] Broken),
 }
 
-/// Who was greeted.
+/// The authenticated initiator of a connection.
 #[derive(Clone, Copy)]
 pub(super) struct Caller {
     pub(super) id: BrokerId,
-    /// It has named this node, and not asked for whoever is there.
+    /// False if its `PeerHello` named no target node.
     pub(super) means_this_node: bool,
 }
 
-/// One end of a greeting.
+/// One side of a handshake.
 pub(super) struct Greeting<'a> {
     pub(super) node: &'a Node,
     pub(super) reader: &'a mut Reader,
@@ -55,7 +55,7 @@ pub(super) struct Greeting<'a> {
 }
 
 impl Greeting<'_> {
-    /// As the caller.
+    /// Runs the initiator's side.
     pub(super) async fn offer(mut self, to: Option<BrokerId>, seat: Seat) -> Result<(), Unwelcome> {
         let hello = PeerHello {
             min_version: VERSION,
@@ -82,19 +82,19 @@ impl Greeting<'_> {
         }
     }
 
-    /// As the node that is called, at `seat`. Returns the caller; one that is turned away has been told why.
+    /// Runs the acceptor's side and returns the caller. A rejected caller is sent the reason.
     pub(super) async fn answer(mut self, seat: Seat) -> Result<Caller, Unwelcome> {
         let mut last = (PeerHello::API, 0);
         let judged = self.judge(seat, &mut last).await;
         if let Err(Unwelcome::TurnedAway(why)) = &judged {
-            // It is turned away whether it hears of it or not.
+            // Best effort: the connection is rejected either way.
             let frame = wire::error_frame(last.0, last.1, why.clone());
             let _ = self.writer.write_all(&frame).await;
         }
         judged
     }
 
-    /// `last` is the API and the correlation id of the frame that a refusal answers.
+    /// Keeps in `last` the API and correlation id that an error response must carry.
     async fn judge(&mut self, seat: Seat, last: &mut (u16, u32)) -> Result<Caller, Unwelcome> {
         let first = self.receive().await?;
         *last = (first.header.api, first.header.correlation_id);
@@ -168,7 +168,7 @@ fn check_proof(
     Err(unproved(format!("{what}: {SAME_SECRET}")))
 }
 
-/// Without a secret, a node is known by its address.
+/// Without a secret, nodes are authenticated by source address.
 async fn check_source(
     node: &Node,
     from: BrokerId,
@@ -217,7 +217,7 @@ fn unproved(words: String) -> Unwelcome {
     turned_away(ErrorCode::ClusterAuthorizationFailed, words)
 }
 
-/// The tables of `PeerHello` and `PeerChallenge`, as they were sent.
+/// The encoded `PeerHello` and `PeerChallenge`, as sent.
 struct Said(Bytes, Bytes);
 
 impl Said {
@@ -228,7 +228,7 @@ impl Said {
         }
     }
 
-    /// Takes as long wherever the proof is wrong.
+    /// Compares in constant time.
     fn is_proved(&self, secret: &Secret, side: &[u8], theirs: &PeerProof) -> bool {
         self.hash(secret, side).verify_slice(&theirs.proof).is_ok()
     }

@@ -1,8 +1,8 @@
-//! The caller's end of the connection to one seat of one node.
+//! The RPC client for one endpoint of one node.
 //!
-//! A link has a task while it has a connection or makes one. A call that finds none starts it; all calls that wait
-//! share one dial, and its failure. The link watches the calls' deadlines itself, so that a dead connection is found
-//! also where its callers have left before their time.
+//! The first call spawns a task that connects and then drives the connection. All queued calls
+//! share one connection attempt and its failure. The link tracks deadlines itself, so it detects a
+//! dead connection even if the callers were cancelled.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -27,13 +27,13 @@ type Answer = oneshot::Sender<Result<Bytes, LinkError>>;
 pub(super) struct Link {
     callee: Callee,
     places: Semaphore,
-    /// For the bodies that are not written yet.
+    /// Limits the bytes of unsent request bodies.
     bytes: Semaphore,
     waiting: RefCell<VecDeque<Waiting>>,
     /// By correlation id.
     sent: RefCell<BTreeMap<u32, Sent>>,
     next_id: Cell<u32>,
-    /// How often bytes have arrived.
+    /// Counts socket reads, to tell a slow call from a dead connection.
     reads: Cell<u64>,
     state: Cell<State>,
     is_retired: Cell<bool>,
@@ -59,7 +59,7 @@ struct Waiting {
 
 struct Sent {
     deadline: Instant,
-    /// Of the link, when this was sent.
+    /// The link's read count when this call was sent.
     reads: u64,
     answer: Answer,
     _place: Permit,
@@ -82,13 +82,13 @@ impl Link {
         })
     }
 
-    /// From now on its connection is closed as soon as it has no call.
+    /// From now on, the connection closes as soon as it is idle.
     pub(super) fn retire(&self) {
         self.is_retired.set(true);
         self.changed.notify_waiters();
     }
 
-    /// Dropped before it was sent, a call never is.
+    /// A call that is cancelled while queued is never sent.
     pub(super) async fn call(
         self: Rc<Self>,
         kind: u16,
@@ -159,8 +159,9 @@ impl Link {
         self.state.set(State::Unconnected);
     }
 
-    /// Returns why the connection has ended. In this order: an answer that is there counts, however late this thread
-    /// comes to it, and nothing is written to a connection that is about to be dropped.
+    /// Drives the connection, and returns why it ended. The poll order matters: a response that has
+    /// arrived wins over its deadline, and nothing is written to a connection that is about to be
+    /// dropped.
     async fn carry(&self, reader: Reader, writer: WriteHalf) -> String {
         let (watch, write) = (pin!(self.watch()), pin!(self.write(writer)));
         match select(pin!(self.read(reader)), select(watch, write)).await {
@@ -193,7 +194,7 @@ impl Link {
                 Err(LinkError::TurnedAway(error.message))
             }
         };
-        // Its time may be over, or its caller gone.
+        // The call may have timed out or been cancelled.
         if let Some(sent) = self.sent.borrow_mut().remove(&id) {
             let _ = sent.answer.send(answer);
         }
@@ -214,7 +215,7 @@ impl Link {
         }
     }
 
-    /// The frames of the next write, whose calls count as sent from here on.
+    /// Dequeues the frames for the next write, and marks their calls as sent.
     fn take_waiting(&self) -> Vec<(Bytes, Permit)> {
         let mut frames = Vec::new();
         while frames.len() < FRAMES_PER_WRITE
@@ -237,8 +238,8 @@ impl Link {
         frames
     }
 
-    /// Forgets calls whose time is over, and returns when the connection is to go. One over which other answers
-    /// have come meanwhile is kept: that call was slow, and the connection is sound.
+    /// Expires calls, and returns when the connection should close. A timeout closes it only if
+    /// nothing at all has arrived since that call was sent.
     async fn watch(&self) -> &'static str {
         loop {
             let now = runtime::now();

@@ -1,15 +1,16 @@
-//! How the nodes of a cluster talk to each other: calls and their answers, over connections that begin with a greeting.
+//! Inter-broker RPCs and streams, over authenticated connections.
 //!
-//! Every thread that talks has [`Peers`] of its own, and a [`Seat`] at which others reach it. Whoever accepts a
-//! connection reads its first frame and hands it through the [`Door`] to that seat, where [`serve`] greets it.
+//! Each thread has its own [`Peers`] client and its own [`Endpoint`]. The thread that accepts a
+//! connection reads its first frame and routes it through the [`PeerAcceptor`] to that endpoint,
+//! where [`serve`] performs the handshake.
 //!
-//! A call is sent once at most. Nothing here repeats it, and one whose answer is missing may still be carried out,
-//! at any later time and after calls that were made later: what must not happen late has to be fenced by its caller.
-//! Nothing here knows what a call means, and nothing wakes up while there is no call.
+//! Requests are sent at most once and never retried here. A request without a response may still
+//! execute at any later time, even after newer ones, so the caller must fence anything that must
+//! not happen late. This module does not interpret requests, and sets no timer while idle.
 //!
-//! A connection to a shard may carry a [`Stream`] in place of calls.
+//! A connection to a shard may carry a [`Stream`] instead of RPCs.
 //!
-//! Formats: `protocol/docs/peers.md`. Who may speak: `broker/docs/security.md`.
+//! Wire format: `protocol/docs/peers.md`. Authentication: `broker/docs/security.md`.
 
 mod addresses;
 mod call;

@@ -1,3 +1,5 @@
+//! The local node's identity and credentials, and rate-limited warnings about peers.
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,18 +11,19 @@ use crate::config::{BrokerConfig, Secret};
 use crate::log_limit::LogLimit;
 use crate::runtime::{self, Instant};
 
-/// A node that is turned away tries again several times a second; the log hears of it once in this time.
+/// Identical warnings are logged once per interval, because a rejected node retries several times a
+/// second.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
-/// This node, as all connections of one thread know it.
+/// The state shared by all peer connections of one thread.
 pub(super) struct Node {
     pub(super) id: BrokerId,
     pub(super) secret: Option<Secret>,
     pub(super) cluster_id: RefCell<Option<String>>,
     pub(super) addresses: Addresses,
-    /// It was said that nodes on other machines are believed without a secret.
+    /// The warning about trusting remote nodes without a secret was logged.
     pub(super) has_warned: Cell<bool>,
-    /// No more than the limit lets through in [`REPEAT_AFTER`].
+    /// The warnings logged within [`REPEAT_AFTER`]. The rate limiter bounds their number.
     told: RefCell<BTreeMap<String, Instant>>,
     log_limit: RefCell<LogLimit>,
 }
@@ -38,7 +41,7 @@ impl Node {
         }
     }
 
-    /// Says why a caller that names this cluster is not served, if it is not.
+    /// Rejects a caller whose cluster id differs from ours, if both are known.
     pub(super) fn check_cluster(&self, from: BrokerId, theirs: Option<&str>) -> Result<(), String> {
         match (self.cluster_id.borrow().as_deref(), theirs) {
             (Some(ours), Some(theirs)) if ours != theirs => Err(format!(
@@ -51,7 +54,7 @@ impl Node {
         }
     }
 
-    /// Logs a warning, unless it was just given.
+    /// Logs a warning, unless it was logged recently.
     pub(super) fn warn(&self, words: String) {
         let now = runtime::now();
         let mut told = self.told.borrow_mut();

@@ -1,3 +1,5 @@
+//! The per-thread entry point for RPCs and streams to other nodes.
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,7 +15,7 @@ use super::serve::Guests;
 use super::stream::Stream;
 use crate::config::{BrokerConfig, ListenAddress};
 
-/// The other nodes, as one thread reaches them and is reached by them.
+/// One thread's links to other nodes, and its limits on their incoming connections.
 pub(crate) struct Peers {
     pub(super) node: Rc<Node>,
     pub(super) guests: Guests,
@@ -21,7 +23,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Knows the addresses of `cluster.nodes`, and connects to none before it is needed.
+    /// Starts with the addresses in `cluster.nodes`, and connects lazily.
     pub(crate) fn new(config: &BrokerConfig) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::new(Node::new(config)),
@@ -30,17 +32,17 @@ impl Peers {
         })
     }
 
-    /// From now on nodes of other clusters are turned away, also over connections that stand.
+    /// From now on, rejects nodes of other clusters, even on established connections.
     pub(crate) fn set_cluster_id(&self, cluster_id: &str) {
         self.node.cluster_id.replace(Some(cluster_id.to_owned()));
     }
 
-    /// Notes the address that a node has told. It is tried before the one in `cluster.nodes`.
+    /// Records a node's advertised address, which is tried before the one in `cluster.nodes`.
     pub(crate) fn learn(&self, broker: BrokerId, address: ListenAddress) {
         self.set_address(broker, Some(address));
     }
 
-    /// Forgets what was learnt. What `cluster.nodes` says stays.
+    /// Forgets a node's advertised address. The one in `cluster.nodes` stays.
     pub(crate) fn forget(&self, broker: BrokerId) {
         self.set_address(broker, None);
     }
@@ -49,7 +51,7 @@ impl Peers {
         self.node.addresses.of(broker).into_iter().next()
     }
 
-    /// Asks a seat of a node. The time includes making a connection, where there is none.
+    /// Sends a request to a node's endpoint. `timeout` includes the time to connect.
     pub(crate) async fn call<C: Call>(
         &self,
         broker: BrokerId,
@@ -60,8 +62,9 @@ impl Peers {
         ask(self.link(broker, seat)?, call, timeout).await
     }
 
-    /// Asks the metadata thread at `address`, over a connection for this call alone. Without `broker` it is that of
-    /// whoever is there, who takes no call but [`IDENTIFY`](super::IDENTIFY), and whose answer is not proved.
+    /// Sends a request to the metadata thread at `address`, over a one-off connection. Without
+    /// `broker`, any node may respond, only [`IDENTIFY`](super::IDENTIFY) is allowed, and the
+    /// responder's identity is not authenticated.
     pub(crate) async fn call_at<C: Call>(
         &self,
         broker: Option<BrokerId>,
@@ -79,7 +82,7 @@ impl Peers {
         ask(link, call, timeout).await
     }
 
-    /// Dials a shard of a broker for a stream, whose first frame is the caller's.
+    /// Opens a stream to a broker's shard. The caller must send the first frame.
     pub(crate) async fn open_stream(
         &self,
         broker: BrokerId,

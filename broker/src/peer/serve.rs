@@ -1,4 +1,4 @@
-//! The called end of a connection.
+//! The server side of a peer connection.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -22,27 +22,28 @@ use super::wire::{
 };
 use crate::runtime::{self, Permit, Semaphore, WriteHalf, queue};
 
-/// Connections of one thread that are being greeted.
+/// Handshakes in progress per thread.
 pub(super) const UNGREETED: usize = 128;
-/// Connections of one thread that were greeted: one for each thread of each other node. One more is closed.
+/// Connections per thread: one from each thread of each other node. Further ones are closed.
 const GREETED: usize = 4096;
-/// Calls that one thread carries out at a time, those of connections that have ended included. One more is refused.
+/// Concurrent requests per thread, including those of closed connections. Further ones are
+/// rejected.
 const CALLS_PER_THREAD: usize = 16 * CALLS_PER_CONNECTION;
-/// A body up to this size is bounded by the number of calls alone, so that no vote or heartbeat waits for room that
-/// another connection holds.
+/// Bodies up to this size bypass the memory budget, so that votes and heartbeats never wait for
+/// another connection's memory. Only the request count limits them.
 pub(super) const SMALL_BODY_BYTES: usize = 4096;
-/// For a caller that may only ask who is there.
+/// For a caller that may only send `IDENTIFY`.
 const SMALL_CALLS: FrameLimits = FrameLimits {
     max_payload: SMALL_BODY_BYTES as u32,
     ..CALLS
 };
 
-/// What all who call one thread may hold of it.
+/// Per-thread limits on incoming connections and requests.
 pub(super) struct Guests {
     ungreeted: WaitingRoom,
     greeted: Semaphore,
     calls: Semaphore,
-    /// For bodies that are not small, from before they are read until they are answered.
+    /// The memory budget for large bodies, held from before the read until the response is ready.
     bytes: Semaphore,
 }
 
@@ -57,11 +58,11 @@ impl Default for Guests {
     }
 }
 
-/// A frame that goes back, and its call's place on the connection.
+/// A response frame, and the request's slot on the connection.
 type Answered = (Bytes, Permit);
 
-/// Greets a connection and has its calls answered, each in a task of its own that runs to its end. Returns when the
-/// connection has ended, with the node whose it was; `None` if it was nobody's.
+/// Performs the handshake, then runs each request in its own task, which is never cancelled.
+/// Returns the peer's id when the connection closes, or `None` if the handshake failed.
 pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
     peers: Rc<Peers>,
     incoming: Incoming,
@@ -72,7 +73,7 @@ pub(crate) async fn serve<F: Future<Output = Reply> + 'static>(
     Some(caller.id)
 }
 
-/// As [`serve`], at a seat that also takes streams: a connection whose first frame begins one is `feed`'s.
+/// Like [`serve`], but passes the connection to `feed` if its first frame starts a stream.
 pub(crate) async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     peers: Rc<Peers>,
     incoming: Incoming,
@@ -80,7 +81,7 @@ pub(crate) async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     feed: impl AsyncFnOnce(Stream),
 ) -> Option<BrokerId> {
     let (caller, mut halves, _counted) = greet(&peers, incoming).await?;
-    // Whatever is wrong with it is found again by who reads calls.
+    // On an error, fall through: the request reader hits it again.
     let first = runtime::timeout(CALL_READ_TIMEOUT, halves.0.header(&CALLS)).await;
     match first {
         Ok(Ok(first)) if first.api == STREAM_API && caller.means_this_node => {
@@ -91,7 +92,7 @@ pub(crate) async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     Some(caller.id)
 }
 
-/// Who has connected, and the connection's place among those of its seat.
+/// Returns the caller, the connection, and its permit under the connection limit.
 async fn greet(peers: &Peers, incoming: Incoming) -> Option<(Caller, (Reader, WriteHalf), Permit)> {
     let source = incoming.socket.peer_addr().ip().to_canonical();
     let socket = incoming.socket.into_connection().ok()?;
@@ -143,7 +144,7 @@ async fn answer_calls<F: Future<Output = Reply> + 'static>(
     }
 }
 
-/// The calls of one connection. At their bounds it is read no further.
+/// Reads one connection's requests, and stops reading while at a limit.
 struct Calls<'a> {
     peers: &'a Peers,
     caller: Caller,
@@ -187,14 +188,15 @@ impl Calls<'_> {
                 Err(refusal) => refusal,
             };
             drop(bytes);
-            // There is room for every place, unless the connection has ended.
+            // The queue has capacity for every slot, so this fails only if the connection has
+            // closed.
             let _ = answers.try_send((frame_of(id, reply), place));
         };
         runtime::spawn(answer).detach();
         Ok(())
     }
 
-    /// The next frame, and the room that its body takes.
+    /// Reads the next frame, with the memory permit for its body.
     async fn receive(&self, reader: &mut Reader) -> Result<(Frame, Option<Permit>), Broken> {
         let limits = match self.caller.means_this_node {
             true => &CALLS,

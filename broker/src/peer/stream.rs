@@ -1,7 +1,8 @@
-//! A connection that carries no calls, but frames in both directions for as long as it stands.
+//! A peer connection that carries frames in both directions instead of RPCs.
 //!
-//! Its first frame after the greeting makes it one. A frame's metadata is under the frame's checksum; its payload
-//! is read piece by piece, each into the memory that the caller wants it in, and has to carry checksums of its own.
+//! The first frame after the handshake selects this mode. The frame checksum covers only the
+//! metadata. The payload is read in pieces into memory that the caller chooses, and must carry its
+//! own checksums.
 
 use std::cell::Cell;
 use std::io::IoSlice;
@@ -15,26 +16,26 @@ use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameKind, Frame
 use super::wire::{Broken, Reader};
 use crate::runtime::{ReadHalf, WriteHalf, sleep};
 
-/// Of all frames of a stream.
+/// The API id of every stream frame.
 pub(super) const STREAM_API: u16 = 1027;
 
-/// A payload may hold the largest batch that a segment takes.
+/// A payload can hold the largest batch that fits a segment.
 const LIMITS: FrameLimits = FrameLimits {
     max_metadata: 256 << 10,
     max_payload: 3 << 30,
 };
-/// Room that is made for a read when less than the least is left. What is read too far into a large piece is copied.
+/// Reserved when less than `READ_BYTES_MIN` is free. Bytes read ahead into a large piece must be
+/// copied.
 const READ_BYTES: usize = 32 << 10;
 const LEAST_READ_BYTES: usize = 4 << 10;
-/// Beyond this, the room for a piece grows with the bytes that have arrived.
+/// Beyond this size, a piece's buffer grows only as its bytes arrive.
 const TRUSTED_BYTES: usize = 2 << 20;
 
-/// So many seconds without a byte end a stream.
 const SILENT_SECONDS: u32 = 5;
 
-/// A greeted connection between two shards.
+/// An authenticated connection between two shards.
 pub(crate) struct Stream {
-    /// Who is at the other end.
+    /// The remote broker.
     pub(crate) node: BrokerId,
     pub(crate) reader: StreamReader,
     pub(crate) writer: StreamWriter,
@@ -43,9 +44,9 @@ pub(crate) struct Stream {
 pub(crate) struct StreamReader {
     socket: ReadHalf,
     unread: BytesMut,
-    /// What the other end sends.
+    /// The frame kind that the peer sends.
     kind: FrameKind,
-    /// Of the last frame's payload.
+    /// Unread bytes of the current frame's payload.
     bytes_left: usize,
     has_heard: Rc<Cell<bool>>,
 }
@@ -56,7 +57,7 @@ pub(crate) struct StreamWriter {
 }
 
 impl Stream {
-    /// The end that has dialled sends requests, the other one pushes.
+    /// The initiator sends `Request` frames, and the acceptor sends `Push` frames.
     pub(super) fn new(
         node: BrokerId,
         (reader, writer): (Reader, WriteHalf),
@@ -85,7 +86,7 @@ impl Stream {
 }
 
 impl StreamReader {
-    /// The metadata of the next frame. The payload of the one before has to be taken by now.
+    /// Reads the next frame's metadata. Fails unless the previous payload was consumed.
     pub(crate) async fn next(&mut self) -> Result<Bytes, Broken> {
         if self.bytes_left > 0 {
             return Err(Broken::PayloadLength);
@@ -113,7 +114,7 @@ impl StreamReader {
         self.count_off(length)?;
         self.gather(length).await?;
         let piece = self.unread.split_to(length).freeze();
-        // Else the connection would keep the piece's memory.
+        // Otherwise the read buffer would keep the large allocation alive.
         if length > READ_BYTES {
             self.unread = BytesMut::from(&self.unread[..]);
         }
@@ -128,12 +129,13 @@ impl StreamReader {
         Ok(())
     }
 
-    /// This end does not read just now, so the other end's [silence](Self::silence) begins anew.
+    /// Resets the [idle timer](Self::silence), for when this side is not reading.
     pub(crate) fn excuse_silence(&self) {
         self.has_heard.set(true);
     }
 
-    /// Fills `room` with the next piece of the payload, from the socket as far as it was not read before.
+    /// Fills `room` with the next piece of the payload: first from buffered bytes, then directly
+    /// from the socket.
     pub(crate) async fn fill(&mut self, mut room: impl BufMut) -> Result<(), Broken> {
         self.count_off(room.remaining_mut())?;
         let early = self.unread.len().min(room.remaining_mut());
@@ -146,8 +148,8 @@ impl StreamReader {
         Ok(())
     }
 
-    /// Resolves when nothing has arrived for some seconds, and calls `each_second` until then. Seconds in which this
-    /// process stood still do not count.
+    /// Resolves after the idle timeout, and calls `each_second` until then. Time during which this
+    /// process was paused does not count.
     pub(crate) fn silence<F: FnMut()>(
         &self,
         mut each_second: F,
@@ -194,7 +196,7 @@ impl StreamReader {
 }
 
 impl StreamWriter {
-    /// Sends one frame from where its parts lie. It waits for as long as the other end takes nothing.
+    /// Sends one frame with a vectored write, without copying. Has no timeout.
     pub(crate) async fn send<'a>(
         &mut self,
         metadata: &[u8],

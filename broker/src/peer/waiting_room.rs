@@ -1,3 +1,5 @@
+//! Limits the connections that have not identified themselves.
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -7,15 +9,15 @@ use futures_util::future::{Either, select};
 
 use crate::runtime::oneshot;
 
-/// Bounds the connections of which nobody knows yet whose they are. When it is full, the one that has waited longest
-/// makes room: a node says who it is at once, so those who say nothing cannot keep it out.
+/// Evicts the oldest connection when full. A real node identifies itself at once, so silent
+/// connections cannot lock it out.
 #[derive(Default)]
 pub(crate) struct WaitingRoom {
     places: Rc<RefCell<BTreeMap<u64, oneshot::Sender<()>>>>,
     next: Cell<u64>,
 }
 
-/// A place in a [`WaitingRoom`], given up on drop.
+/// A slot in [`PendingConnections`], released on drop.
 pub(crate) struct Place {
     places: Rc<RefCell<BTreeMap<u64, oneshot::Sender<()>>>>,
     number: u64,
@@ -23,7 +25,7 @@ pub(crate) struct Place {
 }
 
 impl WaitingRoom {
-    /// Takes one of so many places.
+    /// Takes a slot, evicting the oldest ones beyond `size`.
     pub(crate) fn enter(&self, size: usize) -> Place {
         let number = self.next.replace(self.next.get() + 1);
         let (keep, lost) = oneshot::channel();
@@ -41,7 +43,7 @@ impl WaitingRoom {
 }
 
 impl Place {
-    /// Awaits `future` for as long as the place is kept.
+    /// Awaits `future`. Returns `None` if the slot is evicted first.
     pub(crate) async fn during<T>(mut self, future: impl Future<Output = T>) -> Option<T> {
         match select(pin!(future), &mut self.lost).await {
             Either::Left((output, _)) => Some(output),

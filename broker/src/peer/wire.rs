@@ -1,4 +1,4 @@
-//! Frames of a connection between nodes, read and written.
+//! Reads and writes the frames of a peer connection.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};
@@ -13,9 +13,9 @@ use corelog_protocol::native::{
 
 use crate::runtime::{self, Connection, ReadHalf, WriteHalf};
 
-/// The largest call or answer.
+/// The size limit of a request or response body.
 pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
-/// All that is accepted of somebody who has not been greeted.
+/// The frame limits before authentication.
 pub(super) const GREETING: FrameLimits = FrameLimits {
     max_metadata: 4096,
     max_payload: 0,
@@ -25,25 +25,25 @@ pub(super) const CALLS: FrameLimits = FrameLimits {
     ..GREETING
 };
 
-/// Calls of one connection that wait for their answers. Further ones wait for a place.
+/// In-flight requests per connection. Further ones wait.
 pub(super) const CALLS_PER_CONNECTION: usize = 1024;
 /// Frames in one write.
 pub(super) const FRAMES_PER_WRITE: usize = 64;
 
-/// The least room for a read.
+/// The minimum buffer space for a read.
 const READ_BYTES: usize = 4096;
-/// After a larger frame, the memory that it took is given back.
+/// The read buffer is released after a frame larger than this.
 const KEPT_BYTES: usize = 64 << 10;
-/// The words of an error are cut here.
+/// Longer error messages are truncated.
 const WORDS_BYTES: usize = 2048;
-/// A connection ends when the other side has not taken one write for so long.
+/// The connection closes if one write takes this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A connection ends when a call is not whole so long after its first byte.
+/// The connection closes if a request is incomplete this long after its first byte.
 pub(super) const CALL_READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The kernel finds out that a silent node is gone, and no thread wakes up for it.
+/// TCP keepalive detects dead peers without waking a thread.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Why a connection is of no more use.
+/// A fatal error of a peer connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Broken {
     #[error("the other side closed the connection")]
@@ -70,13 +70,13 @@ pub(crate) enum Broken {
     Silent(u32),
 }
 
-/// The half of a connection that reads. Its memory grows with the bytes that arrive.
+/// The read half of a connection. Its buffer grows only as bytes arrive.
 pub(super) struct Reader {
     socket: ReadHalf,
     unread: BytesMut,
 }
 
-/// `unread` was read from the socket before.
+/// `unread` holds bytes already read from the socket.
 pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf) {
     if let Err(error) = socket.set_keepalive(KEEPALIVE) {
         tracing::debug!(%error, "no keepalive");
@@ -86,7 +86,7 @@ pub(super) fn split(socket: Connection, unread: BytesMut) -> (Reader, WriteHalf)
 }
 
 impl Reader {
-    /// The socket, and what was read of it and not taken.
+    /// The socket and the unconsumed bytes.
     pub(super) fn into_parts(self) -> (ReadHalf, BytesMut) {
         (self.socket, self.unread)
     }
@@ -99,7 +99,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The header of the next frame, which stays unread.
+    /// Peeks at the next frame's header.
     pub(super) async fn header(&mut self, limits: &FrameLimits) -> Result<FrameHeader, Broken> {
         loop {
             if let Some(head) = self.unread.first_chunk::<FRAME_HEADER_BYTES>() {
@@ -109,7 +109,7 @@ impl Reader {
         }
     }
 
-    /// The next frame. `reads` counts each time that bytes arrive.
+    /// Reads the next frame, incrementing `reads` on every socket read.
     pub(super) async fn next(
         &mut self,
         limits: &FrameLimits,
@@ -146,7 +146,7 @@ pub(super) async fn write(
     Ok(written.map_err(|_| Broken::Stalled)??)
 }
 
-/// A whole frame. The payload is within [`MAX_BODY_BYTES`].
+/// Encodes a frame. The payload must be within [`MAX_BODY_BYTES`].
 pub(super) fn frame<M: PeerMessage>(
     kind: FrameKind,
     id: u32,
@@ -169,7 +169,7 @@ pub(super) fn error_frame(api: u16, id: u32, mut error: ErrorResponse) -> Bytes 
     frame.freeze()
 }
 
-/// The message in a frame that has to be of this kind.
+/// Decodes a frame's message, after checking its kind and API.
 pub(super) fn message<M: PeerMessage>(frame: &Frame, kind: FrameKind) -> Result<M, Broken> {
     if (frame.header.kind, frame.header.api) != (kind, M::API) {
         return Err(Broken::OutOfPlace(frame.header.kind, frame.header.api));
@@ -177,18 +177,18 @@ pub(super) fn message<M: PeerMessage>(frame: &Frame, kind: FrameKind) -> Result<
     Ok(M::decode(&frame.metadata)?)
 }
 
-/// The message in a response, or the error that came in its place.
+/// Decodes a response frame or an error frame.
 pub(super) fn response<M: PeerMessage>(frame: &Frame) -> Result<Result<M, ErrorResponse>, Broken> {
     if frame.header.kind != FrameKind::Error {
         return message(frame, FrameKind::Response).map(Ok);
     }
     let mut error = ErrorResponse::decode(&frame.metadata)?;
-    // They go into the log, and may be anybody's.
+    // The message is untrusted and gets logged.
     error.message.retain(|it| !it.is_control());
     Ok(Err(error))
 }
 
-/// The payload of a frame whose table names this checksum.
+/// Returns the frame's payload, after verifying it against `crc`.
 pub(super) fn body(frame: Frame, crc: u32) -> Result<Bytes, Broken> {
     match crc32c::crc32c(&frame.payload) == crc {
         true => Ok(frame.payload),

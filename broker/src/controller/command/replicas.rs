@@ -1,12 +1,12 @@
-//! The parts of the commands that are about replicas and leaders, and of their outcomes.
+//! Arguments and results of the commands for ISR changes, elections, reassignments and drains.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::{Incarnation, LogSummary};
 
-/// A partition as its leader saw it. What is asked with it is void once the partition has changed, so it may be
-/// sent again, and may come late.
+/// A partition and the epochs that its leader last saw. A request with stale epochs is rejected,
+/// which makes retries and late delivery safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct SeenPartition {
     pub topic_id: TopicId,
@@ -15,7 +15,7 @@ pub(crate) struct SeenPartition {
     pub partition_epoch: i32,
 }
 
-/// What a leader proposes for its in-sync set.
+/// An ISR change proposed by a partition leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct InSyncProposal {
     pub seen: SeenPartition,
@@ -24,17 +24,18 @@ pub(crate) struct InSyncProposal {
     pub leaving: Vec<BrokerId>,
 }
 
-/// A replica's log in a leader epoch that has no leader, or whose leader is this replica and cannot open its log.
+/// A replica's log report, sent while the partition has no leader, or by a leader that cannot open
+/// its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct LogOfReplica {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub leader_epoch: LeaderEpoch,
-    /// `None`: it is damaged or cannot be opened.
+    /// `None` if the log is corrupt or cannot be opened.
     pub log: Option<LogSummary>,
 }
 
-/// A partition as an operator names it.
+/// A partition identified by topic name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct NamedPartition {
     pub topic: String,
@@ -50,41 +51,42 @@ pub(crate) struct Election {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Elected {
-    /// After an unclean election it leads. A preferred leader is the partition's `successor`, and leads when the
-    /// present one has handed over.
+    /// After an unclean election, the new leader. After a preferred election, the partition's
+    /// `successor`, which leads once the leader transfer completes.
     pub leader: BrokerId,
-    /// What may be lost, in words.
+    /// Describes the possible data loss.
     pub warning: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Reassignment {
     pub partition: NamedPartition,
-    /// The first is the preferred leader. `None`: the reassignment that is under way is cancelled.
+    /// The target replicas, preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<BrokerId>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Reassigned {
-    /// Those that have to copy the log.
+    /// Replicas that must copy the log.
     pub adding: Vec<BrokerId>,
-    /// Those that delete theirs, now or in the end.
+    /// Replicas that delete their log, now or when the reassignment completes.
     pub removing: Vec<BrokerId>,
-    /// What it waits for, or what is less safe afterwards, in words.
+    /// What blocks the reassignment, or is less safe after it.
     pub warnings: Vec<String>,
 }
 
-/// How far a broker is relieved.
+/// What to move off a broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Drain {
-    /// It leads and gets partitions again. Replicas that are moving go on.
+    /// Ends the drain: the broker may lead and gets new partitions again. Reassignments in progress
+    /// continue.
     Undo,
-    /// It hands over what it leads, and gets no new partitions. That outlasts its restarts.
+    /// The broker transfers its leaderships and gets no new partitions. Persists across restarts.
     Leaders,
     /// As `Leaders`, and its replicas are reassigned to other brokers.
     Replicas,
-    /// This start of it is about to end: it hands over what it leads, and leaves the in-sync sets that keep their
-    /// minimum without it. That ends with its next registration.
+    /// Controlled shutdown of this incarnation: it transfers its leaderships, and leaves each ISR
+    /// that stays at min ISR without it. Cleared by the broker's next registration.
     ForStop(Incarnation),
 }
 
@@ -94,9 +96,10 @@ pub(crate) struct Drained {
     pub leaders: usize,
     /// How many of its replicas move to other brokers.
     pub replicas: usize,
-    /// It goes on leading these: nobody else is in sync who would. They have no leader while it is stopped.
+    /// Partitions that the broker keeps leading as their only ISR member. They are offline while it
+    /// is down.
     pub stranded: Vec<NamedPartition>,
-    /// These would refuse acks=all while it is stopped.
+    /// Partitions that would fall below min ISR, and reject acks=all, while it is down.
     pub below_minimum: Vec<NamedPartition>,
 }
 

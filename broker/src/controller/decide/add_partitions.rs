@@ -1,4 +1,4 @@
-//! More partitions for topics that exist.
+//! CreatePartitions: adds partitions to existing topics.
 
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
@@ -41,7 +41,7 @@ pub(super) fn add_partitions(
     }
 }
 
-/// Brings `topic` to more partitions, in a cluster that holds `held`.
+/// The record that expands `topic`, in a cluster that has `held` partitions.
 fn addition(
     rules: &Rules,
     placement: &mut Placement<'_>,
@@ -57,8 +57,8 @@ fn addition(
             message,
         ))
     };
-    // A group's offsets are found by its name and this number. Kafka's tool refuses it, its broker
-    // does not, and groups lose their offsets.
+    // A group maps to a partition by its name and the partition count. Kafka's tool rejects this
+    // change, but its broker accepts it, and groups then lose their offsets.
     if topic.internal {
         return refuse(format!(
             "topic `{}` is the cluster's own: what it holds is found by the number of its \

@@ -1,4 +1,4 @@
-//! Settings of brokers, groups and client metrics.
+//! Alters the dynamic configs of brokers, groups and client metrics subscriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::config::{
 use crate::group::{GroupId, ID_BYTES_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord, SettingsOwner};
 
-/// What all of them may take: every change of one copies all.
+/// The limit on the total size of these configs, because every change copies them all.
 const BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn alter_settings(
@@ -63,7 +63,7 @@ pub(super) fn alter_settings(
             return refuse(ErrorCode::PolicyViolation, message);
         }
         let is_changed = settings != *before;
-        // Those that follow must agree with this one.
+        // Later changes in the request are validated on top of this one.
         let brokers = concerned(image, owner);
         let earlier = brokers.iter().map(|id| image.defaults_with(*id, &changed));
         let earlier: Vec<_> = earlier.collect();
@@ -90,7 +90,7 @@ pub(super) fn alter_settings(
     Decision { records, outcome }
 }
 
-/// The brokers whose topics get what this owner sets.
+/// The brokers whose topic defaults depend on `owner`'s configs.
 fn concerned(image: &MetadataImage, owner: &SettingsOwner) -> Vec<BrokerId> {
     match owner {
         SettingsOwner::AllBrokers => image.brokers.keys().copied().collect(),
@@ -99,7 +99,7 @@ fn concerned(image: &MetadataImage, owner: &SettingsOwner) -> Vec<BrokerId> {
     }
 }
 
-/// What they count: an owner of one setting has a name, too.
+/// The size charged against `BYTES_MAX`, including an allowance for the owner's name.
 fn bytes(settings: &Settings) -> usize {
     let texts = settings
         .iter()
@@ -107,7 +107,7 @@ fn bytes(settings: &Settings) -> usize {
     texts.sum::<usize>() + if settings.is_empty() { 0 } else { ID_BYTES_MAX }
 }
 
-/// The value as it is kept.
+/// Validates a value and returns its canonical form.
 fn kept(owner: &SettingsOwner, name: &str, value: &str) -> Result<String, SettingError> {
     match owner {
         SettingsOwner::AllBrokers | SettingsOwner::Broker(_) => BrokerConfig::changed(name, value),
@@ -116,7 +116,7 @@ fn kept(owner: &SettingsOwner, name: &str, value: &str) -> Result<String, Settin
     }
 }
 
-/// Kafka's codes.
+/// The error code that Kafka returns in the same case.
 fn code(owner: &SettingsOwner, error: &SettingError) -> ErrorCode {
     match error {
         SettingError::Fixed { .. } => ErrorCode::InvalidRequest,
@@ -131,7 +131,8 @@ fn code_of_values(owner: &SettingsOwner) -> ErrorCode {
     }
 }
 
-/// Topics can still be made with what brokers give them, and a group's times lie within the broker's bounds.
+/// Checks that the brokers' topic defaults stay consistent, and that a group's timeouts are within
+/// the broker's limits.
 fn check(
     rules: &Rules,
     owner: &SettingsOwner,

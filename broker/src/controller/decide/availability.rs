@@ -1,16 +1,17 @@
-//! How ready each broker is to lead and to take replicas, as it will be when a decision is committed.
+//! Ranks brokers as candidates for leadership and new replicas, by their state after the current
+//! decision commits.
 
 use corelog_protocol::BrokerId;
 
 use crate::metadata::{BrokerRegistration, MetadataImage};
 
-/// The best first.
+/// Ordered from most to least available.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Availability {
     Serving,
     Draining,
     Stopping,
-    /// Or not registered.
+    /// Fenced or not registered.
     Fenced,
 }
 
@@ -31,7 +32,7 @@ impl Availability {
     }
 }
 
-/// All registered brokers, in the order of their ids.
+/// The availability of every registered broker, sorted by id.
 #[derive(Clone, Debug)]
 pub(super) struct Brokers(Vec<(BrokerId, Availability)>);
 
@@ -41,7 +42,7 @@ impl Brokers {
         Self(brokers.map(|it| (it.id, Availability::of(it))).collect())
     }
 
-    /// All are fenced.
+    /// Treats every broker as fenced.
     pub(super) const fn none() -> Self {
         Self(Vec::new())
     }
@@ -63,7 +64,7 @@ impl Brokers {
         self.get(broker) < Availability::Fenced
     }
 
-    /// The first of the most available, if that is live.
+    /// The most available live broker; ties go to the first.
     pub(super) fn best(&self, among: impl Iterator<Item = BrokerId>) -> Option<BrokerId> {
         let live = among.filter(|it| self.is_live(*it));
         live.min_by_key(|it| self.get(*it))

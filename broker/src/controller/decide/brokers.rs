@@ -1,7 +1,7 @@
-//! A broker's life as the metadata has it: registered and fenced, unfenced, fenced again.
+//! Broker registration, fencing and unfencing.
 //!
-//! Whether a broker lives is for the sessions to say. Each function gives the records of one entry, and none where
-//! the image has what is asked for already.
+//! `sessions` decides whether a broker is alive. Each transition here returns the records of one
+//! log entry, or none if the image is already in that state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +19,10 @@ use crate::metadata::{
     MetadataRecord, PartitionImage, RunEnd,
 };
 
-/// Why a broker is not registered.
+/// Why a registration is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 pub(crate) enum RegistrationError {
-    /// It ends by itself if the other is in fact dead, when its session does.
+    /// Transient if the other process is in fact dead: it clears when that session expires.
     #[error(
         "broker id {id} is in use by {address}, which is alive: give this broker another `broker.id`"
     )]
@@ -60,7 +60,8 @@ pub(crate) enum RegistrationError {
     Overtaken { id: BrokerId },
 }
 
-/// A start takes the place only of the one that it knows of. One that lives catches up, and asks again.
+/// An incarnation may replace only the one that it knows about. A live broker catches up and
+/// retries.
 pub(crate) fn check_order(
     image: &MetadataImage,
     broker: &BrokerRegistration,
@@ -73,8 +74,8 @@ pub(crate) fn check_order(
     }
 }
 
-/// A broker has started. It is fenced until it has applied this, and what an earlier start led is taken from it.
-/// What the controller sets of a registration is set here.
+/// Registers a new incarnation, and fills in the controller-owned fields. The broker is fenced
+/// until it has applied the registration, and loses the leaderships of its previous incarnation.
 pub(crate) fn register(
     image: &MetadataImage,
     broker: BrokerRegistration,
@@ -100,8 +101,9 @@ pub(crate) fn register(
     Ok(with_registration(image, records, broker, true))
 }
 
-/// The only member of its cluster has started, and serves at once. One record raises the epochs of all that it led.
-/// Other brokers are left only in a cluster that was recovered from one folder: they are fenced.
+/// Registers the cluster's only member, unfenced. One record bumps the epochs of all partitions
+/// that it led. Other brokers exist only if the cluster was recovered from one data directory; they
+/// are fenced.
 pub(crate) fn register_alone(
     image: &MetadataImage,
     broker: BrokerRegistration,
@@ -124,14 +126,14 @@ pub(crate) fn register_alone(
     records
 }
 
-/// What a start cannot be trusted to hold any more of what the registered one held.
+/// The data that a broker may have lost since its registered incarnation ran.
 struct Losses {
     broker: BrokerId,
-    /// `None`: it has another data folder.
+    /// How that incarnation ended. `None` if the broker has a new data directory.
     end: Option<RunEnd>,
-    /// Its folder has no record of the registered start, so it may be an older copy.
+    /// The data directory has no record of that incarnation, so it may be a stale copy.
     is_run_unknown: bool,
-    /// Of its topics that do not set it.
+    /// The broker's default for topics without an override.
     durability: Durability,
 }
 
@@ -140,7 +142,7 @@ impl Losses {
         let before = image.brokers.get(&broker.id);
         let is_same_folder = before
             .is_none_or(|it| [DirectoryId::UNKNOWN, broker.directory].contains(&it.directory));
-        // A report on another start says nothing of how the registered one ended.
+        // A report about another incarnation does not tell how the registered one ended.
         let last_run =
             last_run.filter(|run| before.is_some_and(|it| it.incarnation == run.incarnation));
         Self {
@@ -167,7 +169,8 @@ impl Losses {
         }
     }
 
-    /// Only a clean stop of the registered start proves that a replica is complete whatever the disk has done.
+    /// Only a clean shutdown of the registered incarnation proves a replica complete regardless of
+    /// disk faults.
     fn demand_proof(&self, revision: &mut Revision<'_>) {
         let trusts_all = [
             Canary::LogsNotCompared,
@@ -185,7 +188,8 @@ impl Losses {
     }
 }
 
-/// A broker has applied its registration, or is heard again: it leads what waited for it, in new epochs.
+/// Unfences a broker that has applied its registration or resumed heartbeats. It becomes leader, in
+/// a new epoch, of the partitions that waited for it.
 pub(crate) fn unfence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
     let Some(broker) = image.brokers.get(&id).filter(|broker| broker.fenced) else {
         return Vec::new();
@@ -196,7 +200,8 @@ pub(crate) fn unfence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord
     records
 }
 
-/// A broker is silent, or stops: it leads nothing any more, and leaves the in-sync sets.
+/// Fences a broker that timed out or is shutting down. It loses its leaderships and leaves the
+/// ISRs.
 pub(crate) fn fence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
     if !image.is_live(id) {
         return Vec::new();
@@ -206,7 +211,7 @@ pub(crate) fn fence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> 
     records
 }
 
-/// Whether a node of these levels can read what the cluster writes.
+/// Checks that a node supports the cluster's feature level.
 pub(crate) fn check_level(
     image: &MetadataImage,
     features: FeatureLevels,
@@ -218,8 +223,8 @@ pub(crate) fn check_level(
     }
 }
 
-/// Whether this data folder may be that broker's. An empty disk must not pass for the replicas that another one
-/// holds (KIP-903).
+/// Checks that `directory` may register under this broker id. An empty disk must not be mistaken
+/// for the replicas on the previous one (KIP-903).
 pub(crate) fn check_directory(
     image: &MetadataImage,
     id: BrokerId,
@@ -247,7 +252,8 @@ pub(crate) fn check_directory(
     }
 }
 
-/// It can work with the other brokers, and clients can tell it from them.
+/// Checks that the broker shares a feature level with each live broker, and that its Kafka node ids
+/// are unique.
 fn check_fit(image: &MetadataImage, broker: &BrokerRegistration) -> Result<(), RegistrationError> {
     if broker.shards == 0 {
         return Err(RegistrationError::NoShards);
@@ -288,13 +294,15 @@ fn with_registration(
     records
 }
 
-/// What all brokers give their topics once this one is registered; `None` while it was always alone.
+/// The cluster-wide topic defaults after `broker` registers. `None` if the cluster has only ever
+/// had one broker.
 ///
-/// At first it is what the first broker had, so that a newcomer's shorter retention deletes nothing. A setting
-/// changes when all brokers were started with the same other value.
+/// They start as the first broker's defaults, so that a new broker's shorter retention deletes
+/// nothing. A default changes once all brokers were started with the same new value.
 fn cluster_defaults(image: &MetadataImage, broker: &BrokerRegistration) -> Option<Settings> {
     let others = image.brokers.values().filter(|other| other.id != broker.id);
-    // A registration of version 1 does not say what its broker was started with, and that one has all the topics.
+    // A version 1 registration does not include the broker's defaults, and that broker hosts all
+    // topics.
     if others
         .clone()
         .any(|it| it.incarnation == Incarnation::UNKNOWN)

@@ -1,13 +1,17 @@
-//! Elections that compare logs, for partitions whose eligible replicas cannot prove that they are complete.
+//! Leader election by log comparison, for partitions whose ELR members cannot prove that they are
+//! complete.
 //!
-//! After a crash, a start cannot tell a torn write from an acknowledged one that the disk has damaged, nor its folder
-//! from a copy made earlier in the same run ("Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018). The
-//! other replicas can. So while a partition has no leader, each replica reports its log, and the election waits for
-//! all live replicas and for the [compared](crate::metadata::PartitionImage::compared) ones. Reports are metadata
-//! records: they outlive the controller, and are void in the next leader epoch or after their broker's restart.
+//! After a crash, a broker cannot tell a torn write from an acknowledged write that the disk has
+//! corrupted, nor its data directory from a copy made earlier in the same run ("Protocol-Aware
+//! Recovery for Consensus-Based Storage", FAST 2018). The other replicas can. So while a partition
+//! has no leader, each replica reports its log, and the election waits for all live replicas and
+//! for the [compared](crate::metadata::PartitionImage::compared) ones. Reports are metadata
+//! records: they survive a controller failover, and expire with the leader epoch or when their
+//! broker restarts.
 //!
-//! The election is clean if an eligible replica's log took part. If none is eligible any more, the best log leads
-//! and the partition is recovering. Only the operator or `unclean.leader.election.enable` ends the wait earlier.
+//! The election is clean if an ELR member's log was compared. If the ELR is empty, the best log
+//! wins and the partition is marked recovering. Only an operator or
+//! `unclean.leader.election.enable` ends the wait early.
 
 use corelog_protocol::BrokerId;
 
@@ -52,7 +56,7 @@ pub(super) fn report_logs(
 }
 
 impl Revision<'_> {
-    /// The broker has crashed, and the topic's durability promises that its log has lost nothing.
+    /// For a broker that crashed, but by the topic's durability should have lost nothing.
     pub(super) fn mark_unverified(&mut self, broker: BrokerId) {
         if self.holders().any(|it| it == broker) && !self.unverified.contains(&broker) {
             self.unverified.push(broker);
@@ -63,7 +67,7 @@ impl Revision<'_> {
         self.report_of(broker).is_some_and(|it| it.log.is_none())
     }
 
-    /// Elects a leader if all reports are there that the election needs.
+    /// Elects a leader if all required log reports have arrived.
     pub(super) fn elect_by_comparison(&mut self, brokers: &Brokers) {
         let mut live = self.replicas.iter().filter(|it| brokers.is_live(**it));
         if live.any(|it| self.report_of(*it).is_none()) {
@@ -81,7 +85,7 @@ impl Revision<'_> {
             self.compared_since = Some(self.leader_epoch);
             return;
         }
-        // A move or a drain must not be what gives the records up.
+        // A reassignment or drain must never be the cause of data loss.
         let may_lead = |it: BrokerId| !self.adding.contains(&it) || is_compared(it);
         let unclean = if self.topic.config.unclean_leader_election_enable {
             self.best_log(brokers, |it| brokers.is_live(it) && may_lead(it))
@@ -96,8 +100,8 @@ impl Revision<'_> {
         }
     }
 
-    /// The candidate with the best of the reported logs. A replica that is not eligible may hold records that an
-    /// earlier election has discarded, so it beats an eligible one only with a log that extends that one's.
+    /// The candidate with the best reported log. A replica outside the ELR may have records that an
+    /// earlier election discarded, so it beats an ELR member only if its log extends that member's.
     pub(super) fn best_log(
         &self,
         brokers: &Brokers,
@@ -107,7 +111,7 @@ impl Revision<'_> {
         let mut logs: Vec<(BrokerId, &LogSummary)> = candidates
             .filter_map(|it| Some((it, self.report_of(it)?.log.as_ref()?)))
             .collect();
-        // Of equal logs the first wins.
+        // Ties go to the first in this order.
         logs.sort_by_key(|(it, _)| (!self.eligible.contains(it), brokers.get(*it)));
         let has_eligible = self.eligible.contains(&logs.first()?.0);
         let best = logs.into_iter().reduce(|best, next| {
@@ -120,8 +124,8 @@ impl Revision<'_> {
         best.map(|(broker, _)| broker)
     }
 
-    /// A leader that cannot open its log serves nobody. If it alone holds all committed records, it stays eligible,
-    /// because a repair or a backup may bring them back, and the partition is offline.
+    /// Takes the partition offline if its leader cannot open its log and is the only complete
+    /// replica. The leader stays in the ELR, because a repair or a backup may restore its records.
     fn depose_unusable_leader(&mut self, leader: BrokerId) {
         if !self.is_only_held_by(leader) {
             return;

@@ -1,4 +1,4 @@
-//! New topics.
+//! CreateTopics: validates new topics and places their replicas.
 
 use std::collections::{HashMap, HashSet};
 
@@ -36,7 +36,7 @@ struct Creation<'a> {
     rules: &'a Rules,
     image: &'a MetadataImage,
     named_twice: HashSet<&'a str>,
-    /// Names that can collide, by what they look like to metric systems.
+    /// Topic names that contain `.` or `_`, by `collision_key`.
     collisions: HashMap<String, String>,
     partitions: usize,
     placement: Placement<'a>,
@@ -118,7 +118,8 @@ impl<'a> Creation<'a> {
             let id = topic.id.filter(|id| !self.is_taken(*id));
             created.id = id.unwrap_or_else(new_id);
             if topic.name == OFFSETS_TOPIC {
-                // Before the topic: a crash may leave no more than a beginning of these.
+                // Must precede the topic's record, in case a crash leaves only a prefix of the
+                // records.
                 self.records.push(MetadataRecord::GroupsLieAsInKafka);
             }
             self.records.push(MetadataRecord::TopicCreated {

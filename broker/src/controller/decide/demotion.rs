@@ -1,6 +1,8 @@
-//! A broker that lives but does not append gives up each leadership that a sound replica in the ISR can take.
+//! Demotion: a broker that is alive but cannot append gives up each leadership that a healthy ISR
+//! member can take.
 //!
-//! It is not fenced: it stays the leader of its other partitions, for reads and for the deletions that make room.
+//! It is not fenced. It keeps leading its other partitions, to serve reads and the deletions that
+//! free disk space.
 
 use corelog_protocol::BrokerId;
 
@@ -11,16 +13,17 @@ use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Demotion {
     pub broker: BrokerId,
-    /// These get no leadership.
+    /// Brokers that must not become the new leader.
     pub avoided: Vec<BrokerId>,
-    /// The broker has not handed over in time. As at a failover, what only it has acknowledged (acks=1) is lost.
+    /// The leader transfer timed out. As in a failover, acks=1 records that only this broker has
+    /// are lost.
     pub is_forced: bool,
 }
 
 pub(crate) fn demote(image: &MetadataImage, demotion: &Demotion) -> Vec<MetadataRecord> {
     let (brokers, demoted) = (Brokers::of(image), demotion.broker);
     let successor_of = |partition: &PartitionImage| {
-        // One that is drained or being removed would hand the leadership back.
+        // A replica that is draining or being removed would transfer the leadership back.
         let can_lead = |it: &BrokerId| {
             *it != demoted
                 && partition.in_sync_replicas.contains(it)
@@ -36,7 +39,7 @@ pub(crate) fn demote(image: &MetadataImage, demotion: &Demotion) -> Vec<Metadata
         if demotion.is_forced {
             let successor = revision.successor.take();
             revision.lead(successor);
-            // Else the new leader would wait for it for `replica.lag.time.max.ms`.
+            // Otherwise the new leader would wait `replica.lag.time.max.ms` for the demoted broker.
             revision.leave(|it| it == demoted);
             revision.settle(&brokers);
         }

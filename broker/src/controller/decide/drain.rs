@@ -1,6 +1,7 @@
-//! A broker that is relieved of its leaders, or of its replicas too.
+//! Drains a broker: moves its leaderships, and optionally its replicas, to other brokers.
 //!
-//! A drain takes nothing from a partition: a leader without a successor stays, and the outcome names it.
+//! A drain never takes a partition offline. A leader without a successor stays, and the outcome
+//! lists the partition.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -83,8 +84,8 @@ fn decide(
     Ok((record.into_iter().chain(changes).collect(), drained))
 }
 
-/// Where the partition is to be, with another broker in the place of this one; `None` if there is none. The
-/// cluster's own topics make do with fewer replicas, since they grow again by themselves.
+/// The target replicas with broker `id` replaced; `None` if there is no replacement. Internal
+/// topics accept fewer replicas, because they grow back automatically.
 pub(super) fn target_without(
     revision: &Revision<'_>,
     id: BrokerId,

@@ -1,15 +1,18 @@
-//! Who leads. Every decision about a partition ends in [`Revision::settle`], which draws what follows from it.
+//! Partition leader election. Every change to a partition ends in [`PartitionBuilder::reconcile`],
+//! which updates the leader, ISR and ELR to match.
 //!
-//! A live leader stays until it hands over. Without one, the first of these that there is leads:
+//! A live leader stays until it transfers leadership. A partition without one elects the first of:
 //!
-//! 1. a live replica of the in-sync set, and else a live eligible one (KIP-966) that is not unverified. Nothing
-//!    committed is lost;
-//! 2. from feature level 3 on, the winner of a [comparison of logs](super::comparison). Below that level:
-//! 3. the last known leader, if all of both sets have turned out to have lost records;
-//! 4. with `unclean.leader.election.enable`, any live replica that is not being added.
+//! 1. a live ISR member, or else a live ELR member (KIP-966) that is not unverified. No committed
+//!    record is lost;
+//! 2. from feature level 3, the winner of a [log comparison](super::comparison);
+//! 3. below level 3, the last known leader, if every ISR and ELR member has lost records;
+//! 4. below level 3 and with `unclean.leader.election.enable`, any live replica that is not being
+//!    added.
 //!
-//! Among equals, a broker that is not drained comes first, and then the order of the assignment. After an unclean
-//! election, such as 3 and 4, the partition is *recovering*, which alone lets followers give up committed records.
+//! Ties go to brokers that are not draining, then follow the assignment order. An unclean election,
+//! such as 3 and 4, marks the partition *recovering*. Only then may followers truncate committed
+//! records.
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
@@ -17,7 +20,7 @@ use super::availability::{Availability, Brokers};
 use super::revision::{Revision, revise_all};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 
-/// What changes of a broker's partitions when it becomes so available.
+/// The changes to a broker's partitions when it enters `availability`.
 pub(super) fn settle_those_of(
     image: &MetadataImage,
     broker: BrokerId,
@@ -28,13 +31,15 @@ pub(super) fn settle_those_of(
     revise_all(image, is_held, |it| it.settle(&brokers))
 }
 
-/// What follows from other settings: an unclean election may be allowed now, or a reassignment may end.
+/// Reconciles all replicated partitions after a config change, which may allow an unclean election
+/// or complete a reassignment.
 pub(super) fn settle_all(image: &MetadataImage) -> Vec<MetadataRecord> {
     let brokers = Brokers::of(image);
     revise_all(image, |it| it.replicas.len() > 1, |it| it.settle(&brokers))
 }
 
-/// A partition of one replica has no follower to wait for: its recovery ends once the brokers have seen it.
+/// A single-replica partition has no follower to wait for, so it stops recovering once the brokers
+/// have seen that state.
 pub(crate) fn end_lone_recoveries(image: &MetadataImage) -> Vec<MetadataRecord> {
     let is_over = |it: &PartitionImage| {
         it.recovering_since.is_some() && it.replicas.len() == 1 && it.leader.is_some()
@@ -66,8 +71,8 @@ impl Revision<'_> {
         }
     }
 
-    /// A partition's only replica holds all there is, whatever it has lost. If it is left of several and was not
-    /// known to hold all, that is an unclean election.
+    /// A partition's only replica is authoritative, whatever it has lost. If it is the last of
+    /// several and was in neither ISR nor ELR, this is an unclean election.
     fn settle_alone(&mut self, only: BrokerId, brokers: &Brokers) {
         let leader = brokers.is_live(only).then_some(only);
         let is_unclean = self.had_several_replicas() && self.holders().all(|it| it != only);
@@ -106,7 +111,7 @@ impl Revision<'_> {
         }
         let last_known = self.last_known_leader.filter(|it| brokers.is_live(*it));
         let unclean = match self.topic.config.unclean_leader_election_enable {
-            // A move or a drain must not be what gives the records up.
+            // A reassignment or drain must never be the cause of data loss.
             true => last_known.or(self
                 .best_unclean(brokers)
                 .filter(|it| !self.adding.contains(it))),
@@ -117,8 +122,8 @@ impl Revision<'_> {
         }
     }
 
-    /// The live replica with the best log. Without reports it is a guess: a replica that is being added has only
-    /// begun to copy.
+    /// The live replica with the best reported log. Without reports, guesses: the last known leader
+    /// first, and replicas being added last, since they have only begun to copy.
     pub(super) fn best_unclean(&self, brokers: &Brokers) -> Option<BrokerId> {
         let can_lead = |it: BrokerId| brokers.is_live(it) && !self.has_unusable_log(it);
         let guess = self.replicas.iter().copied().filter(|it| can_lead(*it));
@@ -129,7 +134,7 @@ impl Revision<'_> {
         self.best_log(brokers, can_lead).or(guess)
     }
 
-    /// A new leader epoch, also for the leader that it has.
+    /// Bumps the leader epoch, even if the leader stays the same.
     pub(super) fn lead(&mut self, leader: Option<BrokerId>) {
         self.leader = leader;
         self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().saturating_add(1));
@@ -140,7 +145,7 @@ impl Revision<'_> {
         }
     }
 
-    /// What this replica lacks is lost, so nobody else holds "all" any more.
+    /// Records that `leader` lacks are lost, so no other replica stays in the ISR or ELR.
     pub(super) fn lead_uncleanly(&mut self, leader: BrokerId) {
         self.lead(Some(leader));
         self.in_sync_replicas = [leader][..].into();
@@ -149,8 +154,9 @@ impl Revision<'_> {
         self.recovering_since = Some(self.leader_epoch);
     }
 
-    /// A leader that is reassigned away or drained must go. One that is only not the preferred leader goes if it
-    /// was asked to, and that wish stands for as long as it can be met.
+    /// The target of a leader transfer, if any. A leader that is draining or reassigned away must
+    /// transfer. A transfer to the preferred leader happens only on request, and stays pending for
+    /// as long as it is possible.
     fn wanted_successor(&self, brokers: &Brokers) -> Option<BrokerId> {
         let leader = self.leader?;
         let others = self.replicas.iter().copied();
@@ -166,7 +172,7 @@ impl Revision<'_> {
             .filter(|it| self.preferred(brokers) == Some(*it)))
     }
 
-    /// The first replica, if it does not lead and could.
+    /// The preferred leader, if it is not leading but could.
     pub(super) fn preferred(&self, brokers: &Brokers) -> Option<BrokerId> {
         self.replicas.first().copied().filter(|first| {
             self.leader != Some(*first)

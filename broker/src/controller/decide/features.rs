@@ -1,4 +1,4 @@
-//! The feature level: what it allows, and when it may rise.
+//! Feature level checks and upgrades.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -6,7 +6,7 @@ use super::Decision;
 use crate::controller::command::{Outcome, TopicError};
 use crate::metadata::{FeatureLevels, MetadataImage, MetadataRecord, REPLICATION_LEVEL};
 
-/// Refuses `what` with its remedy, unless partitions may have several replicas.
+/// Rejects `what`, naming the remedy, unless the feature level allows replication.
 pub(super) fn check_replication(image: &MetadataImage, what: &str) -> Result<(), String> {
     match image.replicates() {
         true => Ok(()),
@@ -18,8 +18,8 @@ pub(super) fn check_replication(image: &MetadataImage, what: &str) -> Result<(),
     }
 }
 
-/// `members` are those of the quorum, with the levels that each has last named in a heartbeat: a dedicated
-/// controller reads every record too, and has no registration.
+/// Raises the feature level. `members` lists the quorum's members with the levels in their last
+/// heartbeats: a dedicated controller has no registration, but must read every record too.
 pub(crate) fn finalize(
     image: &MetadataImage,
     level: Option<u16>,

@@ -1,8 +1,10 @@
-//! The in-sync set and the eligible replicas, and what leaders and replicas report of them.
+//! Maintains the ISR and the eligible leader replicas (ELR), from leaders' proposals and replicas'
+//! corruption reports.
 //!
-//! Every member of either holds all that is committed. Who leaves the set while that goes below the minimum
-//! becomes eligible, because the high watermark stands still from then on (KIP-966). A replica that leaves
-//! without becoming eligible is a last known eligible replica for as long as fewer than two are in sync.
+//! Every ISR or ELR member has all committed records. A replica whose departure leaves the ISR
+//! below min ISR joins the ELR, because the high watermark stops advancing (KIP-966). A replica
+//! that leaves without joining the ELR stays in the last known ELR while the ISR has fewer than two
+//! members.
 
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 
@@ -25,7 +27,8 @@ pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]
         }
         let leader = revision.leader;
         revision.leave(|it| Some(it) != leader && proposal.leaving.contains(&it));
-        // A late copy of a proposal that was refused must not be taken when the leader counts its follower no more.
+        // Always bump the partition epoch. A late duplicate of a rejected proposal must not succeed
+        // after the leader has stopped waiting for that follower.
         revision.touch();
         revision.settle(&brokers);
         revisions.keep(&revision);
@@ -37,7 +40,7 @@ pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[InSyncProposal]
     }
 }
 
-/// The partition, if it has a leader and is still as that saw it.
+/// Starts a change to the partition, if it has a leader and both epochs match `seen`.
 pub(super) fn as_seen<'a>(
     revisions: &mut Revisions<'a>,
     seen: SeenPartition,
@@ -69,7 +72,7 @@ pub(super) fn replica_damaged(
         if !revision.replicas.contains(&broker) {
             return Ok(());
         }
-        // One that is being added is not elected unasked.
+        // A replica that is being added is never elected automatically.
         let heir = revision.best_unclean(&brokers);
         let may_lose = revision.topic.config.unclean_leader_election_enable
             && heir.is_some_and(|it| !revision.adding.contains(&it));
@@ -77,7 +80,8 @@ pub(super) fn replica_damaged(
             return Err(ErrorCode::EligibleLeadersNotAvailable);
         }
         revision.disown(broker);
-        // The leader may be about to propose it, by what it had said of its old log.
+        // Bump the leader epoch: the leader may be about to propose this replica for the ISR, based
+        // on its old log.
         if let Some(leader) = revision.leader {
             revision.lead(Some(leader));
         }
@@ -104,7 +108,7 @@ impl Revision<'_> {
         self.last_known_eligible.retain(|it| *it != broker);
     }
 
-    /// They have all that is committed now, and get no more.
+    /// Removes replicas from the ISR. They have all records committed so far.
     pub(super) fn leave(&mut self, leaves: impl Fn(BrokerId) -> bool) {
         let members = self.in_sync_replicas.iter().copied();
         let leaving: Replicas = members.filter(|it| leaves(*it)).collect();
@@ -115,7 +119,8 @@ impl Revision<'_> {
         }
     }
 
-    /// Empties the lists of replicas that count only while the in-sync set is small.
+    /// Clears the ELR once the ISR reaches min ISR, and the last known ELR once it also has two
+    /// members.
     pub(super) fn drop_overtaken_replicas(&mut self) {
         if self.in_sync_replicas.len() >= self.minimum() {
             let overtaken = std::mem::take(&mut self.eligible);
@@ -134,8 +139,8 @@ impl Revision<'_> {
         }
     }
 
-    /// A follower that is about to stop goes while it still answers, so that no produce waits for it. One that is
-    /// needed for the minimum stays to the end.
+    /// Removes followers in controlled shutdown from the ISR while they still respond, so that no
+    /// produce waits for them. A follower needed for min ISR stays.
     pub(super) fn let_stopping_go(&mut self, brokers: &Brokers) {
         while self.in_sync_replicas.len() > self.minimum() {
             let goes = |it: &BrokerId| {
@@ -149,7 +154,8 @@ impl Revision<'_> {
         }
     }
 
-    /// Its log may have lost its end: by what the topic's durability allows, or because its folder is an older copy.
+    /// Removes a replica that may have lost the end of its log from the ISR and ELR. Either the
+    /// topic's durability allows the loss, or its data directory is a stale copy.
     pub(super) fn doubt(&mut self, broker: BrokerId) {
         if self.holders().any(|it| it == broker) {
             self.note_last_known_eligible(&[broker]);
@@ -161,7 +167,7 @@ impl Revision<'_> {
         self.eligible.retain(|it| *it != broker);
     }
 
-    /// Its log is gone, or of no use.
+    /// Removes a replica whose log is missing or unusable from all election candidates.
     pub(super) fn disown(&mut self, broker: BrokerId) {
         self.doubt(broker);
         self.last_known_leader.take_if(|it| *it == broker);

@@ -1,7 +1,7 @@
-//! Leaders that change because somebody wants it: hand-overs, preferred leaders, unclean elections.
+//! Requested leader changes: leader transfers, preferred elections and unclean elections.
 //!
-//! Here the controller does not take the lead from a live broker. It names a successor, and moves the lead when the leader
-//! says that the successor has all that it has, also what was acknowledged at acks=1.
+//! The controller does not depose a live leader here. It names a successor, and switches once the
+//! leader reports that the successor has its whole log, including acks=1 records.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -19,7 +19,8 @@ pub(super) fn handed_over(image: &MetadataImage, partitions: &[SeenPartition]) -
         let successor = revision.successor.take();
         revision.lead(Some(successor.ok_or(ErrorCode::ElectionNotNeeded)?));
         revision.settle(&brokers);
-        // Also where the end of a reassignment has begun another epoch: the record holds one.
+        // Set last: completing a reassignment bumps the epoch again and clears the flag, but the
+        // record holds only one bump.
         revision.is_handed_over = true;
         revisions.keep(&revision);
         Ok(())
@@ -30,7 +31,7 @@ pub(super) fn handed_over(image: &MetadataImage, partitions: &[SeenPartition]) -
     }
 }
 
-/// Asks all leaders to hand over to the preferred ones, where those are ready and not `avoided`.
+/// Starts a transfer to each preferred leader that is ready and not `avoided`.
 pub(crate) fn rebalance(image: &MetadataImage, avoided: &[BrokerId]) -> Vec<MetadataRecord> {
     let brokers = Brokers::of(image);
     let may_move = |it: &PartitionImage| it.successor.is_none() && !is_preferred(it);

@@ -1,12 +1,13 @@
-//! Which brokers get the replicas of a new partition, and which takes one that must move.
+//! Replica placement, for new partitions and for replicas that must move.
 //!
-//! A topic's leaders spread evenly over the brokers that serve. Where they cannot be quite even, the racks that lead
-//! fewest of the topic come first, and then the brokers that lead fewest of all topics. The followers go to other
-//! racks first, and then to who holds fewest of the topic. The second replica, which leads when the first fails,
-//! varies, so that a failed broker's load spreads too.
+//! A topic's leaders are spread evenly over the serving brokers. Ties go to the rack with the
+//! fewest leaders of the topic, then to the broker with the fewest leaders overall. Followers
+//! prefer other racks, then the broker with the fewest replicas of the topic. The second replica,
+//! which leads after a failover, varies so that a failed broker's load spreads too.
 //!
-//! The partitions that a broker leads follow each other. They go round its shards by their index ([`shard_of`]):
-//! dealt in turn to three brokers of three shards, all that a broker got would lie on one shard.
+//! Each broker leads a consecutive range of partitions, because partitions map to shards
+//! round-robin by index ([`shard_of`]). Assigned round-robin to three brokers with three shards
+//! each, all of a broker's leaders would land on one shard.
 //!
 //! [`shard_of`]: crate::metadata::shard_of
 
@@ -20,15 +21,15 @@ use super::features::check_replication;
 use crate::controller::command::TopicError;
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
 
-/// Places the replicas of one command, and counts them as it goes.
+/// Places the replicas of one command, tracking the load that it adds.
 pub(super) struct Placement<'a> {
     image: &'a MetadataImage,
-    /// All that are registered, in the order of their ids.
+    /// All registered brokers, sorted by id.
     brokers: Vec<Candidate<'a>>,
-    /// The existing topic that `of_topic` is about.
+    /// The existing topic that the `of_topic` loads refer to.
     topic: Option<TopicId>,
-    /// For a leader and a follower, by their places in `brokers`: in how many new partitions of the topic that is
-    /// the second replica.
+    /// How many new partitions of the topic have each (leader, second replica) pair, by index in
+    /// `brokers`.
     seconds: BTreeMap<(usize, usize), usize>,
 }
 
@@ -41,7 +42,7 @@ struct Candidate<'a> {
 
 #[derive(Clone, Copy, Default)]
 struct Load {
-    /// As the preferred leader.
+    /// Partitions for which the broker is the preferred leader.
     leaders: usize,
     replicas: usize,
 }
@@ -67,7 +68,7 @@ impl<'a> Placement<'a> {
             topic: None,
             seconds: BTreeMap::new(),
         };
-        // A broker alone gets everything, whatever it holds.
+        // With one broker, the load does not affect placement.
         if placement.brokers.len() > 1 {
             for topic in image.topics_by_id() {
                 placement.count(&topic.partitions, |it| &mut it.of_all);
@@ -76,7 +77,8 @@ impl<'a> Placement<'a> {
         placement
     }
 
-    /// Refuses what [`Placement::place`] cannot do. An assignment must have `replication_factor` throughout.
+    /// Validates the arguments of [`ReplicaPlacer::place`]. Every partition in an assignment must
+    /// have `replication_factor` replicas.
     pub(super) fn check(
         &self,
         topic: &str,
@@ -135,8 +137,8 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// `added` partitions for a topic that has `held`: where they are assigned, or else where they fit best. The
-    /// live replicas of each are in sync.
+    /// Builds `added` partitions for a topic that already has `held`, from the assignment if there
+    /// is one. The initial ISR is the live replicas.
     pub(super) fn place(
         &mut self,
         held: &[PartitionImage],
@@ -154,7 +156,8 @@ impl<'a> Placement<'a> {
         placed
     }
 
-    /// A broker that serves, for one more replica of a partition of `topic` that stays on `beside`.
+    /// Picks a serving broker for one more replica of a partition whose other replicas are
+    /// `beside`.
     pub(super) fn another(
         &mut self,
         topic: &TopicImage,
@@ -169,7 +172,8 @@ impl<'a> Placement<'a> {
         Some(self.take(at, false))
     }
 
-    /// For a partition of `topic` that begins anew with one replica. A broker must be live.
+    /// Picks the broker for a partition that restarts empty with one replica. Requires a live
+    /// broker.
     pub(super) fn new_home(&mut self, topic: &TopicImage) -> BrokerId {
         self.turn_to(topic);
         let at = self.next_leader();
@@ -193,7 +197,7 @@ impl<'a> Placement<'a> {
     /// The replicas of each of `added` partitions.
     fn choose(&mut self, added: usize, factor: usize) -> Vec<Replicas> {
         let mut partitions = Vec::with_capacity(added);
-        // The leaders in the order in which they got their first.
+        // The leaders, in the order in which they were first picked.
         let mut runs = Vec::new();
         for _ in 0..added {
             let at = self.next_leader();
@@ -242,8 +246,8 @@ impl<'a> Placement<'a> {
         best.expect("it was checked that a broker is live").0
     }
 
-    /// One that is drained or fenced only where the others are too few: else no topic could be made during a
-    /// rolling restart of as many brokers as it has replicas.
+    /// Picks a draining or fenced broker only as a last resort. Without that, topic creation would
+    /// fail during a rolling restart whenever the replication factor equals the broker count.
     fn next_follower(
         &self,
         beside: &[usize],
@@ -311,7 +315,7 @@ impl<'a> Placement<'a> {
     }
 }
 
-/// Refuses what no partition can have as its replicas.
+/// Rejects an empty replica list, unregistered brokers and duplicates.
 pub(super) fn check_replicas(image: &MetadataImage, replicas: &[BrokerId]) -> Result<(), String> {
     let registered = || brokers_in_words(image.brokers.keys().copied());
     if replicas.is_empty() {
@@ -320,7 +324,7 @@ pub(super) fn check_replicas(image: &MetadataImage, replicas: &[BrokerId]) -> Re
             registered()
         ));
     }
-    // However long the list, one of these ends it within the number of brokers.
+    // Bounded by the broker count: a longer list fails one of these checks.
     for (at, broker) in replicas.iter().enumerate() {
         if !image.brokers.contains_key(broker) {
             return Err(format!(

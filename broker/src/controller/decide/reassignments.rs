@@ -1,5 +1,6 @@
-//! Replicas that move (KIP-455): the new ones are added, catch up, take the lead if it must move, and then the old
-//! ones go. All of it stands in the partition, so it goes on after any crash.
+//! Partition reassignment (KIP-455): new replicas are added and catch up, leadership moves if
+//! needed, then the old replicas are removed. All state is in the partition's metadata, so a
+//! reassignment survives any crash.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -41,7 +42,8 @@ pub(super) fn reassign(
     }
 }
 
-/// The cluster's own topics are made with as many replicas as there are brokers. They get the rest when more serve.
+/// Internal topics are created with at most one replica per broker. Adds the missing replicas as
+/// more brokers become available.
 pub(crate) fn grow_internal_topics(rules: &Rules, image: &MetadataImage) -> Vec<MetadataRecord> {
     let topics = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(|name| image.topic(name));
     if !image.replicates() || topics.iter().all(Option::is_none) {
@@ -145,8 +147,8 @@ fn without<'a>(all: &'a [BrokerId], others: &'a [BrokerId]) -> impl Iterator<Ite
 }
 
 impl Revision<'_> {
-    /// Begins a reassignment, in the place of any that is under way. What that had added and is not wanted goes at
-    /// once, unless it may be needed to lead.
+    /// Replaces any reassignment in progress. Replicas that it had added and that are not in
+    /// `target` are dropped at once, unless an election may need them.
     pub(super) fn aim_at(&mut self, target: &[BrokerId]) {
         let stays = |it: &BrokerId| {
             !self.adding.contains(it)
@@ -161,7 +163,7 @@ impl Revision<'_> {
         self.assign(replicas);
     }
 
-    /// The new replicas are in sync, and the set keeps its minimum without the old ones.
+    /// The new replicas are in the ISR, and it meets min ISR without the old ones.
     pub(super) fn has_reached_target(&self) -> bool {
         let is_in_sync = |it: &BrokerId| self.in_sync_replicas.contains(it);
         let mut new = self.target().filter(|it| self.adding.contains(it));
@@ -180,8 +182,9 @@ impl Revision<'_> {
         }
     }
 
-    /// A replica that goes deletes its log. A new leader epoch makes the leader forget how far that reached: it may
-    /// not see the image between this one and one that brings the broker back.
+    /// Sets the replica list. A removed replica deletes its log, so the leader epoch is bumped to
+    /// make the leader forget its progress: the leader may skip this image and see only a later one
+    /// that adds the broker back.
     pub(super) fn assign(&mut self, replicas: Replicas) {
         let has_lost_one = without(&self.replicas, &replicas).next().is_some();
         let state = &mut **self;

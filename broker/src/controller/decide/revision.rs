@@ -1,5 +1,6 @@
-//! Partitions are decided on as copies. What differs from the image in the end becomes the records: one for each
-//! topic, so that applying them copies it once.
+//! Builds partition changes, like Kafka's `PartitionChangeBuilder`: a decision mutates a copy of
+//! the partition, and the difference from the image becomes the record. There is one record per
+//! topic, so applying it copies the topic once.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -10,7 +11,8 @@ use super::find;
 use crate::controller::command::{NamedPartition, TopicError, TopicSelector};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage};
 
-/// A partition as it is going to be. Its rules are in `elections`, `comparison`, `in_sync` and `reassignments`.
+/// A mutable copy of a partition. Its transitions are in `elections`, `comparison`, `in_sync` and
+/// `reassignments`.
 pub(super) struct Revision<'a> {
     pub topic: &'a TopicImage,
     pub index: PartitionIndex,
@@ -20,10 +22,10 @@ pub(super) struct Revision<'a> {
     state: PartitionImage,
 }
 
-/// The revisions of one command, at most one of a partition.
+/// The partition changes of one command, at most one per partition.
 pub(super) struct Revisions<'a> {
     image: &'a MetadataImage,
-    /// `None`: it was named, and stays as it is.
+    /// `None`: the command names the partition but does not change it.
     changes: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<PartitionChange>>>,
 }
 
@@ -58,7 +60,7 @@ impl<'a> Revision<'a> {
         self.before.replicas.len() > 1
     }
 
-    /// There will be a record, and so a new partition epoch, whatever else changes.
+    /// Forces a record, and so a new partition epoch, even if nothing else changes.
     pub(super) fn touch(&mut self) {
         self.state.partition_epoch = self.before.partition_epoch.wrapping_add(1);
     }
@@ -91,7 +93,7 @@ impl<'a> Revisions<'a> {
         }
     }
 
-    /// What is not [kept](Revisions::keep) changes nothing.
+    /// Starts a change, which takes effect only if it is [kept](PartitionChanges::keep).
     pub(super) fn begin(
         &mut self,
         topic_id: TopicId,
@@ -107,7 +109,7 @@ impl<'a> Revisions<'a> {
         Ok(Revision::new(self.image, topic, index, before))
     }
 
-    /// As [`Revisions::begin`], for an operator.
+    /// Like [`PartitionChanges::begin`], by topic name and with error messages for an operator.
     pub(super) fn begin_named(
         &mut self,
         name: &NamedPartition,
@@ -138,7 +140,8 @@ impl<'a> Revisions<'a> {
     }
 }
 
-/// Revises every partition that `concerns` names, topic after topic.
+/// Applies `revise` to every partition that matches `concerns`, and returns one record per changed
+/// topic.
 pub(super) fn revise_all<'a>(
     image: &'a MetadataImage,
     concerns: impl Fn(&PartitionImage) -> bool,

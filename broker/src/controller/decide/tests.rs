@@ -44,7 +44,7 @@ fn image_of_brokers(ids: &[i32]) -> MetadataImage {
         .unwrap()
 }
 
-/// Decides, checks that the records follow from the image, and returns the next image.
+/// Runs a command, checks that its records apply, and returns the next image.
 fn run(image: &MetadataImage, command: &Command) -> (MetadataImage, Outcome) {
     let mut drawn = image.offset as u8;
     let mut new_id = || {
@@ -466,7 +466,7 @@ fn added_partitions_are_bounded_as_created_ones_are() {
         assert_eq!(code, ErrorCode::InvalidPartitions);
         assert!(message.contains("1 to 100"), "{message}");
     }
-    // What one topic of the request gets is taken from the others.
+    // The topics of one request share the cluster's partition limit.
     let (next, outcomes) = more(&image, &[("a", 100), ("b", 51)]);
     assert!(outcomes[0].is_ok());
     assert_eq!(
@@ -482,7 +482,7 @@ fn added_partitions_are_bounded_as_created_ones_are() {
     assert_eq!(held, 150);
 }
 
-/// What they hold is found by a hash of its name modulo the number of partitions.
+/// Their keys map to partitions by hash modulo the partition count.
 #[test]
 fn the_clusters_own_topics_keep_their_number_of_partitions() {
     let (image, _) = create(&image_of_brokers(&[1]), &[topic("orders")]);
@@ -534,7 +534,7 @@ fn validating_more_partitions_checks_all_and_adds_none() {
     assert_eq!(refusal(&outcomes[1]).0, ErrorCode::PolicyViolation);
 }
 
-/// Whatever an older version let pass stays, and stands in the way of nothing but itself.
+/// A conflict that an older version accepted stays, and does not block changes to other configs.
 #[test]
 fn settings_that_exclude_each_other_are_refused_when_one_of_them_is_set() {
     let image = image_of_brokers(&[1]);
@@ -602,7 +602,7 @@ fn producer_ids_come_in_blocks_and_none_comes_twice() {
         let Outcome::AllocateProducerIds(Some(mut block)) = outcome else {
             panic!("{outcome:?}");
         };
-        // A controller that starts anew knows no more than the image.
+        // A restarted controller has only the image.
         let records = next.to_records();
         let defaults = BrokerDefaults::default();
         image = MetadataImage::from_records(next.offset, next.epoch, &records, defaults).unwrap();
@@ -676,7 +676,7 @@ fn settings_of_brokers_groups_and_client_metrics_are_altered() {
             "long",
             ErrorCode::InvalidRequest,
         ),
-        // Below the broker's least.
+        // Below the broker's minimum.
         (
             &group,
             "consumer.session.timeout.ms",
@@ -724,11 +724,11 @@ fn defaults_of_brokers_must_agree_and_take_little_room() {
         let code = |it: Result<(), TopicError>| it.err().map(|error| error.code);
         (next, outcomes.into_iter().map(code).collect::<Vec<_>>())
     };
-    // The second is measured against the first of the same request.
+    // The second change is validated against the first of the same request.
     let owners = vec![set(&all, LEAST, "2000"), set(&one, MOST, "1000")];
     let (next, codes) = alter(&image, owners);
     assert_eq!(codes, [None, Some(ErrorCode::InvalidRequest)]);
-    // The broker was started with others since, which do not agree: that is in the way of no other setting.
+    // The broker was restarted with conflicting static configs. That must not block other changes.
     let contradicting = MetadataImage::empty(BrokerDefaults {
         topics: Arc::new(TopicConfig {
             max_compaction_lag_ms: Some(Duration::from_secs(1)),
@@ -739,7 +739,7 @@ fn defaults_of_brokers_must_agree_and_take_little_room() {
     let contradicting = contradicting.apply(&next.to_records()).unwrap();
     let (_, codes) = alter(&contradicting, vec![set(&all, "log.retention.ms", "5000")]);
     assert_eq!(codes, [None]);
-    // One that is too large takes no room from those behind it.
+    // A change rejected as too large does not count against later ones.
     let groups = |n: usize| SettingsOwner::Group(format!("g{n}"));
     let owners = (0..5_000).map(|n| set(&groups(n), "consumer.session.timeout.ms", "50000"));
     let (full, codes) = alter(&image, owners.collect());

@@ -1,4 +1,4 @@
-//! What topics set themselves.
+//! Validates and alters topic config overrides.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -40,10 +40,10 @@ pub(super) fn alter_topic_configs(
     }
 }
 
-/// What the cluster itself keeps in a topic goes by keys, and must fit.
+/// Internal topics must stay compacted, and must accept the coordinators' batch sizes.
 pub(super) fn check_internal(topic: &TopicImage, alter: &AlterTopic) -> Result<(), TopicError> {
     const FIXED: [&str; 2] = ["cleanup.policy", "max.message.bytes"];
-    // A decision that a power cut takes back would tear its transaction.
+    // A commit or abort decision lost in a power failure would break the transaction's atomicity.
     let holds_decisions = &*topic.name == TRANSACTIONS_TOPIC;
     let mut names = alter.changes.iter().map(|change| change.name.as_str());
     match names.find(|name| FIXED.contains(name) || (holds_decisions && *name == "durability")) {
@@ -75,7 +75,7 @@ fn altered_configs(
                 let value = canonical(&alter.name, &change.name, value)?;
                 configs.insert(change.name.clone(), value);
             }
-            // A setting that this version does not know may still be taken away.
+            // An override that this version does not know can still be removed.
             None => match configs.remove(&change.name) {
                 Some(_) => {}
                 None if TopicConfig::key(&change.name).is_some() => {}
@@ -92,14 +92,14 @@ fn altered_configs(
     Ok(configs)
 }
 
-/// Refuses settings that exclude each other, where the command changed one of them.
+/// Rejects conflicting configs, if the command changed one of them.
 pub(super) fn check_agreement(
     topic: &str,
     defaults: &TopicConfig,
     configs: &BTreeMap<String, String>,
     changed: impl Fn(&str) -> bool,
 ) -> Result<(), TopicError> {
-    // A setting that this version does not know contradicts nothing.
+    // Configs that this version does not know cannot conflict.
     let mut known = configs.clone();
     known.retain(|name, _| TopicConfig::key(name).is_some());
     defaults

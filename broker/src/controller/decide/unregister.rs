@@ -1,4 +1,4 @@
-//! A broker that is gone for good, and the partitions that went with it.
+//! UnregisterBroker: removes a broker permanently, and replaces or abandons its replicas.
 
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -27,7 +27,7 @@ pub(super) fn unregister(
     }
 }
 
-/// For a broker that is fenced and runs: it is starting, or its disk hangs.
+/// For a broker that is fenced but running: it is starting, or its disk hangs.
 pub(crate) fn refuse_running(id: BrokerId) -> Outcome {
     refuse(id, ErrorCode::InvalidRequest, running(id))
 }
@@ -60,7 +60,7 @@ fn decide(
         }
         revision.disown(id);
         if is_lost {
-            // It leads as soon as it is live, with whatever it has.
+            // The chosen replica leads as soon as it is live, with whatever log it has.
             let others = revision.replicas.iter().copied().filter(|it| *it != id);
             revision.last_known_leader = others.min_by_key(|it| {
                 let is_other = revision.last_known_leader != Some(*it);
@@ -75,7 +75,8 @@ fn decide(
             revision.target().filter(|it| *it != id).collect()
         });
         if revision.leader.is_none() && !is_lost {
-            // A new replica stays empty for now, and an unclean election goes by this order.
+            // Put new replicas last: they stay empty for now, and an unclean election follows this
+            // order.
             target.sort_by_key(|it| !revision.replicas.contains(it));
         }
         replace(revision, id, target);
@@ -93,8 +94,9 @@ fn decide(
     Ok((records, abandoned))
 }
 
-/// The broker goes at once. Who takes its place counts as being added only if it did: so the minimum stays what it
-/// was, and a reassignment keeps the old replicas until the new one is in sync.
+/// Removes broker `id` at once. Its replacement is marked as adding only if `id` was. That keeps
+/// the effective min ISR unchanged, and makes a reassignment keep the old replicas until the new
+/// one is in the ISR.
 fn replace(revision: &mut Revision<'_>, id: BrokerId, target: Replicas) {
     let going = revision.removing.iter().copied();
     let going: Replicas = going
@@ -108,7 +110,7 @@ fn replace(revision: &mut Revision<'_>, id: BrokerId, target: Replicas) {
     revision.assign(target.iter().chain(&going).copied().collect());
     revision.adding.extend(added);
     revision.removing = going;
-    // With nothing to go back to, or nothing to go on to, the reassignment is over.
+    // The reassignment ends if no original or no target replica is left.
     if revision.replication_factor() == 0 || target.is_empty() {
         revision.adding.clear();
     }
@@ -140,7 +142,8 @@ fn check(
     Err((ErrorCode::InvalidRequest, refusal))
 }
 
-/// The partitions of which no other broker holds all that was acknowledged, in words; `None` if there are none.
+/// Describes the partitions whose only complete replica is on broker `id`; `None` if there are
+/// none.
 pub(super) fn sole_replicas(image: &MetadataImage, id: BrokerId) -> Option<String> {
     let mut sole = PartitionsInWords::default();
     for topic in image.topics() {

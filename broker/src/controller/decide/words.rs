@@ -1,4 +1,4 @@
-//! Brokers and partitions as refusals and warnings name them.
+//! Formats lists of brokers and partitions for errors and warnings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use corelog_protocol::BrokerId;
 
 use crate::metadata::TopicImage;
 
-/// Topics that are named; the others are counted.
+/// Topics beyond this many are counted instead of listed.
 const TOPICS_NAMED_MAX: usize = 5;
 
-/// Any number of partitions, in a few words.
+/// Summarizes any number of partitions in a short phrase.
 #[derive(Default)]
 pub(super) struct PartitionsInWords {
     topics: BTreeSet<Arc<str>>,
@@ -18,7 +18,7 @@ pub(super) struct PartitionsInWords {
 }
 
 impl PartitionsInWords {
-    /// One more partition of this topic.
+    /// Counts one partition of `topic`.
     pub(super) fn add(&mut self, topic: &TopicImage) {
         self.topics.insert(Arc::clone(&topic.name));
         self.partitions += 1;

@@ -1,4 +1,4 @@
-//! A controller that is alone. Clusters are in `broker/cluster_simulation`.
+//! Tests of a standalone controller. Clusters are tested in `broker/cluster_simulation`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -36,7 +36,7 @@ fn is_created(outcome: Result<Outcome, ControllerError>) -> bool {
     matches!(outcome, Ok(Outcome::CreateTopics(topics)) if topics[0].is_ok())
 }
 
-/// The command under way, and the offset of the image that holds it.
+/// Returns the pending command, and the offset of the image that includes it.
 async fn committed(controller: &Controller) -> (Task<Result<Outcome, ControllerError>>, i64) {
     let asked = controller.clone();
     let command = spawn(async move { asked.execute(create("orders")).await });

@@ -1,7 +1,9 @@
-//! A node whose metadata is damaged, missing or outdated gets it from the others, and keeps its partitions.
+//! A node whose metadata is corrupt, missing or stale copies it from the cluster, and keeps its
+//! partitions.
 //!
-//! It joins as a new node under its broker id: under its old number it would vote as if it had never promised anything.
-//! Its files stay as they are until a controller has admitted it, and it never founds a cluster.
+//! It rejoins under its broker id with a new node number, because it has forgotten the votes and
+//! acknowledgements of the old one. Its files stay untouched until a controller admits it, and it
+//! never bootstraps a cluster.
 
 use std::rc::Rc;
 
@@ -15,7 +17,8 @@ use crate::peer::Peers;
 use crate::runtime::{Storage, now};
 
 impl Node {
-    /// After [`Node::enter`]: waits for the controller's metadata, however long there is no controller.
+    /// Call after [`Node::enter`]. Catches up with the controller's metadata, waiting indefinitely
+    /// for a controller.
     pub(crate) async fn catch_up(
         self: &Rc<Self>,
         storage: &Storage,
@@ -37,7 +40,7 @@ impl Node {
         }
     }
 
-    /// Gives up the metadata in this folder for that `reason`.
+    /// Logs why the local metadata is discarded, and returns the empty store that replaces it.
     pub(super) fn replacement(&self, storage: &Storage, reason: &str) -> EmptyStore {
         tracing::error!(
             "the metadata of this node cannot be used: {reason}. It is copied anew from the controller, and the \
@@ -50,8 +53,9 @@ impl Node {
         EmptyStore::replacing(storage.clone(), self.member(), defaults, interval)
     }
 
-    /// Why the metadata is older than the cluster's, if this node is the only voter by it. Such a node would lead at
-    /// once, so it asks here what other voters ask in the quorum.
+    /// If the local metadata names this node as sole voter but is older than the cluster's, returns
+    /// the reason. A sole voter would lead at once, so this replaces the rollback check that other
+    /// voters run in the quorum.
     pub(super) async fn outdated_sole_voter(
         &self,
         asking: &Peers,

@@ -1,7 +1,7 @@
-//! The calls of other nodes, on their way to openraft.
+//! Validates incoming Raft RPCs and passes them to openraft.
 //!
-//! Invariant: openraft sees only what a member of this cluster has meant for this very node, and only what
-//! fits together: it takes anything else for a bug of its own, and panics.
+//! Invariant: openraft sees only well-formed requests that a member of this cluster addressed to
+//! this node number. It treats anything else as an internal bug, and panics.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -22,10 +22,9 @@ use crate::metadata::BrokerDefaults;
 use crate::peer::{Call, Reply, Request};
 use crate::runtime;
 
-/// The largest snapshot that is received.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
-/// No log comes near it, and counting on from it cannot overflow.
+/// The bound on received terms and indexes: above any real value, and safe from overflow.
 const COUNT_MAX: u64 = u64::MAX / 2;
 
 /// The quorum has lost committed entries, which this node has applied.
@@ -39,12 +38,12 @@ struct Diverged;
 
 pub(super) struct Inbox {
     defaults: BrokerDefaults,
-    /// A leader's calls are taken one at a time. While a snapshot waits behind an earlier call's writes,
-    /// openraft would try to apply the entries that it replaces.
+    /// Also serializes the leader's requests. While a snapshot waits behind an earlier request's
+    /// writes, openraft would try to apply the entries that it replaces.
     arriving: Lock<Option<Arriving>>,
 }
 
-/// A snapshot, as far as it has come.
+/// The snapshot chunks received so far.
 struct Arriving {
     checksum: u32,
     bytes: Vec<u8>,
@@ -117,7 +116,7 @@ impl Node {
             Err(_) => return Err(Refusal::Stopped),
         };
         if has_entries && appended == Appended::Flushed {
-            // What a leader that is gone has left of its snapshot.
+            // Drop any partial snapshot from a previous leader.
             *arriving = None;
         }
         self.leader_heard.set(Some(runtime::now()));
@@ -198,13 +197,14 @@ impl Node {
         self.check_leader(&call.envelope, call.vote)?;
         let last = call.last.map(Into::into);
         let request = TransferLeaderRequest::new(call.vote.into(), call.successor, last);
-        // If this node cannot take over, the voters elect a leader when they miss the old one.
+        // If the transfer fails, the voters elect a leader after the election timeout.
         let taken = self.raft.handle_transfer_leader(request).await;
         taken.map(drop).map_err(|_| Refusal::Stopped)
     }
 
-    /// Takes this node out of the quorum if the leader's log has `ids` in the place of entries that are committed here.
-    /// openraft does not compare those, and would apply the next entries to another image than the leader's.
+    /// Stops this node's quorum if the leader's `ids` conflict with entries committed here.
+    /// openraft does not check those, and would apply later entries to an image that differs from
+    /// the leader's.
     fn check_history(&self, leader: Vote, mut ids: impl Iterator<Item = EntryId>) -> Answer<()> {
         // A deposed leader may have any entries.
         let committed = self.machine.shown().id.filter(|it| it.term < leader.term);
@@ -231,7 +231,7 @@ impl Node {
             .ok_or(Refusal::Stopped)
     }
 
-    /// A number that this node has not heard of passes: it may be this node that lags.
+    /// Accepts an unknown node number, since this node's membership may be stale.
     fn check_sender(&self, envelope: &Envelope, vote: Vote) -> Answer<()> {
         if envelope.cluster_id != self.cluster_id {
             return Err(Refusal::OtherCluster(self.cluster_id.clone()));

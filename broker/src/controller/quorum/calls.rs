@@ -1,5 +1,5 @@
-//! What the members of the quorum say to each other. These types are the protocol, so none is openraft's:
-//! brokers of neighbouring versions must understand each other whatever Raft they are built on.
+//! The Raft RPCs. These types are the wire format, so none comes from openraft: adjacent broker
+//! versions must interoperate whatever Raft library they use.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::controller::store::{Entry, EntryId, NodeNumber, Vote};
 use crate::peer::Call;
 
-/// A snapshot travels in pieces of this size. A call with entries has as much, or one larger entry.
+/// The snapshot chunk size. Also limits an `AppendEntries`, unless a single entry is larger.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
 
 pub(super) type Answer<T> = Result<T, Refusal>;
 
-/// A broker id outlives a disk and a cluster, so each call says which node it is meant for.
+/// Addresses a request by cluster id and node number, because broker ids are reused across disks
+/// and clusters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
     pub(super) cluster_id: String,
@@ -20,7 +21,7 @@ pub(super) struct Envelope {
     pub(super) to: NodeNumber,
 }
 
-/// Why a call was not looked at. It has changed nothing.
+/// Why a request was rejected. It had no effect.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("it belongs to cluster `{0}`")]
@@ -35,7 +36,7 @@ pub(super) enum Refusal {
     Stopped,
 }
 
-/// From the leader. Without entries it is a heartbeat, or tells of a commit.
+/// Sent by the leader. Without entries it is a heartbeat, or advances the commit index.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Append {
     pub(super) envelope: Envelope,
@@ -48,7 +49,7 @@ pub(super) struct Append {
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Appended {
     Flushed,
-    /// The log does not hold the entry that these were to follow.
+    /// The follower's log lacks the entry `after`.
     Conflict,
     HigherVote(Vote),
 }
@@ -63,7 +64,7 @@ pub(super) struct AskVote {
     pub(super) envelope: Envelope,
     pub(super) vote: Vote,
     pub(super) last: Option<EntryId>,
-    /// A pre-vote: it asks whether the vote would be granted, and changes nothing.
+    /// Asks whether the vote would be granted, and changes nothing.
     pub(super) is_trial: bool,
     /// The leader has asked the candidate to take over.
     pub(super) is_hand_over: bool,
@@ -81,8 +82,8 @@ impl Call for AskVote {
     type Answer = Answer<Voted>;
 }
 
-/// Pieces are sent one after the other. The last is answered with the receiver's vote, once the snapshot is
-/// on its disk.
+/// Chunks are sent sequentially. The response to the last one carries the receiver's vote, once the
+/// snapshot is durable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotPiece {
     pub(super) envelope: Envelope,
@@ -99,7 +100,8 @@ impl Call for SnapshotPiece {
     type Answer = Answer<Option<Vote>>;
 }
 
-/// From the leader to all voters: `successor` asks for their votes as soon as it has `last`.
+/// Sent by the leader to all voters: `successor` starts an election as soon as it has the entry
+/// `last`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct HandOver {
     pub(super) envelope: Envelope,

@@ -1,7 +1,7 @@
-//! What a leader writes: records, and changes of the members.
+//! The leader's proposals: metadata records and membership changes.
 //!
-//! Invariant: an entry is decided on the state that all entries before it lead to, and is appended only in
-//! the term in which it was decided. So what is in the log always applies.
+//! Invariant: an entry is computed from the state after all earlier entries, and is appended only
+//! in the term in which it was computed. So every entry in the log applies cleanly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::runtime::{self, Permit};
 
 const MAKE_WAY_EVERY: Duration = Duration::from_secs(60);
 
-/// Nothing is under way, and nothing else is begun while this lives.
+/// The exclusive right to propose: no other entry is in flight while this is held.
 pub(super) struct Turn {
     term: u64,
     permit: Permit,
@@ -51,14 +51,15 @@ impl Node {
                 false => error.into(),
             });
         }
-        // Had the leadership ended meanwhile, other entries might have been applied.
+        // If leadership was lost during the await, other entries may have been applied.
         self.check_leads(term)?;
         self.machine.foresee(kind.clone(), Arc::clone(&image));
         self.commit(turn, kind).await?;
         Ok(image)
     }
 
-    /// One full disk must not refuse for the whole cluster. Where all are full, each tries this once and then says so.
+    /// Transfers leadership, so that one full disk does not block the whole cluster. Rate-limited:
+    /// if all disks are full, each node tries once and then returns the error.
     async fn make_way(&self, term: u64) -> bool {
         let has_tried = (self.made_way.get()).is_some_and(|at| at.elapsed() < MAKE_WAY_EVERY);
         if has_tried || !self.hand_over(term).await {
@@ -77,7 +78,8 @@ impl Node {
         }
     }
 
-    /// Commits the members that `decide` gives, and ends a change of voters that they begin.
+    /// Commits the membership that `decide` returns, and completes any joint consensus that it
+    /// starts.
     pub(super) async fn change_members<T>(
         &self,
         decide: impl FnOnce(&Members, &Sight) -> Result<(T, Option<Members>), MembersError>,
@@ -93,7 +95,8 @@ impl Node {
             self.commit(turn, EntryKind::Members(next)).await?;
             if is_joint {
                 let settled = self.take_settled_turn(term).await;
-                // The other half may have been the keeper's, which hands over if this node votes no more.
+                // The maintenance task may have completed the change, and transferred leadership
+                // because this node is no longer a voter.
                 if settled.is_err() && self.machine.shown().members.voters.len() > 1 {
                     return Err(ProposeError::Unknown.into());
                 }
@@ -102,7 +105,7 @@ impl Node {
         Ok(outcome)
     }
 
-    /// A turn in which the voters are one set.
+    /// Acquires the permit, after completing any joint consensus in progress.
     async fn take_settled_turn(&self, term: u64) -> Result<Turn, ProposeError> {
         loop {
             let turn = self.take_turn(term).await?;
@@ -127,7 +130,7 @@ impl Node {
         let node = self.number;
         let appending = append(self.raft.clone(), Leader { term, node }, kind);
         let (sender, outcome) = runtime::oneshot::channel();
-        // The turn lasts as long as the entry is under way, also when nobody waits for it any more.
+        // Hold the permit while the entry is in flight, even if the caller is cancelled.
         runtime::spawn(async move {
             drop(sender.send(appending.await));
             drop(permit);
@@ -156,7 +159,7 @@ impl Node {
     }
 }
 
-/// Returns when the entry is applied, refused or void.
+/// Returns when the entry is applied, rejected or truncated.
 async fn append(raft: Raft, leader: Leader, kind: EntryKind) -> Result<(), ProposeError> {
     let written = if let EntryKind::Members(members) = &kind {
         let in_term = Precondition::CommittedLeaderId {

@@ -1,7 +1,8 @@
-//! The store, shared by openraft's log and its state machine: one change at a time, in the order of asking.
+//! Shares the metadata store between openraft's log and state machine, one operation at a time in
+//! FIFO order.
 //!
-//! Invariant: a write that returns is flushed. openraft takes every error for final, so a write that finds
-//! the disk full waits for room; to the other members that is a node that is slow.
+//! Invariant: a successful write is fsynced. openraft treats every storage error as fatal, so a
+//! write to a full disk waits for free space. Other members just see a slow node.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -17,7 +18,7 @@ use crate::runtime::{self, Instant, Notify};
 
 const LOOK_FOR_ROOM_EVERY: Duration = Duration::from_millis(250);
 
-/// A leader whose disk takes so long for one change lets another node lead.
+/// A leader steps down if one disk operation takes this long.
 const STALL: Duration = Duration::from_secs(2);
 
 pub(super) struct Disk {
@@ -27,19 +28,19 @@ pub(super) struct Disk {
     waits_for_room: Cell<bool>,
     is_closing: Cell<bool>,
     failure: RefCell<Option<String>>,
-    /// The failure is a file or a folder that has disappeared.
+    /// The failure was caused by a missing file or directory.
     pub(super) has_lost_files: Cell<bool>,
     stirred: Rc<Notify>,
 }
 
-/// The store, for one change.
+/// Exclusive access to the store for one operation.
 struct Busy<'a> {
     store: Held<'a, Option<MetadataStore>>,
     disk: &'a Disk,
 }
 
 impl Disk {
-    /// `stirred` is notified when it fails, or begins to wait for room.
+    /// `state_changed` is notified when the store fails or starts waiting for free space.
     pub(super) fn new(store: MetadataStore, stirred: Rc<Notify>) -> Self {
         Self {
             store: Lock::new(Some(store)),
@@ -107,7 +108,7 @@ impl Disk {
         (self.busy_since.get()).is_some_and(|since| since.elapsed() >= STALL)
     }
 
-    /// Why nothing can be written now, if that is so.
+    /// Why writes are impossible right now: a failure or a full disk.
     pub(super) fn obstacle(&self) -> Option<MetadataError> {
         let full = || {
             io::Error::new(
@@ -144,7 +145,7 @@ impl Disk {
             .map_err(io::Error::other)
     }
 
-    /// From now on nothing waits for room, and nothing counts as a failure.
+    /// From now on writes do not wait for free space, and errors are not recorded as failures.
     pub(super) fn begin_closing(&self) {
         self.is_closing.set(true);
     }

@@ -1,7 +1,8 @@
-//! openraft on our `runtime`: its clock, tasks, random numbers and channels.
+//! Implements openraft's `AsyncRuntime` on our `runtime`: clock, tasks, random numbers and
+//! channels.
 //!
-//! Invariant: openraft learns the time and draws its time-outs nowhere else, and every channel wakes its
-//! waiters in a fixed order, so that a seed replays a run. Nothing here reserves memory in advance.
+//! Invariant: openraft has no other source of time or randomness, and every channel wakes its
+//! waiters in a fixed order, so a seed replays a run. Nothing here preallocates memory.
 
 mod mpsc;
 mod watch;
@@ -78,7 +79,7 @@ impl rt::AsyncRuntime for Engine {
     }
 }
 
-/// A task that runs on when this is dropped, as openraft expects.
+/// A join handle that detaches its task on drop, as openraft expects.
 pub(super) struct Joining<T: 'static>(Option<Task<T>>);
 
 impl<T> Future for Joining<T> {
@@ -98,7 +99,7 @@ impl<T> Drop for Joining<T> {
     }
 }
 
-/// When both are due at once the future wins.
+/// If the future and the timer are both ready, the future wins.
 pub(super) struct Timeout<F> {
     future: Pin<Box<F>>,
     timer: LocalBoxFuture<'static, ()>,
@@ -197,14 +198,14 @@ impl<T> rt::OneshotSender<T> for oneshot::Sender<T> {
     }
 }
 
-/// A value that one task at a time holds, also across `.await`. First come, first served.
+/// A FIFO async mutex, which may be held across `.await`.
 pub(super) struct Lock<T> {
     turn: Semaphore,
     value: RefCell<T>,
 }
 
 pub(super) struct Held<'a, T> {
-    // Dropped in this order: the next in line finds the value free.
+    // Field order matters: the borrow must end before the permit goes to the next waiter.
     value: RefMut<'a, T>,
     _turn: Permit,
 }

@@ -1,7 +1,8 @@
-//! What the quorum does by itself, in two tasks: one that watches and never waits for the quorum, and one
-//! that changes the members.
+//! The quorum's background tasks. `watch` drives ticks, elections and log purging, and never blocks
+//! on the quorum. `reconcile_members` changes the membership.
 //!
-//! Invariant: while this node is the only member, neither sets a timer, and openraft's clock stands still.
+//! Invariant: while this node is the only member, neither task sets a timer and openraft's ticks
+//! are off.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,22 +18,22 @@ use super::{Role, members};
 use crate::controller::store::Vote;
 use crate::runtime::{self, Instant};
 
-/// Once the lease of a leader that is not heard has run out, each voter waits up to so much longer before it
-/// stands for election. openraft alone would wait for a whole election time-out.
+/// The maximum random delay between the expiry of the leader's lease and a voter's candidacy.
+/// openraft alone would wait a full election timeout.
 const CAMPAIGN_SPREAD: Duration = Duration::from_millis(300);
 
-/// When a leader's process has ended, the voters stand for election in turns of this length: enough for a vote to be
-/// asked for, so that they seldom split it.
+/// When the leader's process has exited, voters start elections in slots of this length. That is
+/// enough for a vote request, so split votes are rare.
 const TURN: Duration = Duration::from_millis(15);
 
-/// What the watching task remembers.
+/// The state of the `watch` task.
 struct Watcher {
     node: Rc<Node>,
     kept_bytes: usize,
     role: Role,
-    /// The last word of a leader, and when to stand for election if no other follows.
+    /// The last contact with a leader, and when to start an election if no other follows.
     campaign: Option<(Instant, Option<Instant>)>,
-    /// The indexes up to which openraft was asked to take the state for its snapshot, and to drop entries.
+    /// The indexes of the last snapshot and purge requested from openraft.
     snapshot_asked: Option<u64>,
     purge_asked: Option<u64>,
 }
@@ -57,7 +58,8 @@ pub(super) async fn watch(node: Rc<Node>, kept_bytes: usize) {
             let report = node.report();
             report.state == ServerState::Leader && report.membership_config.nodes().count() == 1
         };
-        // Without ticks a leader whose disk hangs sends no heartbeats, and none pile up behind the disk.
+        // Without ticks a leader whose disk hangs sends no heartbeats, and none pile up behind the
+        // disk.
         let ticks = !is_alone && !node.disk.is_stalled();
         if ticks != std::mem::replace(&mut is_ticking, ticks) {
             node.raft.runtime_config().tick(ticks);
@@ -106,13 +108,14 @@ impl Watcher {
             }
         };
         let is_due = due.take_if(|due| *due < runtime::now()).is_some();
-        // One that has voted since, for itself or another, leaves that election alone. A learner is ignored.
+        // Skip if this node has voted since, so as not to disrupt that election. openraft ignores
+        // the trigger on a learner.
         if is_due && self.node.report().vote.committed {
             self.ask(async |raft| drop(raft.trigger().elect(true).await));
         }
     }
 
-    /// openraft drops only entries that it knows to be in a snapshot.
+    /// openraft purges only entries that a snapshot covers, so this requests one first.
     fn drop_old_entries(&mut self) {
         let (applied, in_snapshot) = {
             let report = self.node.report();
@@ -133,14 +136,16 @@ impl Watcher {
         }
     }
 
-    /// openraft may be held up by the disk. If it has stopped, its next report says so.
+    /// Runs `request` in its own task, because openraft may be blocked on the disk. If openraft has
+    /// stopped, its metrics report that.
     fn ask(&self, request: impl AsyncFnOnce(super::types::Raft) + 'static) {
         let raft = self.node.raft.clone();
         runtime::spawn(async move { request(raft).await }).detach();
     }
 }
 
-/// On the leader: lets the voters follow what the members want, and hands over if it is no voter any more.
+/// On the leader: brings the voter set in line with the members' `wants_vote`, and transfers
+/// leadership if this node is no longer a voter.
 pub(super) async fn tend_members(node: Rc<Node>) {
     loop {
         let has_work = || {
@@ -166,8 +171,9 @@ pub(super) async fn tend_members(node: Rc<Node>) {
 }
 
 impl Node {
-    /// If that broker leads, its lease is not waited for. Each voter finds out by itself that it is gone, and a
-    /// candidate asks first whether it would win: so it takes a majority of them to be wrong.
+    /// If the dead broker was the leader, starts an election without waiting for its lease. Each
+    /// voter detects the death independently and candidates use pre-vote, so only a mistaken
+    /// majority can depose a live leader.
     pub(super) async fn replace(&self, gone: BrokerId) {
         let (vote, members) = {
             let report = self.report();
@@ -181,7 +187,7 @@ impl Node {
         let Some(place) = others.iter().position(|it| *it == self.number) else {
             return;
         };
-        // A hand-over to somebody else is openraft's way to end a lease.
+        // In openraft, a leader transfer to another node is the way to end a lease early.
         let ended = TransferLeaderRequest::new(vote, leader, None);
         if self.raft.handle_transfer_leader(ended).await.is_err() {
             return;
@@ -196,7 +202,8 @@ impl Node {
         }
     }
 
-    /// Asks the voter that has come furthest to lead, if one has caught up. This node then leads no more.
+    /// Transfers leadership to the most up-to-date voter and steps down. Returns false if no voter
+    /// has caught up.
     pub(super) async fn hand_over(&self, term: u64) -> bool {
         let Ok(_turn) = self.take_turn(term).await else {
             return false;

@@ -1,4 +1,4 @@
-//! The calls that this node makes: openraft's network, on `peer`.
+//! Outgoing Raft RPCs: openraft's network traits, implemented on `peer`.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,14 +24,14 @@ use crate::controller::store::{EntryId, NodeNumber, State};
 use crate::peer::{Call, Peers, Seat};
 use crate::runtime;
 
-/// For a call with entries or a piece of a snapshot. A member that is merely slow must be able to finish;
-/// heartbeats and votes, which must be quick, have openraft's own time-outs.
+/// For requests with entries or snapshot chunks, which a slow member must be able to finish.
+/// Heartbeats and votes have openraft's shorter timeouts.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// After a call has failed the leader waits, twice as long each time.
+/// The bounds of the leader's exponential backoff after a failed request.
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_LONGEST: Duration = Duration::from_millis(320);
-/// Before the same conflict is reported a second time: openraft tries again at once.
+/// The delay before reporting the same conflict again, because openraft retries immediately.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Links {
@@ -42,7 +42,7 @@ pub(super) struct Links {
     pub(super) log: Log,
 }
 
-/// The way to one member.
+/// The RPC client for one member.
 pub(super) struct Link {
     peers: Rc<Peers>,
     broker: BrokerId,
@@ -154,8 +154,9 @@ impl RaftNetworkV2<Types> for Link {
             committed: request.leader_commit.map(Into::into),
         };
         let after = call.after;
-        // When a member's log goes back, openraft sends it a snapshot and leaves the old stream running. Once that
-        // stream's entries are dropped, it sends empty calls until one fails.
+        // When a member's log is rolled back, openraft sends it a snapshot but leaves the old
+        // replication stream running. Once that stream's entries are purged, it sends empty
+        // requests until one fails.
         if call.entries.is_empty() && self.log.take_missed_read(after) {
             return Err(Unreachable::from_string("the next entries are dropped").into());
         }

@@ -1,11 +1,11 @@
-//! openraft's log: the newest entries in memory, and every change of them on the disk first.
+//! openraft's log storage: a write-through cache of the newest entries.
 //!
-//! Invariant: an entry can be read, and so be sent or applied, only when it is flushed here. That costs a
-//! commit one flush more than sending at once would, and spares every argument about entries that others
-//! hold and their own leader has lost. It also holds openraft up, so a leader whose disk hangs falls silent.
+//! Invariant: an entry can be read, and so replicated or applied, only after it is fsynced locally.
+//! That adds one fsync to the commit latency, but rules out entries that followers have and their
+//! leader has lost. It also blocks openraft, so a leader with a hung disk stops sending heartbeats.
 //!
-//! What is kept in memory has nothing to do with the snapshot on the disk: a member that lacks older
-//! entries is sent the state as it is now.
+//! The cache is independent of the snapshot on disk. A member that needs older entries is sent the
+//! current state.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ use super::types::{RaftEntry, RaftId, RaftVote, Types};
 use crate::controller::store::{Entry, EntryId, EntryKind, Members, MetadataStore, Vote};
 use crate::runtime::BLOCK;
 
-/// A clone is the same log.
+/// Clones share the same log.
 #[derive(Clone)]
 pub(super) struct Log {
     disk: Rc<Disk>,
@@ -32,11 +32,11 @@ pub(super) struct Log {
 
 pub(super) struct Tail {
     vote: Cell<Option<Vote>>,
-    /// The entry before the first that is kept.
+    /// The last purged entry.
     dropped: Cell<Option<EntryId>>,
     entries: RefCell<VecDeque<Entry>>,
     bytes: Cell<usize>,
-    /// Where the last read began that asked for dropped entries.
+    /// The start index of the last read that asked for purged entries.
     missed: Cell<Option<u64>>,
 }
 
@@ -63,19 +63,20 @@ impl Log {
         last.or(self.tail.dropped.get())
     }
 
-    /// The vote that is flushed; one for nobody in term 0 if there is none.
+    /// The persisted vote, or an abstention in term 0 if there is none.
     pub(super) fn vote(&self) -> Vote {
         self.tail.vote.get().unwrap_or(Vote::for_nobody(0))
     }
 
-    /// The newest members that an entry behind `id` names.
+    /// The latest membership in the entries after `id`.
     pub(super) fn members_after(&self, id: Option<EntryId>) -> Option<Members> {
         let entries = self.tail.entries.borrow();
         let mut newer = entries.iter().rev().take_while(|it| Some(it.id) > id);
         newer.find_map(|it| it.kind.members().cloned())
     }
 
-    /// The index up to which entries may go so that `kept_bytes` are left, once a quarter more is there.
+    /// The index to purge through so that `kept_bytes` remain. `None` until the cache exceeds that
+    /// by a quarter.
     pub(super) fn surplus(&self, kept_bytes: usize) -> Option<u64> {
         let mut bytes = self.tail.bytes.get();
         if bytes <= kept_bytes + kept_bytes / 4 {
@@ -89,7 +90,8 @@ impl Log {
         last.map(|entry| entry.id.index)
     }
 
-    /// Whether a read has just asked for the entries behind `after`, and found them dropped. True once for each read.
+    /// Whether a read just asked for the entries following `after` and found them purged. True once
+    /// per such read.
     pub(super) fn take_missed_read(&self, after: Option<EntryId>) -> bool {
         let is_missed = self.tail.missed.get() == Some(after.map_or(0, |id| id.index + 1));
         if is_missed {
@@ -102,7 +104,7 @@ impl Log {
         self.tail.dropped.get().map_or(0, |id| id.index + 1)
     }
 
-    /// Those that are there, as many as `bytes` allow and one at least.
+    /// The cached entries in `start..end`, limited to `bytes` but always including the first.
     fn read(&self, start: u64, end: u64, mut bytes: usize) -> Vec<RaftEntry> {
         let entries = self.tail.entries.borrow();
         let first = entries.partition_point(|entry| entry.id.index < start);
@@ -136,7 +138,7 @@ impl Log {
     }
 }
 
-/// About what the entry takes on the disk.
+/// The entry's approximate size on disk.
 fn weight(entry: &Entry) -> usize {
     match &entry.kind {
         EntryKind::Records { bytes, .. } => bytes.len().max(BLOCK),
@@ -167,8 +169,9 @@ impl RaftLogReader<Types> for Log {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<RaftEntry>> {
-        // openraft may drop entries that a link it has just closed still reads. Later ones would be sent
-        // as if they followed the entry before `start`; none are sent as a heartbeat.
+        // openraft may purge entries that a just-closed replication stream still reads. Later
+        // entries would be sent as if they began at `start`; an empty result is sent as a
+        // heartbeat.
         if start < self.first_index() {
             self.tail.missed.set(Some(start));
             return Ok(Vec::new());
@@ -181,7 +184,8 @@ impl RaftLogReader<Types> for Log {
     }
 }
 
-/// What is committed is the state machine's to write, and at a start it has applied all of that.
+/// The commit index is not saved here: the state machine persists it, and starts with all committed
+/// entries applied.
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
@@ -214,7 +218,7 @@ impl RaftLogStorage<Types> for Log {
         Ok(())
     }
 
-    /// The store refuses to void what is committed.
+    /// The store rejects the truncation of committed entries.
     async fn truncate_after(&mut self, last: Option<RaftId>) -> io::Result<()> {
         self.disk.truncate(last.map(Into::into)).await?;
         self.retain(|index| last.is_some_and(|last| index <= last.index));

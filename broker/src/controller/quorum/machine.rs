@@ -1,8 +1,8 @@
-//! openraft's state machine: committed entries become the image that this node shows.
+//! openraft's state machine: applies committed entries and publishes the resulting image.
 //!
-//! Invariants: indexes only grow, and what an entry has led to is never taken back. A state is shown only
-//! when a start after a power cut would find it committed: a start asks the metadata which topics exist, and
-//! must not know less than the journals. The only voter needs no write for that.
+//! Invariants: the applied index only grows, and an applied entry is never undone. A state is
+//! published only once its commit is durable locally, because after a power failure the metadata
+//! must know every topic in the journals. A sole voter needs no extra write for that.
 
 use std::cell::RefCell;
 use std::io;
@@ -23,20 +23,20 @@ use crate::runtime::Notify;
 #[cfg(test)]
 use crate::witness::{self, Sight};
 
-/// A clone is the same machine.
+/// Clones share the same state machine.
 #[derive(Clone)]
 pub(super) struct Machine(Rc<Inner>);
 
 struct Inner {
     disk: Rc<Disk>,
     shown: RefCell<Rc<State>>,
-    /// The records that this node has proposed last, and the image that it made to check them.
+    /// This node's last proposal, and the image built to validate it.
     foreseen: RefCell<Option<(EntryKind, Arc<MetadataImage>)>>,
     stirred: Rc<Notify>,
 }
 
 impl Machine {
-    /// `stirred` is notified when another state is shown.
+    /// `state_changed` is notified whenever a state is published.
     pub(super) fn new(disk: Rc<Disk>, state: State, stirred: Rc<Notify>) -> Self {
         Self(Rc::new(Inner {
             disk,
@@ -50,7 +50,7 @@ impl Machine {
         Rc::clone(&self.0.shown.borrow())
     }
 
-    /// Spares applying `records` again, should they be the next entry.
+    /// Avoids applying `records` twice if they become the next entry.
     pub(super) fn foresee(&self, records: EntryKind, image: Arc<MetadataImage>) {
         self.0.foreseen.replace(Some((records, image)));
     }
@@ -135,7 +135,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-/// What is shown is durable and never changes, so it serves as openraft's snapshot as it is.
+/// The published state is durable and immutable, so it serves directly as openraft's snapshot.
 impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = Rc<State>;
 

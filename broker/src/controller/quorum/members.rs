@@ -1,8 +1,8 @@
-//! How the members change: pure steps from one `Members` to the next.
+//! Membership changes, as pure functions from one `Members` to the next.
 //!
-//! Invariants: a number is given out once; voters change only through a joint step, in which the old and
-//! the new voters must each have a majority; nobody becomes a voter before it has caught up. All that a
-//! change needs is in the members themselves, so whoever leads next finishes it.
+//! Invariants: a node number is never reused; voters change only through joint consensus; a node
+//! becomes a voter only after it has caught up. `Members` holds the whole state of a change, so the
+//! next leader can finish it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +17,13 @@ const MEMBERS_MAX: usize = 1000;
 
 pub(super) type Nodes = BTreeSet<NodeNumber>;
 
-/// What the leader knows of the members.
+/// The leader's view of the members' replication progress.
 #[derive(Debug)]
 pub(super) struct Sight {
     pub(super) leader: NodeNumber,
-    /// They answer, and lack only the newest entries at most. The leader is one of them.
+    /// Members that respond and lag by a few entries at most, including the leader.
     pub(super) caught_up: Nodes,
-    /// They have told this leader that they hold entries.
+    /// Members that have acknowledged any entry to this leader.
     pub(super) begun: Nodes,
 }
 
@@ -31,7 +31,7 @@ pub(super) fn is_voter(members: &Members, node: NodeNumber) -> bool {
     members.voters.iter().any(|voters| voters.contains(&node))
 }
 
-/// Whether members that another node sent can be used at all.
+/// Validates a membership received from another node.
 pub(super) fn are_sound(members: &Members) -> bool {
     let is_member = |node| members.nodes.contains_key(node);
     matches!(members.voters.len(), 1 | 2)
@@ -40,12 +40,13 @@ pub(super) fn are_sound(members: &Members) -> bool {
         && members.nodes.keys().all(|node| *node < members.next_number)
 }
 
-/// It was a member once, and will never be one again.
+/// Whether `node` is a former member. Its number is never reused.
 pub(super) fn is_removed(members: &Members, node: NodeNumber) -> bool {
     node < members.next_number && !members.nodes.contains_key(&node)
 }
 
-/// The number of a node with an empty folder, and the members with it, unless they have it already.
+/// Assigns a number to a node with an empty log. Also returns the new membership, unless the node
+/// is already in it.
 pub(super) fn admit(
     members: &Members,
     sight: &Sight,
@@ -61,7 +62,7 @@ pub(super) fn admit(
     }
     let has_directory = |node: &&NodeNumber| members.nodes[node].directory == member.directory;
     if let Some(&node) = earlier.iter().find(has_directory) {
-        // Under its old number it would vote as if it had never promised anything.
+        // It has forgotten its votes and acknowledgements, so it must not reuse its number.
         if is_voter(members, node) || sight.begun.contains(&node) {
             return refuse(format!(
                 "broker {broker} has been a member with this data folder, whose metadata is now gone: \
@@ -77,7 +78,7 @@ pub(super) fn admit(
     }
     let mut next = members.clone();
     if let Some(newest) = earlier.last() {
-        // A new disk does not undo what an operator has decided.
+        // A replacement disk inherits the operator's choice of voter or learner.
         member.wants_vote = members.nodes[newest].wants_vote;
     }
     for node in earlier {
@@ -96,12 +97,12 @@ pub(super) fn admit(
     Ok((number, Some(next)))
 }
 
-/// What the leader does next by itself.
+/// The next automatic membership change, if any.
 pub(super) fn next_step(members: &Members, sight: &Sight) -> Option<Members> {
     let voters = members.voters.last()?;
     let mut next = members.clone();
     next.voters = vec![voters.clone()];
-    // Of the nodes under one broker id, the newest that is really there stands for the broker.
+    // Each broker is represented by its newest node that is a voter or has caught up.
     let present: BTreeMap<BrokerId, NodeNumber> = (members.nodes.iter())
         .filter(|(node, _)| sight.caught_up.contains(node) || voters.contains(node))
         .map(|(node, member)| (member.broker, *node))
@@ -121,7 +122,7 @@ pub(super) fn next_step(members: &Members, sight: &Sight) -> Option<Members> {
         .filter(wants_vote)
         .copied()
         .collect();
-    // Two voters stand still when either is away: twice as often as one.
+    // Two voters lose their majority when either is down, so they are less available than one.
     let is_worse = voters.len() == 1 && wanted.len() == 2;
     if wanted == *voters || is_worse || !has_majority(&wanted, sight) {
         return None;
@@ -130,7 +131,8 @@ pub(super) fn next_step(members: &Members, sight: &Sight) -> Option<Members> {
     Some(next)
 }
 
-/// The first step of what an operator asks for, if anything is to be done. `members` are not joint.
+/// The first step of an operator's voter change; `None` if nothing changes. `members` must not be
+/// in joint consensus.
 pub(super) fn set_wants_vote(
     members: &Members,
     sight: &Sight,
@@ -180,7 +182,7 @@ pub(super) fn set_wants_vote(
     Ok((next != *members).then_some(next))
 }
 
-/// The members without the broker of `member`, if that is its newest disk.
+/// Removes all nodes of `member`'s broker, provided that `member` is its newest disk.
 pub(super) fn expel(
     members: &Members,
     sight: &Sight,
@@ -201,7 +203,7 @@ pub(super) fn expel(
     Ok(Some(next))
 }
 
-/// More than one while a disk is being replaced.
+/// A broker has more than one node while its disk is being replaced.
 fn nodes_of(members: &Members, broker: BrokerId) -> Nodes {
     let nodes = members.nodes.iter().filter(|(_, it)| it.broker == broker);
     nodes.map(|(node, _)| *node).collect()

@@ -1,14 +1,20 @@
-//! The metadata quorum: the nodes agree on one log of entries, by Raft. The only place that names openraft
-//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/quorum.md` tells how it behaves.
+//! The metadata quorum: replicates the metadata log with Raft. Only this module uses openraft
+//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/quorum.md` describes
+//! its behaviour. It runs on the metadata thread.
 //!
-//! `engine` runs openraft on our `runtime`, `log` and `machine` on the store, `links` and `answers` on `peer`.
-//! `changes` is what a leader writes, `members` decides who votes, `keeper` acts unasked, `restart` holds a voter
-//! back whose disk may have gone back. All of it lives on the metadata thread.
+//! | module | purpose |
+//! |---|---|
+//! | `engine` | openraft's async runtime |
+//! | `log`, `machine` | openraft's log storage and state machine |
+//! | `links`, `answers` | outgoing and incoming RPCs |
+//! | `changes`, `members` | the leader's proposals, and the membership rules |
+//! | `maintenance` | background tasks |
+//! | `restart` | protection against a voter whose disk was rolled back |
 //!
-//! Invariants: a term has one leader; an image is shown only when it is committed, and this node's disk says so;
-//! no call waits for a majority that is not there.
+//! Invariants: a term has at most one leader; an image is published only once its commit is durable
+//! on this node; no call waits for an unreachable majority.
 //!
-//! Ignored on purpose: what records mean, addresses, and how a node with an empty folder finds its cluster.
+//! Out of scope: the meaning of records, node addresses, and how an empty node finds its cluster.
 
 mod answers;
 mod calls;
@@ -44,15 +50,16 @@ use crate::runtime::{self, Task};
 
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumOptions {
-    /// So much of the newest entries stays in memory for members that lag. One that lacks more is sent a
+    /// Bytes of recent entries cached for lagging members. A member that lags further is sent a
     /// snapshot.
     pub(crate) kept_bytes: usize,
-    /// How long a voter that starts waits for absent ones. Zero for a node that has never promised anything.
+    /// How long a restarted voter waits for unreachable voters. Zero for a new node, which has no
+    /// votes to forget.
     pub(crate) restart_timeout: Duration,
 }
 
 impl QuorumOptions {
-    /// A fifth of what the log holds before a snapshot replaces it, and no more than by default.
+    /// Caches a fifth of the snapshot interval, capped at the default.
     pub(crate) fn beside_snapshots_every(interval: ByteSize) -> Self {
         let kept_bytes = (interval.as_usize() / 5).min(Self::default().kept_bytes);
         Self {
@@ -71,7 +78,7 @@ impl Default for QuorumOptions {
     }
 }
 
-/// This node's part in the quorum. A clone is the same.
+/// A shared handle to this node's Raft instance.
 #[derive(Clone)]
 pub(crate) struct Quorum {
     node: Rc<Node>,
@@ -79,7 +86,8 @@ pub(crate) struct Quorum {
 }
 
 impl Quorum {
-    /// The only voter leads when this returns; if it is the only member too, without a write.
+    /// A sole voter is the leader when this returns. If it is also the only member, that takes no
+    /// write.
     pub(crate) async fn start(
         store: MetadataStore,
         peers: Rc<Peers>,
@@ -124,28 +132,29 @@ impl Quorum {
         self.node.role()
     }
 
-    /// Committed, flushed here, and what a start would find.
+    /// The latest image that is committed and would survive a restart of this node.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.node.machine.shown().image)
     }
 
-    /// The last entry that the image holds.
+    /// The last entry applied to the image.
     pub(crate) fn committed(&self) -> Option<EntryId> {
         self.node.machine.shown().id
     }
 
-    /// No entry beyond this index was committed with this node's help.
+    /// An upper bound on the indexes that this node has acknowledged.
     pub(crate) fn last_index(&self) -> u64 {
         let held = self.node.last().map_or(0, |id| id.index);
         held.max(self.node.restart.forgotten_index())
     }
 
-    /// This node is a voter that has started, and takes no part until more of the others have answered it.
+    /// Whether this is a restarted voter that does not participate until more voters have
+    /// responded.
     pub(crate) fn awaits_voters(&self) -> bool {
         self.node.awaits_voters()
     }
 
-    /// As of the image; none on a node that has joined and was sent nothing yet.
+    /// The membership as of the image. Empty on a new node that has received nothing yet.
     pub(crate) fn members(&self) -> Members {
         self.node.machine.shown().members.clone()
     }
@@ -154,7 +163,7 @@ impl Quorum {
         self.node.describe()
     }
 
-    /// Has seen role, image and members as they are now.
+    /// Subscribes to future changes of the role, image and membership.
     pub(crate) fn watch(&self) -> Watch {
         Watch {
             seen: Seen::of(&self.node),
@@ -162,8 +171,8 @@ impl Quorum {
         }
     }
 
-    /// Commits records as one entry, and returns the image that ends with them. They were decided in `term`, on
-    /// the image at the offset `after`; if either is over, the error is `NotLeader`. Cancel safe.
+    /// Commits `records` as one entry and returns the resulting image. They were computed in `term`
+    /// from the image at offset `after`; fails with `NotLeader` if either is stale. Cancel safe.
     pub(crate) async fn propose(
         &self,
         term: u64,
@@ -178,13 +187,14 @@ impl Quorum {
         self.node.confirm(term).await
     }
 
-    /// Makes a node with an empty folder a learner. Asked again before that has begun, it gives the same number.
+    /// Adds a node with an empty log as a learner. A retry returns the same number, until the node
+    /// has acknowledged entries.
     pub(crate) async fn admit(&self, member: Member) -> Result<NodeNumber, MembersError> {
         let admit = |members: &_, sight: &_| members::admit(members, sight, member);
         self.node.change_members(admit).await
     }
 
-    /// Returns when the broker votes, or votes no more.
+    /// Adds or removes a voter, and returns when the change is complete.
     pub(crate) async fn set_wants_vote(
         &self,
         broker: BrokerId,
@@ -200,19 +210,21 @@ impl Quorum {
         self.node.change_members(set).await
     }
 
-    /// Removes a learner for good. One that is no member, or whose broker has another disk by now, is no error;
-    /// a voter is refused.
+    /// Removes a learner permanently; a voter is rejected. Does nothing if it is not a member, or
+    /// if its broker has a newer disk.
     pub(crate) async fn expel(&self, member: Member) -> Result<(), MembersError> {
         let expel = |members: &_, sight: &_| Ok(((), members::expel(members, sight, member)?));
         self.node.change_members(expel).await
     }
 
-    /// That broker's process has ended. If it led, an election is begun at once.
+    /// Reports that a broker's process has exited. If it was the leader, an election starts at
+    /// once.
     pub(crate) async fn note_gone(&self, broker: BrokerId) {
         self.node.replace(broker).await;
     }
 
-    /// Has another voter lead. False if this node does not lead, or no other has caught up.
+    /// Transfers leadership. Returns false if this node is not the leader, or no other voter has
+    /// caught up.
     pub(crate) async fn resign(&self) -> bool {
         match self.node.role() {
             Role::Leads { term } => self.node.hand_over(term).await,
@@ -230,28 +242,29 @@ impl Quorum {
         kind == AskVote::KIND
     }
 
-    /// For a node that waits to join: voters that have started need not wait for what it cannot tell them.
+    /// Handles a vote request on a node that waits to join, so that restarted voters need not wait
+    /// for it.
     pub(crate) async fn answer_without_log(request: Request) -> Reply {
         let refuse = async |_| Err(Refusal::OtherNode(NodeNumber::NONE));
         request.answer::<AskVote>(refuse).await
     }
 
-    /// Must run to its end.
+    /// Handles a Raft RPC. Not cancel safe.
     pub(crate) async fn answer(&self, request: Request) -> Reply {
         Box::pin(self.node.answer(request)).await
     }
 
-    /// Returns when this node has left the quorum because of an error. Its last image is still shown.
+    /// Resolves when an error has stopped this node's quorum. The last image stays published.
     pub(crate) async fn failed(&self) -> MetadataError {
         self.node.until(|| self.node.disk.failure()).await
     }
 
-    /// It has [failed](Self::failed) because a file or a folder has disappeared.
+    /// Whether it [failed](Self::failed) because a file or directory disappeared.
     pub(crate) fn has_lost_files(&self) -> bool {
         self.node.disk.has_lost_files.get()
     }
 
-    /// A leader hands over first, so calls should be answered until this returns.
+    /// A leader transfers leadership first, so keep serving RPCs until this returns.
     pub(crate) async fn close(&self) -> Result<(), MetadataError> {
         let node = &self.node;
         if node.is_closing.replace(true) {
@@ -264,7 +277,7 @@ impl Quorum {
                     node.until(|| is_followed().then_some(())).await;
                 }
             };
-            // Else the voters elect a leader when they miss this one.
+            // On a timeout, the voters hold a normal election.
             let _ = runtime::timeout(LEASE, handing_over).await;
         }
         node.disk.begin_closing();
@@ -273,7 +286,7 @@ impl Quorum {
     }
 }
 
-/// Tells of changes of role, image or members.
+/// A subscription to changes of the role, image and membership.
 pub(crate) struct Watch {
     node: Rc<Node>,
     seen: Seen,
@@ -287,7 +300,7 @@ struct Seen {
 }
 
 impl Watch {
-    /// Returns when one of them is not as it was when this last returned. Cancel safe.
+    /// Waits for a change since the previous call. Cancel safe.
     pub(crate) async fn changed(&mut self) {
         let news = || Some(Seen::of(&self.node)).filter(|now| *now != self.seen);
         self.seen = self.node.until(news).await;

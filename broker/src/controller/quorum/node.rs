@@ -1,4 +1,5 @@
-//! This node in the quorum: openraft, started on our log, machine and links, and what its reports mean.
+//! Starts openraft on our storage and network, and derives this node's role and the members'
+//! progress from its metrics.
 
 use std::cell::{Cell, Ref};
 use std::pin::pin;
@@ -26,14 +27,14 @@ use crate::controller::store::{EntryId, Members, MetadataError, MetadataStore, N
 use crate::peer::Peers;
 use crate::runtime::{self, Instant, Notify, Semaphore};
 
-/// A heartbeat that is not answered before the next one counts as lost.
+/// The Raft heartbeat interval, which is also a heartbeat's timeout.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
-/// The longest election time-out. For so long after a heartbeat a voter votes for nobody else, and the
-/// leader counts on it.
+/// The maximum election timeout, and the Raft leader's lease: a voter grants no vote for this long
+/// after a heartbeat.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
 
-/// A member that lacks no more entries than these has caught up.
+/// A member that lags by at most this many entries has caught up.
 const LAG_MAX: u64 = 16;
 
 pub(super) struct Node {
@@ -46,15 +47,16 @@ pub(super) struct Node {
     pub(super) machine: Machine,
     pub(super) inbox: Inbox,
     pub(super) restart: Rc<Restart>,
-    /// Held from the decision about an entry until it is applied or void: one at a time is under way.
+    /// Allows one proposal in flight. Held from computing an entry until it is applied or
+    /// truncated.
     pub(super) turn: Semaphore,
     /// Notified whenever something here may have changed.
     pub(super) stirred: Rc<Notify>,
-    /// When a leader's call was last accepted.
+    /// When an `AppendEntries` was last accepted.
     pub(super) leader_heard: Cell<Option<Instant>>,
-    /// The term that this node has asked another to end.
+    /// The term in which this node started a leader transfer.
     pub(super) handed_over: Cell<Option<u64>>,
-    /// When it last did so because its disk was full.
+    /// When it last transferred leadership because its disk was full.
     pub(super) made_way: Cell<Option<Instant>>,
     pub(super) is_closing: Cell<bool>,
 }
@@ -99,7 +101,7 @@ impl Node {
         );
         let raft = Box::pin(raft).await.map_err(stopped)?;
         if is_sole_voter {
-            // It changes nothing on a node that leads already.
+            // A no-op if this node already leads.
             raft.trigger().elect(false).await.map_err(stopped)?;
         }
         Ok(Self {
@@ -121,12 +123,12 @@ impl Node {
         })
     }
 
-    /// What openraft said of itself last.
+    /// openraft's latest metrics.
     pub(super) fn report(&self) -> Ref<'_, RaftMetrics<Types>> {
         self.reports.borrow_watched()
     }
 
-    /// The last entry that is flushed here.
+    /// The last locally durable entry.
     pub(super) fn last(&self) -> Option<EntryId> {
         self.log.last().max(self.machine.shown().id)
     }
@@ -138,7 +140,8 @@ impl Node {
         newer.unwrap_or_else(|| shown.members.clone())
     }
 
-    /// By the clock as it is now: a leader that wakes from a pause does not take itself for one.
+    /// Checks the lease against the current time, so a leader that resumes from a pause does not
+    /// act as one.
     pub(super) fn role(&self) -> Role {
         let report = self.report();
         let vote = Vote::from(report.vote);
@@ -218,8 +221,8 @@ impl Node {
         }
     }
 
-    /// Returns when each member has answered a call from now on, or counts as silent: within [`LEASE`]. Until then
-    /// one that has just stopped is in [sight](Self::sight).
+    /// Waits, at most [`LEASE`], until each member has responded to a new request or timed out.
+    /// Before that, a member that has just stopped still counts as [caught up](Self::progress).
     pub(super) async fn take_attendance(&self) {
         let began = runtime::now();
         let is_in_doubt =
@@ -229,7 +232,7 @@ impl Node {
         }
     }
 
-    /// Returns what `look` finds, as soon as it finds something.
+    /// Evaluates `look` after every state change until it returns `Some`.
     pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
         loop {
             match look() {
@@ -239,7 +242,7 @@ impl Node {
         }
     }
 
-    /// Gives `work` up as soon as this node does not lead `term`, or cannot write.
+    /// Runs `work`, and cancels it if this node stops leading `term` or cannot write.
     pub(super) async fn while_leading<T>(
         &self,
         term: u64,
@@ -273,19 +276,21 @@ fn config(is_sole_member: bool) -> Config {
         election_timeout_min: millis(ELECTION_TIMEOUT_MIN),
         election_timeout_max: millis(LEASE),
         enable_pre_vote: Some(true),
-        // A leader that is heard but hears nobody keeps silent long enough for an election.
+        // A leader that can send but not receive pauses long enough for the others to elect a new
+        // one.
         quorum_loss_probe_interval: Some(millis(2 * LEASE)),
-        // Going on in the old term costs no flush. With others it is not worth the risk: should the disk
-        // lose its last entry, another would be sent under the same id.
+        // Resuming the old term saves an fsync. With other members it is unsafe: if the disk lost
+        // its last entry, a different one would be sent under the same id.
         enable_leader_restore: Some(is_sole_member),
-        // A member whose disk has gone back is sent again what it had acknowledged.
+        // Resend acknowledged entries to a member whose disk was rolled back.
         allow_log_reversion: Some(true),
-        // The keeper sets the clock going, drops entries, and hands over.
+        // `maintenance` enables ticks, purges entries and transfers leadership.
         enable_tick: false,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         removed_leader_step_down: StepDownPolicy::Never,
-        // The queue of notifications keeps its wide bound: openraft sends to itself through it.
+        // The notification channel keeps its large default, because openraft sends to itself
+        // through it.
         api_channel_size: Some(64),
         state_machine_channel_size: Some(64),
         ..Config::default()

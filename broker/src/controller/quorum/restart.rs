@@ -1,12 +1,14 @@
-//! What a voter does after a start, because its disk may have gone back to an earlier state.
+//! Protects the quorum against a restarted voter whose disk was rolled back.
 //!
-//! Raft counts on every voter to remember its votes and the entries that it has acknowledged. A folder that was restored,
-//! or whose last write is damaged, does not, and nothing in it says so. But every majority that this voter was a part of
-//! has other members. So it asks them for their terms and the ends of their logs, with a pre-vote that cannot be granted.
+//! Raft relies on every voter to remember its votes and acknowledged entries. A data directory that
+//! was restored from a backup, or whose last write is corrupt, breaks that undetectably. But every
+//! majority that included this voter has other members, so it asks them for their terms and last
+//! entries, using a pre-vote that cannot be granted.
 //!
-//! Invariant: until they have answered, it acknowledges no entry and takes no part in elections. Then it votes in none of
-//! the terms that they knew, and only for a log that reaches as far as theirs. Absent voters are waited for
-//! `controller.quorum.restart.timeout.ms`: two of three must still be able to elect.
+//! Invariant: until they respond, the voter acknowledges no entry and takes no part in elections.
+//! Afterwards it votes only in later terms than theirs, and only for a log as up to date as theirs.
+//! It waits at most `controller.quorum.restart.timeout.ms` for unreachable voters, so that two of
+//! three can still elect a leader.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,12 +28,12 @@ use crate::controller::store::{EntryId, Members, NodeNumber, Vote};
 use crate::peer::{Peers, Seat};
 use crate::runtime::{self, Instant};
 
-/// Before the voters that have not answered are asked again.
+/// The delay before unresponsive voters are asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 
 type Answers = BTreeMap<NodeNumber, Voted>;
 
-/// How far this node has come with finding out what it may have forgotten.
+/// Restricts a restarted voter until it has learned what it may have forgotten.
 pub(super) struct Restart {
     phase: Cell<Phase>,
     timeout: Duration,
@@ -40,13 +42,13 @@ pub(super) struct Restart {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Asking,
-    /// Another voter holds this entry, which may have been committed with this node's help.
+    /// Another voter has this entry, which this node may have acknowledged and lost.
     Behind(EntryId),
     Over,
 }
 
 impl Restart {
-    /// With a `timeout` of zero nobody is asked.
+    /// A zero `timeout` disables the check.
     pub(super) fn new(timeout: Duration) -> Self {
         let phase = match timeout.is_zero() || is_planted(Canary::RestartedVoterTrusted) {
             true => Phase::Over,
@@ -56,7 +58,7 @@ impl Restart {
         Self { phase, timeout }
     }
 
-    /// Whether this node may help to elect a candidate, itself included, whose log ends there.
+    /// Whether this node may vote for a candidate, itself included, whose last entry is `last`.
     pub(super) fn may_elect(&self, last: Option<EntryId>) -> bool {
         match self.phase.get() {
             Phase::Asking => false,
@@ -65,7 +67,7 @@ impl Restart {
         }
     }
 
-    /// The highest index that this node may have acknowledged without holding it now.
+    /// The highest index that this node may have acknowledged and lost.
     pub(super) fn forgotten_index(&self) -> u64 {
         match self.phase.get() {
             Phase::Asking => u64::MAX,
@@ -95,23 +97,25 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
 }
 
 impl Node {
-    /// Whether a leader's call may be taken. The caller may have been deposed with a vote that this node has forgotten.
+    /// Whether to accept a leader's request. That leader may have been deposed by a vote that this
+    /// node has forgotten.
     pub(super) async fn may_follow(&self) -> bool {
         let may = || !self.awaits_voters();
         let allowed = self.until(|| may().then_some(()));
         may() || runtime::timeout(HEARTBEAT, allowed).await.is_ok()
     }
 
-    /// This node is a voter that has started, and too few of the others have answered it.
+    /// Whether this is a restarted voter to which too few other voters have responded.
     pub(super) fn awaits_voters(&self) -> bool {
         self.restart.phase.get() == Phase::Asking
             && members::is_voter(&self.newest_members(), self.number)
     }
 
-    /// Returns when this node's log reaches as far as those of the voters that have answered.
+    /// Waits until the local log is as up to date as those of the voters that responded.
     ///
-    /// Those that are ahead are asked again, since the disk that goes back may be theirs. Else this node would wait for an
-    /// entry that nobody has, and others could time out and elect without what this one holds.
+    /// Voters that are ahead are polled again, because their disk may be the one that is rolled
+    /// back. Otherwise this node would wait for an entry that no longer exists, while the others
+    /// time out and elect a leader without its entries.
     async fn catch_up_with(&self, peers: &Peers, mut answers: Answers) {
         while let Some(end) = furthest(&answers).filter(|end| Some(*end) > self.last()) {
             if self.restart.phase.replace(Phase::Behind(end)) != Phase::Behind(end) {
@@ -125,15 +129,17 @@ impl Node {
             };
             let caught_up = self.until(|| (self.last() >= Some(end)).then_some(()));
             if let Either::Right((newer, _)) = select(pin!(caught_up), pin!(asked)).await {
-                // What they have appended since was not committed with a promise that this node has forgotten.
+                // Ignore entries appended since: this node cannot have acknowledged them before its
+                // restart.
                 answers.extend(newer.into_iter().filter(|(_, it)| it.last < Some(end)));
             }
         }
     }
 
-    /// What the other voters hold; `None` if too few have answered in time.
+    /// Collects the other voters' terms and last entries; `None` if too few respond in time.
     ///
-    /// A learner asks nobody and elects nobody: it may have been a voter in entries that it has forgotten.
+    /// A learner sends no requests, but does not vote either: it may have been a voter in entries
+    /// that it has lost.
     async fn ask_voters(&self, peers: &Peers) -> Option<Answers> {
         let mut answers = Answers::new();
         let mut waits_since: Option<Instant> = None;
@@ -153,7 +159,8 @@ impl Node {
             if is_voter && has_term && !could_decide(&members, &absent, self.number) {
                 return Some(answers);
             }
-            // While too few voters run to elect anybody, nobody waits for this one.
+            // The timeout starts only once a majority runs. Before that, this node blocks no
+            // election.
             if !is_voter || have_majority(&members, &absent) {
                 waits_since.get_or_insert_with(runtime::now);
             }
@@ -173,7 +180,8 @@ impl Node {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// If the broker has another copy of the metadata by now, or none, that is the answer.
+    /// If the broker has since rejoined as another node, or has no metadata, returns that state
+    /// instead.
     async fn ask_voter(&self, peers: &Peers, broker: BrokerId, voter: NodeNumber) -> Option<Voted> {
         let ask = async |to| {
             let call = AskVote {
@@ -204,7 +212,8 @@ impl Node {
         }
     }
 
-    /// Votes for nobody in `term`, unless the disk holds a vote of that term or a later one. False if that is refused.
+    /// Records an abstention in `term`, unless a vote of that term or later is persisted. Returns
+    /// false if openraft rejects it.
     async fn abstain_through(&self, term: u64, furthest: Option<EntryId>) -> bool {
         if self.log.vote().term >= term {
             return true;
@@ -219,12 +228,12 @@ impl Node {
     }
 }
 
-/// The end of the longest log.
+/// The last entry of the most up-to-date log.
 fn furthest(answers: &Answers) -> Option<EntryId> {
     answers.values().filter_map(|it| it.last).max()
 }
 
-/// Whether `own` and the `absent` voters could have elected or committed without any voter that has answered.
+/// Whether `own` and the `absent` voters form a majority without any voter that has responded.
 fn could_decide(members: &Members, absent: &Nodes, own: NodeNumber) -> bool {
     let is_unheard = |it: &&NodeNumber| **it == own || absent.contains(it);
     let is_majority = |voters: &Nodes| voters.iter().filter(is_unheard).count() * 2 > voters.len();

@@ -1,17 +1,17 @@
-//! What the quorum and the controller say to each other.
+//! The types of the quorum's interface to the controller: roles, errors and status.
 
 use corelog_protocol::BrokerId;
 
 use crate::controller::store::{EntryId, Member, MetadataError, NodeNumber};
 use crate::runtime::Instant;
 
-/// What this node is in the quorum.
+/// This node's Raft role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
-    /// It was elected, has applied every entry of earlier terms, and hears a majority. One that hears
-    /// none for a while may lead again in the same term.
+    /// Elected, has applied all entries of earlier terms, and is in contact with a majority. A
+    /// leader that loses contact for a while may resume in the same term.
     Leads { term: u64 },
-    /// The broker that it takes for the leader, if it knows of one. Never this one.
+    /// Holds the current leader, if known. Never this broker.
     Follows(Option<BrokerId>),
 }
 
@@ -21,17 +21,17 @@ pub(crate) enum ProposeError {
     /// Nothing was appended.
     #[error("this node is not the active controller")]
     NotLeader,
-    /// The records are in the log. The next leader may commit them, or void them.
+    /// The records were appended. The next leader may commit or truncate them.
     #[error(
         "the controller lost its majority or its disk before the change was committed: it may still take effect"
     )]
     Unknown,
-    /// They do not apply to the image, the disk is full, or it has failed.
+    /// The records do not apply to the image, or the disk is full or has failed.
     #[error(transparent)]
     Storage(#[from] MetadataError),
 }
 
-/// Why the members did not change.
+/// Why a membership change failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MembersError {
     #[error(transparent)]
@@ -40,7 +40,7 @@ pub(crate) enum MembersError {
         "broker {0} is no member of the quorum: start it with this cluster's `cluster.nodes` first"
     )]
     NoMember(BrokerId),
-    /// The words name the cause and the remedy.
+    /// The message names the cause and the remedy.
     #[error("{0}")]
     Refused(String),
 }
@@ -50,20 +50,20 @@ pub(crate) enum MembersError {
 pub(crate) struct Description {
     pub(crate) term: u64,
     pub(crate) leader: Option<BrokerId>,
-    /// The last entry of the image that this node shows.
+    /// The last entry of this node's published image.
     pub(crate) committed: Option<EntryId>,
-    /// In the order of their numbers.
+    /// Sorted by node number.
     pub(crate) members: Vec<MemberState>,
 }
 
-/// One member. Of others than itself, only the leader knows more than who they are.
+/// One member's status. Only the leader knows the progress of other members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberState {
     pub(crate) number: NodeNumber,
     pub(crate) member: Member,
     pub(crate) is_voter: bool,
-    /// The index of the last entry that it has flushed.
+    /// The index of its last fsynced entry.
     pub(crate) reached: Option<u64>,
-    /// When the last call was sent that it has answered.
+    /// The send time of the last request that it acknowledged.
     pub(crate) last_heard: Option<Instant>,
 }

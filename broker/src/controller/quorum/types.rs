@@ -1,4 +1,4 @@
-//! The store's ids, votes and entries as openraft takes them, and back.
+//! openraft's type configuration, and conversions for the store's ids, votes and entries.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -32,12 +32,12 @@ pub(super) type RaftEntry = openraft::Entry<Leader, Payload>;
 pub(super) type RaftMembers = StoredMembership<Leader, NodeNumber, BrokerId>;
 pub(super) type RaftSnapshot = openraft::Snapshot<Leader, NodeNumber, BrokerId, Rc<State>>;
 
-/// Who asks for votes. Two of one term are not ordered, so a node votes once a term and a term has one
-/// leader, as in Raft's paper; by openraft's default it could have several, one after the other.
+/// Candidates of the same term are unordered, so a node votes once per term and a term has one
+/// leader, as in the Raft paper. openraft's default allows several successive leaders in a term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Candidate(Leader);
 
-/// Who has won a term.
+/// The elected leader of a term.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Leader {
     pub(super) term: u64,
@@ -81,7 +81,7 @@ impl PartialEq<Leader> for Candidate {
     }
 }
 
-/// A leader stands above all candidates of its term.
+/// A leader orders after all candidates of its term.
 impl PartialOrd<Leader> for Candidate {
     fn partial_cmp(&self, leader: &Leader) -> Option<Ordering> {
         Some(self.0.term.cmp(&leader.term).then(Ordering::Less))
@@ -100,7 +100,7 @@ impl fmt::Display for Leader {
     }
 }
 
-/// What an entry holds. `Members` say more than openraft's membership, which is derived from them.
+/// An entry's payload. openraft's membership is derived from the richer `Members`.
 #[derive(Debug)]
 pub(super) struct Payload(pub(super) EntryKind);
 

@@ -1,18 +1,19 @@
-//! How well partitions are replicated, by one image.
+//! Counts the offline, under-replicated and under-min-ISR partitions in an image.
 
 use corelog_protocol::BrokerId;
 
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::metrics::PartitionStates;
 
-/// The partitions of the cluster, and those of which one broker has a replica.
+/// Partition counts for the whole cluster and for one broker.
 #[derive(Default)]
 pub(super) struct Survey {
     pub all: PartitionStates,
-    /// The broker has a partition that has other replicas.
+    /// The broker hosts a partition with more than one replica.
     pub has_replicas: bool,
     own: PartitionStates,
-    /// The broker's replicas that are not in sync. Those that a move adds do not count: nobody relies on them yet.
+    /// The broker's replicas outside the ISR. Excludes those being added by a reassignment, which
+    /// nothing relies on yet.
     behind: u64,
 }
 
@@ -22,7 +23,7 @@ impl Survey {
         for topic in image.topics() {
             for partition in &topic.partitions {
                 count(&mut survey.all, topic, partition);
-                // A partition's only replica is as well as its broker.
+                // The broker's own health already covers single-replica partitions.
                 if partition.replicas.len() > 1 && partition.replicas.contains(&broker) {
                     survey.has_replicas = true;
                     count(&mut survey.own, topic, partition);
@@ -34,7 +35,7 @@ impl Survey {
         survey
     }
 
-    /// What `/health` says of the broker's partitions, the gravest first.
+    /// The `/health` messages for the broker's partitions, most severe first.
     pub(super) fn troubles(&self) -> impl Iterator<Item = String> {
         let troubles = [
             (self.own.offline, "have no leader"),
@@ -53,7 +54,7 @@ impl Survey {
         })
     }
 
-    /// Why the next broker should not be stopped yet.
+    /// Why a rolling restart should not stop the next broker yet.
     pub(super) fn lag(&self) -> Option<String> {
         (self.behind > 0).then(|| {
             format!(
@@ -64,7 +65,8 @@ impl Survey {
     }
 }
 
-/// A partition without a leader counts as offline only. One below the minimum is under-replicated too, as in Kafka.
+/// A leaderless partition counts only as offline. One under min ISR also counts as
+/// under-replicated, as in Kafka.
 fn count(states: &mut PartitionStates, topic: &TopicImage, partition: &PartitionImage) {
     let in_sync = partition.in_sync_replicas.len();
     states.reassigning += u64::from(partition.is_reassigned());

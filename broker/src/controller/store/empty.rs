@@ -1,4 +1,5 @@
-//! A data folder that is no member of a cluster, and the two ways to become one. Each is one snapshot.
+//! The store of a node that is not a cluster member. Bootstrapping and joining each write one
+//! snapshot.
 
 use std::sync::Arc;
 
@@ -13,24 +14,26 @@ use crate::data_dir::cluster_id;
 use crate::metadata::{BrokerDefaults, DirectoryId, FIRST_LEVEL, MetadataImage, MetadataRecord};
 use crate::runtime::Storage;
 
-/// What a new cluster's first snapshot stands for. No log holds it, so all who join are sent a snapshot.
+/// The entry id of a new cluster's first snapshot. No log contains it, so every joining node is
+/// sent a snapshot.
 pub(super) const FOUNDING: EntryId = EntryId {
     term: 1,
     leader: NodeNumber::FIRST,
     index: 1,
 };
 
-/// A new folder, one that `corelog cluster recover --join` took out of its cluster, or one whose metadata is given up.
+/// A new data directory, one reset by `corelog cluster recover --join`, or one whose metadata is
+/// being discarded.
 pub(crate) struct EmptyStore {
     storage: Storage,
     this: Member,
     defaults: BrokerDefaults,
     snapshot_interval: ByteSize,
-    /// What is left of an earlier membership.
+    /// The snapshot left from an earlier membership.
     former: Option<Snapshot>,
-    /// The id under which it asks for admission.
+    /// The directory id to join under.
     copy: DirectoryId,
-    /// The folder `metadata` holds what is to be replaced.
+    /// The `metadata` directory holds unusable files to replace.
     is_replacement: bool,
 }
 
@@ -52,7 +55,7 @@ impl EmptyStore {
         }
     }
 
-    /// In the place of metadata that cannot be used. That goes to `quarantine` when this joins, and not before.
+    /// Replaces unusable metadata. The old files are quarantined only when the node joins.
     pub(crate) fn replacing(
         storage: Storage,
         this: Member,
@@ -66,7 +69,7 @@ impl EmptyStore {
         }
     }
 
-    /// It must not found a cluster.
+    /// A replacement must not bootstrap a cluster.
     pub(crate) fn is_replacement(&self) -> bool {
         self.is_replacement
     }
@@ -76,23 +79,26 @@ impl EmptyStore {
         self.former = Some(former);
     }
 
-    /// The cluster whose partitions this folder holds. It founds none, and joins no other.
+    /// The cluster whose partitions this data directory holds. The node may only rejoin that
+    /// cluster.
     pub(crate) fn former_cluster(&self) -> Option<&str> {
         Some(&self.former.as_ref()?.identity.cluster_id)
     }
 
-    /// The id under which to ask for admission. It is not the folder's if that was a member before, whose
-    /// number must not be given to an empty log.
+    /// The directory id to join under. A former member uses a fresh one, so that its old node
+    /// number is not given to an empty log.
     pub(crate) fn directory(&self) -> DirectoryId {
         self.copy
     }
 
-    /// Draws another [id](Self::directory), for a folder that the cluster knows as a member already.
+    /// Generates a new [id](Self::directory), because the cluster already has a member with the
+    /// current one.
     pub(crate) fn draw_directory(&mut self) {
         self.copy = DirectoryId::draw();
     }
 
-    /// Begins a new cluster, which this node leads alone, at a feature level that all its nodes know.
+    /// Bootstraps a cluster with this node as sole voter. All listed nodes must support feature
+    /// level `level`.
     pub(crate) async fn found(
         self,
         cluster_id: &str,
@@ -113,8 +119,9 @@ impl EmptyStore {
         self.begin(snapshot).await
     }
 
-    /// Becomes the node that a cluster has admitted, with an empty log. A former member keeps its image
-    /// until it is sent a snapshot: its journals must not name topics that it does not know.
+    /// Persists the node number that the cluster assigned, with an empty log. A former member keeps
+    /// its image until it receives a snapshot, because its journals must not reference unknown
+    /// topics.
     pub(crate) async fn join(
         mut self,
         cluster_id: &str,
@@ -142,7 +149,7 @@ impl EmptyStore {
 
     async fn begin(self, snapshot: Snapshot) -> Result<MetadataStore, MetadataError> {
         let mut log = write_with_empty_log(&self.storage, &snapshot).await?;
-        // After the snapshot: a start that finds this says that the folder was a member's.
+        // Must follow the snapshot: startup takes an adopted cluster id as proof of membership.
         let named = cluster_id::read(&self.storage).await?;
         named
             .adopt(&self.storage, &snapshot.identity.cluster_id)
@@ -186,7 +193,7 @@ impl Identity {
     }
 }
 
-/// The snapshot of a cluster of one, whose node has won the term of `id` and leads at once.
+/// The snapshot of a single-node cluster whose node has already won the term of `id`.
 pub(super) fn begin_alone(
     identity: Identity,
     id: EntryId,
@@ -219,7 +226,7 @@ pub(super) fn begin_alone(
     }
 }
 
-/// The snapshot of a node that has neither voted nor been sent anything.
+/// The snapshot of a node that has neither voted nor received any entry.
 pub(super) fn begin_without_members(
     identity: Identity,
     node: NodeNumber,
@@ -235,7 +242,7 @@ pub(super) fn begin_without_members(
     }
 }
 
-/// Puts `snapshot` and the log that it names in the place of all that the folder holds.
+/// Replaces the directory's contents with `snapshot` and an empty log.
 pub(super) async fn write_with_empty_log(
     storage: &Storage,
     snapshot: &Snapshot,

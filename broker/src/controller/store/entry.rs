@@ -1,4 +1,4 @@
-//! The entries of the metadata log, and the vote that a node keeps beside them.
+//! Raft log entries and votes.
 
 use std::fmt;
 
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use super::{Members, MetadataError, NodeNumber};
 use crate::metadata::{MetadataRecord, encode_record};
 
-/// The most bytes of records in one entry: several hundred thousand partitions.
+/// The size limit for the records of one entry; enough for several hundred thousand partitions.
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;
 
-/// Names an entry on all nodes. Of two entries of one log, the later one has the greater id.
+/// Identifies an entry across nodes. Ids increase along a log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct EntryId {
     pub term: u64,
-    /// The node that wrote it first.
+    /// The leader that created the entry.
     pub leader: NodeNumber,
     pub index: u64,
 }
@@ -26,16 +26,16 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// Whom this node last voted for, or followed.
+/// The node that this one last voted for or followed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Vote {
     pub term: u64,
     pub node: NodeNumber,
-    /// A majority has voted so: `node` leads the term.
+    /// A majority granted the vote: `node` leads the term.
     pub is_committed: bool,
 }
 
-/// One step of the log. It takes effect whole or not at all.
+/// A log entry. It is applied atomically.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub id: EntryId,
@@ -44,20 +44,20 @@ pub(crate) struct Entry {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum EntryKind {
-    /// Metadata records, as they stand on the disk.
+    /// Encoded metadata records.
     Records {
         bytes: Bytes,
         /// The metadata offset of the first one.
         first_offset: i64,
         count: u32,
     },
-    /// What a new leader writes to commit all before it.
+    /// The no-op that a new leader appends to commit earlier entries.
     Blank,
     Members(Members),
 }
 
 impl Vote {
-    /// Who has cast it votes for no candidate of that term, and follows its leader.
+    /// An abstention: the node grants no vote in `term`, but follows that term's leader.
     pub(crate) const fn for_nobody(term: u64) -> Self {
         Self {
             term,

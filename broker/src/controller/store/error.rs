@@ -1,3 +1,5 @@
+//! Errors of the metadata store.
+
 use std::io;
 
 use corelog_protocol::BrokerId;
@@ -64,18 +66,19 @@ pub enum MetadataError {
          partitions at once"
     )]
     TooLarge { bytes: usize },
-    /// An earlier write or sync failed; what it left on the disk is not known.
+    /// An earlier write or fsync failed, so the state on disk is unknown.
     #[error("metadata is no longer written since an error: {cause}")]
     Stopped { cause: String },
 }
 
 impl MetadataError {
-    /// The disk has no room. Nothing was changed, and the store goes on.
+    /// The disk is full. Nothing was changed, and the store stays usable.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Io(error) if is_full(error))
     }
 
-    /// What is wrong, if files are damaged or missing. What a newer broker wrote, or another folder's, is no damage.
+    /// Describes the error if files are corrupt or missing. Files of a newer broker or of another
+    /// data directory do not count.
     pub(crate) fn damage(&self) -> Option<String> {
         use SnapshotError::{Contents, Header, Length};
         match self {
@@ -91,7 +94,7 @@ impl MetadataError {
     }
 }
 
-/// Why bytes are not a metadata snapshot.
+/// Why a metadata snapshot cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     #[error("it is {found} bytes long, its header says {expected}")]

@@ -1,4 +1,4 @@
-//! The bytes of what both the log and the snapshot hold. All numbers are little-endian.
+//! The little-endian encoding of the fields that the log and the snapshot share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use super::{EntryId, Member, Members, NodeNumber, Vote};
 use crate::field_reader::FieldReader;
 use crate::metadata::DirectoryId;
 
-/// A value with one spelling on the disk.
+/// A value with a fixed on-disk encoding.
 pub(super) trait Field: Sized {
     fn put(&self, out: &mut Vec<u8>);
 
-    /// `None` if the bytes end too early or cannot be such a value.
+    /// `None` if the input is truncated or invalid.
     fn get(reader: &mut FieldReader<'_>) -> Option<Self>;
 }
 
@@ -32,7 +32,7 @@ macro_rules! numbers {
 
 numbers!(u8, u16, u32, i32, u64, i64);
 
-/// A struct is its fields, in the order given.
+/// Encodes a struct as its fields, in the given order.
 macro_rules! in_order {
     ($name:ident: $($field:ident),+) => {
         impl Field for $name {
@@ -142,7 +142,7 @@ impl<T: Field> Field for Vec<T> {
     }
 
     fn get(reader: &mut FieldReader<'_>) -> Option<Self> {
-        // It grows with what is read: the count reserves nothing.
+        // The count is untrusted, so nothing is preallocated from it.
         (0..reader.u32()?).map(|_| T::get(reader)).collect()
     }
 }

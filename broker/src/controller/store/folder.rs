@@ -1,4 +1,4 @@
-//! The files of the metadata folder: which there are, and in which order they come and go.
+//! The files of the `metadata` directory, and the crash-safe order of creating and removing them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ pub(crate) const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;
 
 const QUARANTINE: &str = "quarantine";
 
-/// Folders that are empty or missing as long as nothing was ever appended.
+/// Directories that are empty or missing until the first append.
 const RECORD_FOLDERS: [&str; 2] = ["journal", "data"];
 
-/// Creates an empty log, durably, for the next snapshot to name.
+/// Durably creates an empty log for the next snapshot to reference.
 pub(super) async fn create_log(storage: &Storage, number: u64) -> io::Result<File> {
     let path = log_path(number);
-    // Left behind by a start or a snapshot that a crash cut short; no snapshot names it.
+    // A crash during startup or a snapshot may have left this file. No snapshot references it.
     storage.remove_if_there(&path).await?;
     let log = storage.open(&path, OpenMode::CreateNew).await?;
     storage.sync_dir(Path::new(FOLDER)).await?;
@@ -51,7 +51,7 @@ pub(super) async fn replace_snapshot(storage: &Storage, bytes: &[u8]) -> io::Res
     storage.replace_if_room(Path::new(SNAPSHOT), bytes).await
 }
 
-/// A missing snapshot means a new folder only if nothing else was ever kept there.
+/// A missing snapshot means a new data directory only if there is no other trace of use.
 pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), MetadataError> {
     for folder in RECORD_FOLDERS {
         let folder = Path::new(folder);
@@ -68,7 +68,7 @@ pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), Metadata
             });
         }
     }
-    // A voter without partitions has nothing else to show, and must not vote again with an empty log.
+    // The only trace on a voter without partitions, which must not vote again with an empty log.
     if cluster_id::read(storage).await?.was_adopted {
         let found = "a cluster's id in meta.properties".to_owned();
         return Err(MetadataError::SnapshotMissing { found });
@@ -76,14 +76,14 @@ pub(super) async fn refuse_used_folder(storage: &Storage) -> Result<(), Metadata
     Ok(())
 }
 
-/// Moves the folder to `quarantine`, unless it is empty, and leaves an empty one.
+/// Moves a non-empty `metadata` directory to `quarantine`, and creates an empty one.
 pub(super) async fn quarantine(storage: &Storage) -> io::Result<()> {
     let (root, folder, quarantine) = (Path::new(""), Path::new(FOLDER), Path::new(QUARANTINE));
     if storage.list(folder).await?.is_empty() {
         return Ok(());
     }
     storage.create_dir_all(quarantine).await?;
-    // Else a power cut could keep the move and lose the folder that it leads to.
+    // Otherwise a power failure could persist the rename but lose its target directory.
     storage.sync_dir(root).await?;
     let to = quarantine.join(format!("{FOLDER}.{}.replaced", unix_millis()));
     storage.rename(folder, &to).await?;
@@ -94,7 +94,7 @@ pub(super) async fn quarantine(storage: &Storage) -> io::Result<()> {
     storage.sync_dir(root).await
 }
 
-/// Removes logs that a snapshot replaced, or that it never came to name.
+/// Removes the logs that the current snapshot does not reference.
 pub(super) async fn remove_other_logs(
     storage: &Storage,
     log_number: u64,

@@ -1,4 +1,4 @@
-//! Format 1, of brokers that knew no quorum: it is read, and rewritten at the first start.
+//! Reads metadata format 1, which has no quorum state, and upgrades it at the first startup.
 
 mod entry;
 mod replay;
@@ -12,7 +12,7 @@ use super::snapshot::{LogStart, Snapshot};
 use crate::metadata::{BrokerDefaults, MetadataImage};
 use crate::runtime::{File, OpenMode, Storage};
 
-/// The image of a snapshot and its log, that log, and where its last whole entry ends.
+/// Returns the image after replay, the log file, and the end of its last complete entry.
 pub(super) async fn read(
     storage: &Storage,
     snapshot: &[u8],
@@ -25,8 +25,9 @@ pub(super) async fn read(
     Ok((image, log, LogStart { number, position }))
 }
 
-/// One rename, so that a crash leaves one format or the other. The log goes on in the file that there is,
-/// in the space that it holds, and the snapshot may take the broker's reserve: it works on a full disk.
+/// Upgrades with one rename, so a crash leaves either format intact. Works on a full disk: the log
+/// continues in the existing file's preallocated space, and the snapshot may use the broker's
+/// reserve.
 pub(super) async fn rewrite(storage: &Storage, snapshot: &Snapshot) -> Result<(), MetadataError> {
     tracing::info!(
         "rewriting the metadata in format 2, as a cluster of one: earlier versions of the broker cannot \

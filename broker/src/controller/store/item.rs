@@ -1,4 +1,4 @@
-//! What a write to the log consists of, and its bytes.
+//! The items that make up a log write, and their encoding.
 
 use bytes::Bytes;
 
@@ -15,12 +15,12 @@ const CUT: u8 = 5;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Item {
-    /// It voids an entry with its index, and all behind that.
+    /// Replaces any existing entries from its index on.
     Entry(Entry),
     Vote(Vote),
     /// This entry is committed, and so are all before it.
     Committed(EntryId),
-    /// The entries from this index on are void.
+    /// Discards the entries from this index on.
     Cut(u64),
 }
 

@@ -1,7 +1,8 @@
-//! What the items of the log add up to: the vote, the entries that are not void, and how far they are
-//! committed. Pure, and the same for items that were just written and for those that a start reads.
+//! The in-memory Raft log state: the vote, the entries and the commit index. No I/O. New writes and
+//! startup replay update it the same way.
 //!
-//! Invariant: the entries follow the snapshot and each other without a gap, and no committed one is voided.
+//! Invariant: the entries follow the snapshot without gaps, and a committed entry is never
+//! truncated.
 
 use super::item::Item;
 use super::{Entry, EntryId, EntryKind, MetadataError, NodeNumber, State, Vote};
@@ -13,13 +14,14 @@ pub(super) struct Ledger {
     snapshot_id: Option<EntryId>,
     entries: Vec<Entry>,
     committed: Option<EntryId>,
-    /// Whether this node is the only voter: as of the snapshot, and from each later change of members on.
+    /// Whether this node is the sole voter: at the snapshot, and from the index of each later
+    /// membership entry.
     alone_at_snapshot: bool,
     alone_from: Vec<(u64, bool)>,
 }
 
 impl Ledger {
-    /// Of a log that is empty behind a snapshot of `state`.
+    /// An empty log after a snapshot of `state`.
     pub(super) fn new(node: NodeNumber, state: &State) -> Self {
         Self {
             node,
@@ -56,7 +58,7 @@ impl Ledger {
         index_after(self.snapshot_id) + self.entries.len() as u64
     }
 
-    /// The items that say what is new of these, or why the entries cannot be taken.
+    /// Validates the arguments, and returns items for those that are not yet persisted.
     pub(super) fn news(
         &self,
         vote: Option<Vote>,
@@ -96,7 +98,8 @@ impl Ledger {
                 let change = self.is_alone_by(&entry);
                 self.alone_from.extend(change.map(|it| (id.index, it)));
                 self.entries.push(entry);
-                // Only its own: another leader's entry may yet give way to one of a later term.
+                // A sole voter implicitly commits only its own entries. Another leader's may still
+                // be replaced in a later term.
                 if id.leader == self.node && self.is_alone_before(id.index + 1) {
                     self.committed = Some(id);
                 }
@@ -110,7 +113,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// What is left when `state` becomes the snapshot: the entries behind it, if they go on from it.
+    /// The log state once `state` is the snapshot. Later entries are kept if they follow from it.
     pub(super) fn behind(&self, state: &State) -> Result<Self, MetadataError> {
         let end = index_after(state.id);
         let goes_on = state.id == self.snapshot_id || state.id.is_some_and(|id| self.holds(id));
@@ -132,7 +135,7 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// The items that lead from [`Ledger::new`] to this.
+    /// The items that rebuild this state from [`RaftLogState::new`].
     pub(super) fn to_items(&self) -> Vec<Item> {
         let entries = self.entries.iter().cloned().map(Item::Entry);
         let items = self.vote.map(Item::Vote).into_iter().chain(entries);
@@ -146,7 +149,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether the log may go on at this index.
+    /// Checks that appending at `index` leaves no gap and replaces no committed entry.
     fn check_end(&self, index: u64) -> Result<(), MetadataError> {
         if index > self.next_index() {
             return Err(does_not_follow(index, self.next_index()));

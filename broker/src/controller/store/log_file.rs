@@ -1,4 +1,5 @@
-//! The file `metadata/log-<number>`: writes of whole blocks, each a header and its items.
+//! The file `metadata/log-<number>`: a sequence of block-aligned writes, each a header followed by
+//! items.
 
 use std::io;
 
@@ -14,23 +15,23 @@ use crate::runtime::{BLOCK, BufferPool, File, MAX_IO, is_full};
 pub(super) const HEADER_BYTES: usize = 32;
 const MAGIC: [u8; 4] = *b"CLM2";
 
-/// Space held behind the end of the log, for 64 commands on a full disk: each gives back more than
+/// Space preallocated past the end of the log, for 64 commands on a full disk. Each frees more than
 /// its write takes.
 pub(super) const HELD_BYTES: u64 = 64 * BLOCK as u64;
 
 /// The log, open for appending.
 pub(super) struct LogFile {
     file: File,
-    /// Apart from the shards' budgets, so that full buffers do not keep topics from being created.
+    /// Separate from the shards' memory budgets, so that full buffers cannot block topic creation.
     pool: BufferPool,
     number: u64,
     /// Where the next write goes.
     position: u64,
-    /// Where the space ends that the log is known to have on the disk.
+    /// The end of the space known to be preallocated.
     held_to: u64,
 }
 
-/// What stands between the magic and the header's own checksum.
+/// The header fields between the magic and the header checksum.
 struct Header {
     /// Bytes of the items.
     length: u32,
@@ -60,7 +61,7 @@ impl LogFile {
         self.position
     }
 
-    /// Appends the items and syncs them.
+    /// Appends the items and fsyncs.
     pub(super) async fn write(&mut self, items: &[Item]) -> io::Result<()> {
         let bytes = self.encode(items)?;
         let padded = bytes.len().next_multiple_of(BLOCK) as u64;
@@ -79,8 +80,8 @@ impl LogFile {
         Ok(())
     }
 
-    /// Gives `ledger` every whole write from the position on, and moves behind the last. Changes nothing on
-    /// the disk.
+    /// Applies every complete write from the current position to `log_state`, and advances past the
+    /// last one. Read-only.
     pub(super) async fn replay(&mut self, ledger: &mut Ledger) -> Result<(), MetadataError> {
         let length = self.file.len().await?;
         if length < self.position {
@@ -101,10 +102,10 @@ impl LogFile {
         Ok(())
     }
 
-    /// Makes what was replayed all that there is, for good.
+    /// Truncates the file after the replayed writes, and makes them durable.
     pub(super) async fn settle(&mut self) -> io::Result<()> {
-        // What lies behind is a torn write. It goes, so that its parts cannot be taken for anything once
-        // shorter ones were written over its beginning.
+        // Remove a torn write, so that its remains cannot be misread after shorter writes overwrite
+        // its start.
         if self.file.len().await? > self.position {
             let position = self.position;
             tracing::info!(
@@ -113,13 +114,13 @@ impl LogFile {
             );
             self.file.truncate(position).await?;
         }
-        // The last write may never have been synced by a process that died: without this sync, the broker
-        // would act on what a power cut can still take back.
+        // A crashed process may not have fsynced its last write. The broker must not act on data
+        // that a power failure can still lose.
         self.file.sync_data().await?;
         self.hold_space_if_there_is(0).await
     }
 
-    /// Holds space for `bytes` more of the log, and for what must find some on a full disk.
+    /// Preallocates `bytes`, plus the reserve for a full disk.
     pub(super) async fn hold_space(&mut self, bytes: u64) -> io::Result<()> {
         let least = self.position + bytes + HELD_BYTES / 2;
         if self.held_to < least {
@@ -128,7 +129,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Makes sure of space for `bytes` more of the log, if need be out of what is held for a full disk.
+    /// Ensures space for `bytes`, using the full-disk reserve if necessary.
     pub(super) async fn hold_least_space(&mut self, bytes: u64) -> io::Result<()> {
         self.hold_space_if_there_is(bytes).await?;
         if self.held_to < self.position + bytes {
@@ -171,7 +172,8 @@ impl LogFile {
         Ok(bytes)
     }
 
-    /// The header at the beginning of `bytes`, if it is whole and was written to `position` of this log.
+    /// Decodes the header at the start of `bytes`, if it is intact and was written at `position` of
+    /// this log.
     fn header(&self, bytes: &[u8], position: u64) -> Option<Header> {
         let (head, crc) = bytes.get(..HEADER_BYTES)?.split_last_chunk()?;
         let header = Header::get(&mut FieldReader::new(head.strip_prefix(&MAGIC)?))?;
@@ -180,7 +182,7 @@ impl LogFile {
         (is_whole && is_here).then_some(header)
     }
 
-    /// The items of the write at the position, or why there is none.
+    /// Reads the encoded items at the current position, or returns why the write there is invalid.
     async fn read_write(&self, file_length: u64) -> io::Result<Result<Vec<u8>, &'static str>> {
         let first = self.file.read_at(self.position, BLOCK).await?;
         let Some(header) = self.header(&first, self.position) else {
@@ -200,7 +202,8 @@ impl LogFile {
         })
     }
 
-    /// Only the last write can be torn: no other begins before the one before it was synced.
+    /// Fails if a valid write follows the invalid one. Only the last write can be torn, because
+    /// each is fsynced before the next begins.
     async fn refuse_unless_last(
         &self,
         file_length: u64,

@@ -1,4 +1,4 @@
-//! Who keeps a copy of the metadata, and who votes.
+//! Quorum membership: voters and learners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::metadata::DirectoryId;
 
-/// Names one copy of the metadata. The log gives numbers out and never gives one twice: an empty disk
-/// under an old number could vote twice in one term.
+/// The Raft node id, which identifies one copy of the metadata. Assigned through the log and never
+/// reused: an empty disk under an old number could vote twice in a term.
 #[derive(
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
@@ -17,9 +17,9 @@ use crate::metadata::DirectoryId;
 pub(crate) struct NodeNumber(pub u64);
 
 impl NodeNumber {
-    /// No node has it.
+    /// Never assigned.
     pub(crate) const NONE: Self = Self(0);
-    /// The founder's.
+    /// The node that bootstrapped the cluster.
     pub(crate) const FIRST: Self = Self(1);
 
     pub(crate) fn next(self) -> Self {
@@ -33,7 +33,7 @@ impl fmt::Display for NodeNumber {
     }
 }
 
-/// Whose copy a node is.
+/// The broker and data directory behind a node number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub broker: BrokerId,
@@ -42,14 +42,14 @@ pub(crate) struct Member {
     pub wants_vote: bool,
 }
 
-/// The nodes at one point of the log.
+/// The membership at one log index.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Members {
-    /// One set; during a change of voters the old and the new one, and each must have its majority.
+    /// One set, or the old and the new set during joint consensus.
     pub voters: Vec<BTreeSet<NodeNumber>>,
     /// Voters and learners.
     pub nodes: BTreeMap<NodeNumber, Member>,
-    /// Above every number that was ever given.
+    /// Greater than every number assigned so far.
     pub next_number: NodeNumber,
 }
 
@@ -67,7 +67,7 @@ impl Members {
         }
     }
 
-    /// The one node that decides, if there is no other voter and no change under way.
+    /// The only voter, if there is exactly one and no change is in progress.
     pub(crate) fn sole_voter(&self) -> Option<NodeNumber> {
         match &self.voters[..] {
             [voters] if voters.len() == 1 => voters.first().copied(),

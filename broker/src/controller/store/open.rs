@@ -1,4 +1,4 @@
-//! From the files of a data folder to a store.
+//! Opens and recovers the metadata store of a data directory.
 
 use std::path::Path;
 
@@ -12,23 +12,23 @@ use crate::data_dir::cluster_id;
 use crate::metadata::BrokerDefaults;
 use crate::runtime::{OpenMode, Storage};
 
-/// What a start finds.
+/// The result of opening the store.
 pub(crate) enum Opened {
     Store(Box<MetadataStore>),
-    /// This node is no member of a cluster.
+    /// This node is not a cluster member.
     Empty(Box<EmptyStore>),
 }
 
-/// All that the folder holds.
+/// The contents of the `metadata` directory.
 pub(super) struct Found {
-    /// With the log's items in its ledger.
+    /// Its `log_state` includes the replayed log.
     pub(super) snapshot: Snapshot,
     pub(super) log: LogFile,
     pub(super) is_format_1: bool,
 }
 
 impl MetadataStore {
-    /// Reads what is there. A folder of format 1 is rewritten, as a cluster of `this` alone.
+    /// Opens the store. Format 1 is upgraded to a cluster with `this` as its only member.
     pub(crate) async fn open(
         storage: Storage,
         this: Member,
@@ -42,8 +42,8 @@ impl MetadataStore {
             folder::refuse_used_folder(&storage).await?;
             return Ok(Opened::Empty(Box::new(empty)));
         }
-        // A process that died may have renamed the snapshot without syncing its name. What is read
-        // here must be what the next start reads too, before the log it replaced is removed.
+        // A crashed process may have renamed the snapshot without an fsync of the directory. The
+        // rename must be durable before the old log is removed.
         storage.sync_dir(Path::new(FOLDER)).await?;
         let mut found = Found::read(&storage, this, defaults, OpenMode::ReadWrite).await?;
         let identity = &found.snapshot.identity;
@@ -73,7 +73,7 @@ impl MetadataStore {
 }
 
 impl Found {
-    /// Changes nothing. A folder of format 1 is read as what it will be rewritten to.
+    /// Read-only. Format 1 is converted in memory.
     pub(super) async fn read(
         storage: &Storage,
         this: Member,

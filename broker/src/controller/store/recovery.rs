@@ -1,8 +1,9 @@
-//! A way on when the quorum is gone for good: one copy becomes a cluster of one, and the others join it as
-//! new nodes. Each is one snapshot, written while no broker runs.
+//! Offline recovery from a permanently lost quorum: one copy becomes a single-node cluster, and the
+//! others join it as new nodes. Each step writes one snapshot.
 //!
-//! The lost voters may have agreed on entries that no copy here has seen, and brokers and clients may have
-//! acted on them. So everything that the log counts makes a leap, beyond what such entries can have used.
+//! The lost voters may have committed entries that no surviving copy has, and brokers and clients
+//! may have acted on them. So every counter skips ahead, past any value that those entries can have
+//! used.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
 
@@ -14,20 +15,20 @@ use super::{EntryId, Member, MetadataError, NodeNumber, State};
 use crate::metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
 use crate::runtime::{OpenMode, Storage};
 
-/// For terms, indexes, node numbers, metadata offsets (which broker epochs are) and producer ids.
+/// Added to terms, indexes, node numbers, metadata offsets (and so broker epochs) and producer ids.
 pub(super) const LEAP: u32 = 1_000_000_000;
 
-/// For epochs, which have 31 bits.
+/// Added to epochs, which have only 31 bits.
 pub(super) const EPOCH_LEAP: i32 = 100_000;
 
 impl NodeNumber {
-    /// How often the cluster had been recovered when it gave this number.
+    /// How many times the cluster had been recovered when this number was assigned.
     pub(crate) fn recoveries(self) -> u64 {
         self.0 / u64::from(LEAP)
     }
 }
 
-/// The metadata of a data folder in which no broker runs.
+/// The metadata of a stopped broker's data directory.
 pub(crate) struct StoredCopy {
     this: Member,
     identity: Identity,
@@ -39,7 +40,7 @@ pub(crate) struct StoredCopy {
 }
 
 impl StoredCopy {
-    /// Changes nothing. The metadata may be that of another folder than `this`.
+    /// Read-only. Accepts metadata copied from another data directory.
     pub(crate) async fn read(storage: &Storage, this: Member) -> Result<Self, MetadataError> {
         let found = Found::read(storage, this, BrokerDefaults::default(), OpenMode::Read).await?;
         found.log.close().await?;
@@ -69,7 +70,7 @@ impl StoredCopy {
         &self.identity.cluster_id
     }
 
-    /// The broker from whose data folder this metadata was copied; `None` if it is this folder's own.
+    /// The broker from which this metadata was copied; `None` if it belongs to this data directory.
     pub(crate) fn copied_from(&self) -> Option<BrokerId> {
         let own = (self.this.broker, self.this.directory);
         ((self.identity.broker, self.identity.folder) != own).then_some(self.identity.broker)
@@ -90,7 +91,8 @@ impl StoredCopy {
         &self.last
     }
 
-    /// Makes it the only member, with all its entries: the others may have committed any of them.
+    /// Makes this node the only member. Keeps all its entries, since the lost voters may have
+    /// committed any of them.
     pub(crate) async fn lead_alone(self, storage: &Storage) -> Result<(), MetadataError> {
         let leap = u64::from(LEAP);
         let id = EntryId {
@@ -104,8 +106,8 @@ impl StoredCopy {
         replace(storage, &snapshot).await
     }
 
-    /// Ends its membership: the next start asks to be admitted as a new node. What is committed stays until
-    /// then, because the journals cannot be read without their topics.
+    /// Ends the membership, so that the next startup joins as a new node. Keeps the committed image
+    /// until then, because journal replay needs the topics.
     pub(crate) async fn leave(self, storage: &Storage) -> Result<(), MetadataError> {
         let snapshot = Snapshot {
             identity: Identity {

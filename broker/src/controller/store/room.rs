@@ -1,4 +1,5 @@
-//! What a full disk refuses. It is asked before an entry is proposed: one that is agreed on must be written.
+//! The free space check. It runs before an entry is proposed, because a committed entry cannot be
+//! rejected.
 
 use std::io;
 
@@ -9,11 +10,11 @@ use super::log_file::LogFile;
 use crate::metadata::MetadataRecord;
 use crate::runtime::{BLOCK, FreeSpace, Storage};
 
-/// What a new partition needs at least: a folder, and a file in it that says whose it is.
+/// The minimum for a new partition: its directory and the file with its topic id.
 const PARTITION_BYTES: u64 = 2 * BLOCK as u64;
 const PARTITION_FILES: u64 = 2;
 
-/// More than what a write holds beside the records of its entry.
+/// An upper bound on a write's overhead beyond the entry's records.
 const FRAME_BYTES: usize = 256;
 
 pub(super) async fn check(
@@ -44,7 +45,7 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// The record brings about what takes room on the disk and gives none back.
+/// Whether the record leads to more disk usage and frees none.
 fn needs_room(record: &MetadataRecord) -> bool {
     matches!(
         record,
@@ -54,7 +55,7 @@ fn needs_room(record: &MetadataRecord) -> bool {
     )
 }
 
-/// Those with a replica on `broker`: the others take no room on its disk.
+/// Counts the new partitions with a replica on `broker`.
 fn new_partitions(record: &MetadataRecord, broker: BrokerId) -> usize {
     match record {
         MetadataRecord::TopicCreated { partitions, .. }

@@ -1,5 +1,5 @@
-//! The bytes of the file `metadata/snapshot`: whose copy this is, a state, and what the log that it
-//! replaced held beyond that.
+//! The format of `metadata/snapshot`: the store's identity, a state, and the vote and later entries
+//! of the log that it replaced.
 
 use corelog_protocol::BrokerId;
 
@@ -10,8 +10,8 @@ use super::{MetadataError, NodeNumber, SnapshotError, State};
 use crate::field_reader::FieldReader;
 use crate::metadata::{BrokerDefaults, DirectoryId};
 
-/// Magic, version and the header's checksum have the same places in all versions, so that an older
-/// broker can tell a newer snapshot from a damaged one.
+/// The magic, version and header checksum have the same positions in all versions, so that an older
+/// broker can tell a newer snapshot from a corrupt one.
 pub(super) const HEADER_BYTES: usize = 44;
 const MAGIC: [u8; 4] = *b"CLMS";
 pub(super) const VERSION: u16 = 2;
@@ -24,21 +24,22 @@ pub(super) struct Snapshot {
     pub(super) log: LogStart,
 }
 
-/// Whose copy of the metadata this is.
+/// Identifies the owner of this copy of the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Identity {
     pub(crate) cluster_id: String,
-    /// As `meta.properties` says them: metadata that was copied into another folder is found out.
+    /// The ids from `meta.properties`, to detect metadata copied into another data directory.
     pub(crate) broker: BrokerId,
     pub(crate) folder: DirectoryId,
-    /// What the members call this copy: the folder's id, until it has to join a second time.
+    /// The directory id in the quorum's membership. Equals the data directory's id until the node
+    /// rejoins.
     pub(super) copy: DirectoryId,
 }
 
 in_order!(Identity: cluster_id, broker, folder, copy);
 
 impl Identity {
-    /// Of a snapshot that is whole and has this build's version.
+    /// Reads the identity from an intact snapshot of the current version.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let (header, body) = bytes.split_first_chunk()?;
         let is_whole = version(bytes).ok()? == VERSION && is_whole(header, body);
@@ -46,11 +47,11 @@ impl Identity {
     }
 }
 
-/// Where the log goes on from a snapshot.
+/// The log file and position that follow a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct LogStart {
     pub(super) number: u64,
-    /// Not 0 where a file of format 1 is continued.
+    /// Nonzero only when a format 1 log file is continued.
     pub(super) position: u64,
 }
 
@@ -87,7 +88,7 @@ impl Snapshot {
     }
 }
 
-/// The version of a snapshot whose header is whole and that is as long as it says.
+/// Validates the snapshot's header and length, and returns its version.
 pub(super) fn version(bytes: &[u8]) -> Result<u16, SnapshotError> {
     let length = |expected| SnapshotError::Length {
         found: bytes.len() as u64,
@@ -109,7 +110,7 @@ pub(super) fn version(bytes: &[u8]) -> Result<u16, SnapshotError> {
     Ok(version)
 }
 
-/// Reads what [`Snapshot::encode`] wrote, once [`version`] has said that it is that.
+/// Decodes the output of [`Snapshot::encode`]. The caller has checked [`version`].
 pub(super) fn decode(bytes: &[u8], defaults: BrokerDefaults) -> Result<Snapshot, MetadataError> {
     let (header, body) = bytes.split_first_chunk().ok_or(SnapshotError::Header)?;
     let log = LogStart {

@@ -1,4 +1,4 @@
-//! What the entries up to one of them lead to, and the bytes in which that is kept and sent.
+//! The replicated state (membership and metadata image), and its encoding in snapshots.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::metadata::{BrokerDefaults, MetadataImage, MetadataRecord, decode_reco
 /// The same on every node that has applied the same entries.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct State {
-    /// The last entry applied; `None` on a node that has joined and was sent nothing yet.
+    /// The last applied entry; `None` on a new node that has received nothing yet.
     pub id: Option<EntryId>,
-    /// The entry that named the members.
+    /// The last membership entry.
     pub members_id: Option<EntryId>,
     pub members: Members,
     pub image: Arc<MetadataImage>,
@@ -31,8 +31,8 @@ impl State {
         }
     }
 
-    /// Applies the next entry; the image is copied only if somebody shares it. After an error the state is
-    /// of no use.
+    /// Applies the next entry, copying the image only if it is shared. After an error the state
+    /// must be discarded.
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), MetadataError> {
         let refused = |reason| MetadataError::Entry {
             index: entry.id.index,
@@ -67,7 +67,7 @@ impl State {
         Ok(())
     }
 
-    /// What a snapshot holds of it, and what another node installs.
+    /// Encodes the state for a snapshot file, or for another node to install.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![0; 4];
         VERSION.put(&mut bytes);
@@ -110,7 +110,7 @@ impl State {
     }
 }
 
-/// So many records, and nothing behind them.
+/// Decodes exactly `count` records, and rejects trailing bytes.
 pub(super) fn decode_records(
     mut bytes: &[u8],
     count: u32,

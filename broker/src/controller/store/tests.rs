@@ -1,4 +1,4 @@
-//! What the tests of the store share: a node on a simulated disk, and entries to give it.
+//! Helpers for the store's tests: a node on a simulated disk, and sample entries.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod alone;
@@ -23,7 +23,7 @@ use crate::runtime::sim::{Fault, Operation, seeds};
 use crate::runtime::{BLOCK, SimulatedDisk, Simulator};
 
 const CLUSTER: &str = "test-cluster";
-/// An interval that no test fills.
+/// A snapshot interval that no test reaches.
 const NEVER: ByteSize = ByteSize::gib(1);
 
 fn member(broker: u8) -> Member {
@@ -58,7 +58,7 @@ async fn open_as(
     MetadataStore::open(storage(disk), member(broker), defaults, interval).await
 }
 
-/// Broker 1, which founds the cluster if the disk is empty.
+/// Broker 1, which bootstraps the cluster if the disk is empty.
 async fn open(disk: &SimulatedDisk, interval: ByteSize) -> MetadataStore {
     match open_as(1, disk, interval).await.unwrap() {
         Opened::Store(store) => *store,
@@ -110,7 +110,7 @@ fn voters(id: EntryId, voters: &[&[u8]]) -> Entry {
     Entry { id, kind }
 }
 
-/// What the quorum does with a proposal when this node is the only voter.
+/// Commits records as the quorum does on a sole voter.
 async fn append(
     store: &mut MetadataStore,
     proposed: &[MetadataRecord],
@@ -131,7 +131,7 @@ async fn append(
     Ok(store.image())
 }
 
-/// What a start of broker 1 writes.
+/// Appends the startup records of broker 1.
 async fn register(store: &mut MetadataStore) -> Arc<MetadataImage> {
     let image = store.image();
     let epoch = image.epoch + 1;

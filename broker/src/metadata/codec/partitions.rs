@@ -1,5 +1,6 @@
-//! The bytes of partitions, and of changes to them. Each version goes on where the one before it ends, and is
-//! written only for what that cannot hold: a cluster below the feature level of the same number never has that.
+//! Encodes partitions and partition changes. Each version appends fields to the previous one, and
+//! is written only when those fields are in use. Version N therefore never appears below feature
+//! level N.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
@@ -17,7 +18,7 @@ const REMOVING: u16 = 1 << 5;
 const LAST_KNOWN_LEADER: u16 = 1 << 6;
 const SUCCESSOR: u16 = 1 << 7;
 const RECOVERING: u16 = 1 << 8;
-/// No field follows.
+/// A flag without a field.
 const HANDED_OVER: u16 = 1 << 9;
 const UNVERIFIED: u16 = 1 << 10;
 const LAST_KNOWN_ELIGIBLE: u16 = 1 << 11;
@@ -28,7 +29,7 @@ const FIELDS_OF_VERSION_1: u16 = LEADER | REPLICAS | IN_SYNC;
 const FIELDS_OF_VERSION_2: u16 = (HANDED_OVER << 1) - 1;
 const FIELDS_OF_VERSION_3: u16 = (COMPARED << 1) - 1;
 
-/// The oldest version that holds all of them.
+/// The oldest version that can encode all `partitions`.
 pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
     let needs_3 = |it: &PartitionImage| {
         !it.unverified.is_empty()

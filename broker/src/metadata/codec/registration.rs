@@ -1,10 +1,10 @@
-//! The bytes of a broker's registration. Each version goes on where the one before ends.
+//! Encodes broker registrations. Each version appends fields to the previous one.
 
 use super::RecordError;
 use crate::metadata::fields::{Reader, Writer};
 use crate::metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts};
 
-/// The oldest version that holds all of it: what was read as version 1 is written as that.
+/// The oldest version that can encode `broker`, so a version 1 record is rewritten as version 1.
 pub(super) fn version(broker: &BrokerRegistration) -> u8 {
     if broker.draining || broker.stopping {
         return 3;

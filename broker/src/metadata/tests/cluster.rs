@@ -1,4 +1,4 @@
-//! The records about brokers that come and go.
+//! Broker registration, fencing and removal records.
 
 use std::sync::Arc;
 

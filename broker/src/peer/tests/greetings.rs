@@ -1,4 +1,4 @@
-//! Who is let in, and what the others are told.
+//! Which handshakes are accepted, and the errors for the others.
 
 use std::slice;
 
@@ -34,7 +34,7 @@ impl ByHand {
         Self::new(Connection::connect(socket_of(1)).await.unwrap())
     }
 
-    /// Greeted by node 1, which has no secret.
+    /// Completes a handshake with node 1, which has no secret.
     async fn greeted(to: Option<BrokerId>) -> Self {
         let mut guest = Self::connect().await;
         guest
@@ -114,7 +114,7 @@ fn both_nodes_need_the_same_secret() {
     }
 }
 
-/// Node 2 dials an address where somebody else listens, who has no secret: the caller's own proof is all it has.
+/// Node 2 connects to an impostor without the secret, which can only reuse the caller's own proof.
 #[test]
 fn a_proof_is_good_for_one_side_of_one_connection() {
     let secret = Some("a");
@@ -271,7 +271,8 @@ fn greetings_that_stall_keep_no_node_out_and_end_in_time() {
     });
 }
 
-/// Whoever has the port of a dead node can pass on to node 1 a greeting for that node, or one for anybody.
+/// A process on a dead node's port can relay to node 1 a handshake that targets the dead node, or
+/// no node.
 #[test]
 fn a_greeting_that_does_not_name_this_node_is_good_for_asking_who_is_there() {
     let (one, two) = (with_secret(1, Some("a")), with_secret(2, Some("a")));

@@ -1,4 +1,4 @@
-//! Calls, and what becomes of them when the other node or the network fails.
+//! RPCs under node and network failures.
 
 use futures_util::future::{join, join_all};
 
@@ -182,8 +182,8 @@ fn another_version_may_add_fields_and_is_told_what_is_unknown() {
     });
 }
 
-/// Connections are cut or fall silent at any moment. Every call ends in its time, with its own answer or with the
-/// truth about whether it may have arrived.
+/// Connections break or stall at random. Every call ends within its timeout, with its own response
+/// or a correct `may_have_arrived`.
 #[test]
 fn on_a_bad_network_no_call_is_mistaken_for_another_or_carried_out_twice() {
     for seed in seeds(10) {

@@ -23,7 +23,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const ONE: BrokerId = BrokerId::new(1);
 const TWO: BrokerId = BrokerId::new(2);
 
-/// Is answered after a while, with its bytes and the shard that had it.
+/// Returns its bytes and the serving shard, after a delay.
 #[derive(Default, Serialize, Deserialize)]
 struct Echo {
     bytes: Bytes,
@@ -35,7 +35,7 @@ impl Call for Echo {
     type Answer = (Bytes, Option<ShardId>);
 }
 
-/// Is answered by whoever is there.
+/// An `IDENTIFY` request, which any node accepts.
 #[derive(Serialize, Deserialize)]
 struct Who;
 
@@ -59,7 +59,7 @@ fn address_of(machine: u8) -> ListenAddress {
     socket_of(machine).into()
 }
 
-/// Of a cluster that lists the first two machines.
+/// A config whose `cluster.nodes` lists the first two machines.
 fn config(id: i32) -> BrokerConfig {
     BrokerConfig {
         broker_id: BrokerId::new(id),
@@ -68,12 +68,12 @@ fn config(id: i32) -> BrokerConfig {
     }
 }
 
-/// What a node that is called has seen.
+/// What the server has observed.
 #[derive(Default)]
 struct Seen {
     connections: Cell<usize>,
     calls: Cell<usize>,
-    /// Whose connections have ended.
+    /// The peers whose connections have closed.
     ended: RefCell<Vec<Option<BrokerId>>>,
 }
 
@@ -122,12 +122,12 @@ async fn echo(request: Request, seat: Seat) -> Reply {
     request.answer(echo).await
 }
 
-/// Node 1 echoes, and the story is told on the machine of node 2.
+/// Node 1 echoes, and the scenario runs on node 2's machine.
 struct Pair {
     world: World,
     called: Machine,
     caller: Machine,
-    /// Those of node 1.
+    /// Node 1's `Peers`.
     theirs: Rc<Peers>,
     seen: Rc<Seen>,
     peers: Rc<Peers>,

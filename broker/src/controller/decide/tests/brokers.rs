@@ -4,7 +4,7 @@ use crate::metadata::{
     DirectoryId, FeatureLevels, Incarnation, KafkaPorts, encode_record, topic_defaults_of,
 };
 
-/// What the `start`th start of a broker says of itself.
+/// The registration of a broker's incarnation number `start`.
 pub(super) fn started(id: i32, start: u64) -> BrokerRegistration {
     BrokerRegistration {
         incarnation: Incarnation::new(start),
@@ -92,7 +92,7 @@ fn a_fenced_broker_takes_only_its_own_partitions_away_and_brings_them_back() {
 
 #[test]
 fn a_new_start_leads_nothing_until_it_is_unfenced() {
-    // Its end was not noticed.
+    // The broker restarts before it is fenced.
     let image = registered(&three(), started(2, 2));
     assert_eq!(leaders(&image), [(1, 0), (-1, 1), (3, 0)]);
     let broker = &image.brokers[&BrokerId::new(2)];
@@ -142,7 +142,8 @@ fn an_id_that_a_live_broker_uses_is_refused() {
     );
 }
 
-/// A broker's disk is lost. The empty one must not pass for it, and there must be a way on.
+/// A broker's disk is lost. The empty replacement must not be mistaken for it, and the operator
+/// must be able to recover.
 #[test]
 fn an_empty_disk_gets_an_old_id_only_when_its_partitions_were_given_up() {
     let (image, _) = create(&three(), &[topic(OFFSETS_TOPIC)]);
@@ -228,7 +229,7 @@ fn a_broker_that_does_not_fit_the_others_is_refused() {
     );
 }
 
-/// A start of a broker whose configuration gives topics segments of this size.
+/// A registration whose static config has this default segment size.
 fn with_segments(id: i32, start: u64, mib: u64) -> (BrokerRegistration, BrokerDefaults) {
     let mut config = BrokerConfig {
         broker_id: BrokerId::new(id),
@@ -265,7 +266,7 @@ fn the_clusters_defaults_are_the_first_brokers_until_all_have_others() {
     assert_eq!(in_force(&image), TopicConfig::default().segment_bytes);
 }
 
-/// Its registration of version 1 does not say what it gives its topics.
+/// A version 1 registration does not include the topic defaults.
 #[test]
 fn a_broker_from_before_clusters_keeps_its_defaults_when_another_registers_first() {
     let image = registered(&image_of_brokers(&[1]), with_segments(2, 1, 7).0);

@@ -15,7 +15,7 @@ fn crashed(configs: &[(&str, &str)]) -> Rig {
     rig
 }
 
-/// The broker starts after a crash, with so many records of epoch 0.
+/// Restarts the broker after a crash, and reports a log of `end` records in epoch 0.
 fn returns(rig: &mut Rig, broker: i32, end: i64) {
     rig.restart(broker, RunEnd::Killed);
     rig.report(broker, Some(log(&[(0, 0)], end)));

@@ -1,4 +1,4 @@
-//! In-sync sets, eligible replicas, and who leads after a failure.
+//! ISR and ELR changes, and leader elections after failures.
 
 use super::rig::{Rig, id};
 use super::*;
@@ -7,7 +7,7 @@ use crate::metadata::{Incarnation, LastRun, RunEnd};
 
 const WRITTEN: &[(&str, &str)] = &[("durability", "written")];
 
-/// 3, then 2, then the leader are gone.
+/// Fences broker 3, then 2, then the leader.
 fn all_down(configs: &[(&str, &str)]) -> Rig {
     let mut rig = Rig::on(&[1, 2, 3], configs);
     [3, 2, 1].into_iter().for_each(|broker| rig.fence(broker));
@@ -274,7 +274,8 @@ fn the_late_word_of_an_earlier_start_takes_no_replica_out() {
     assert_eq!(rig.state(), "1 leads [1,2,3] sync [1,2,3]");
 }
 
-/// It was told that the others hold all, and has put its files away.
+/// The controller confirmed that other replicas are complete, so the leader has quarantined its
+/// files.
 #[test]
 fn a_damaged_leader_is_not_the_last_known_one() {
     let mut rig = Rig::on(&[1, 2, 3], WRITTEN);
@@ -296,8 +297,8 @@ fn a_broker_that_is_left_alone_leads_what_it_holds_whole() {
     assert_eq!(rig.state(), "2 leads [1,2,3] sync [2] eligible [1,3]");
 }
 
-/// Ten thousand partitions of one topic, a third of them led by the broker that fails. What would be slow is work for
-/// each partition that grows with the topic: a copy of it, or a record of its own.
+/// One topic has ten thousand partitions, and the leader of a third of them fails. Guards against a
+/// topic copy or a record per partition.
 #[test]
 fn a_failover_of_thousands_of_leaders_is_one_record_of_few_bytes() {
     let mut rig = Rig::of(3);

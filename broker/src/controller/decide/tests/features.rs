@@ -27,7 +27,7 @@ fn refused(outcome: Outcome) -> String {
     }
 }
 
-/// The build before reads the kinds up to 17 in version 1, and a registration in version 2 as well.
+/// A level 1 build reads record kinds up to 17 in version 1, and registrations also in version 2.
 #[test]
 fn at_level_1_nothing_is_written_that_the_build_before_cannot_read() {
     let image = cluster_of([upgraded(1, 1), upgraded(2, 1), started(3, 1)]);

@@ -1,4 +1,4 @@
-//! Hand-overs, reassignments, drains and removals.
+//! Leader transfers, reassignments, drains and broker removals.
 
 use super::brokers::started;
 use super::rig::{Rig, id, ids, t0};
@@ -40,7 +40,7 @@ fn the_preferred_leader_leads_only_when_the_present_one_has_handed_over() {
     assert!(!rig.partition().is_handed_over);
 }
 
-/// The leader has seen the wish go, and has taken produces again.
+/// The leader saw the transfer cancelled, and has resumed produces.
 #[test]
 fn a_wish_ends_with_its_successor_and_a_late_hand_over_is_void() {
     let mut rig = after_a_failover();

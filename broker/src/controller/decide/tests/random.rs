@@ -1,7 +1,9 @@
-//! Whatever happens to a partition, in any order: nothing committed is lost unless the partition says so.
+//! Random events on one partition: no committed record is lost unless the partition is marked
+//! recovering.
 //!
-//! A replica's log is one number here, how much of the committed it has. The leader commits whenever it may.
-//! Every other seed runs at feature level 3, where live replicas report that number.
+//! A replica's log is modelled as the number of committed records that it has. The leader commits
+//! whenever it may. Every other seed runs at feature level 3, where live replicas report that
+//! number.
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -22,7 +24,7 @@ struct Model {
     has: BTreeMap<BrokerId, u64>,
     /// The last unclean election that was seen.
     recovered: Option<LeaderEpoch>,
-    /// No replica was known to hold all. What a partition's only replica loses is not marked.
+    /// No replica was known to be complete. Losses of a single-replica partition are not marked.
     may_lose: bool,
 }
 
@@ -147,7 +149,8 @@ impl Model {
         }
     }
 
-    /// All brokers serve, and all followers catch up: nobody has to intervene.
+    /// Restarts all brokers and lets all followers catch up. The partition must recover without an
+    /// operator.
     fn heal(&mut self) {
         for broker in BROKERS {
             self.rig.restart(broker, RunEnd::Killed);

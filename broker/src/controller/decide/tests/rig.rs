@@ -1,4 +1,5 @@
-//! A cluster at feature level 2 or 3 as the controller sees it, with a topic `t`, and the verbs that its stories need.
+//! Test fixture: the metadata of a cluster at feature level 2 or 3 with a topic `t`, and helpers
+//! that run commands on it.
 
 use corelog_protocol::{Offset, PartitionIndex};
 
@@ -64,7 +65,7 @@ impl Rig {
         });
     }
 
-    /// The next start is on an older copy of the folder, and serves.
+    /// Restarts and unfences the broker on a stale copy of its data directory.
     pub(super) fn roll_back(&mut self, broker: i32) {
         let mut next = self.image.brokers[&id(broker)].clone();
         next.incarnation = Incarnation::new(next.incarnation.get() + 1);
@@ -83,7 +84,7 @@ impl Rig {
         rig
     }
 
-    /// Four brokers, and `t` with one partition on these.
+    /// Four brokers, and topic `t` with one partition on `replicas`.
     pub(super) fn on(replicas: &[i32], configs: &[(&str, &str)]) -> Self {
         let mut rig = Self::of(4);
         let configs = configs
@@ -161,7 +162,7 @@ impl Rig {
         self.apply(&grow_internal_topics(&rules(), &self.image));
     }
 
-    /// The next start registers, and is still fenced. `None`: on a new disk.
+    /// Registers the next incarnation, still fenced. An `end` of `None` means a new disk.
     pub(super) fn register(
         &mut self,
         broker: i32,

@@ -1,5 +1,5 @@
-//! A bounded queue as openraft wants it: unlike `runtime::queue`, it has senders that do not keep it open,
-//! and hands back what it could not take.
+//! A bounded channel for openraft. Unlike `runtime::queue`, it has weak senders and returns the
+//! item of a failed send.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ struct Queue<T> {
     drained: Notify,
 }
 
-/// What all senders share. It closes the queue when the last of them goes.
+/// Shared by all senders. Closes the queue when the last one is dropped.
 struct Inlet<T>(Rc<Queue<T>>);
 
 pub(in crate::controller::quorum) struct Sender<T>(Rc<Inlet<T>>);
@@ -47,7 +47,7 @@ impl rt::Mpsc for Engine {
 impl<T> rt::MpscSender<Engine, T> for Sender<T> {
     async fn send(&self, item: T) -> Result<(), SendError<T>> {
         let queue = &self.0.0;
-        // A queue without a receiver is empty.
+        // Dropping the receiver empties the queue, which ends this loop.
         while queue.items.borrow().len() >= queue.capacity {
             queue.drained.notified().await;
         }
@@ -116,7 +116,7 @@ impl<T> Drop for Inlet<T> {
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
         self.0.has_receiver.set(false);
-        // Whoever waits for an answer to one of them learns that none will come.
+        // Drop the queued requests, so that their senders stop waiting for responses.
         drop(self.0.items.take());
         self.0.drained.notify_waiters();
     }

@@ -1,4 +1,5 @@
-//! One value that changes, and receivers that remember which version of it they have seen.
+//! A single-threaded watch channel for openraft: one value, and receivers that track the last
+//! version seen.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;

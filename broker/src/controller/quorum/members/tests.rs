@@ -15,7 +15,7 @@ fn member(broker: i32, directory: u128, wants_vote: bool) -> Member {
     }
 }
 
-/// Node *n* is broker *n* with directory *n*, and wants to vote if it does.
+/// Node *n* is broker *n* with directory *n*. Only the voters have `wants_vote`.
 fn members(count: u64, voters: &[u64]) -> Members {
     let node = |n: u64| {
         (

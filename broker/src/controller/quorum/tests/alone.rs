@@ -1,4 +1,4 @@
-//! A cluster of one: what it costs, and what its disk can do to it.
+//! A single-node quorum: its overhead, and its behaviour under disk faults.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn nothing_wakes_up_while_it_is_idle() {
         sleep(Duration::from_secs(1)).await;
         let steps = world.steps();
         sleep(Duration::from_secs(3600)).await;
-        // The one step is this test's.
+        // The test itself takes one step.
         assert!(world.steps() <= steps + 1);
     });
 }
@@ -95,8 +95,8 @@ fn what_was_decided_on_another_state_or_does_not_apply_stays_out_of_the_log() {
     });
 }
 
-/// The first caller gives up while its entry is being written. The second has decided on the same image, and
-/// its topic has the same name: both in the log would stop every later start.
+/// The first proposal is cancelled during its write. The second creates the same topic from the
+/// same image. With both in the log, every later startup would fail.
 #[test]
 fn nothing_is_appended_on_top_of_a_proposal_that_was_given_up() {
     World::run(5, async |world| {
@@ -127,7 +127,7 @@ fn a_full_disk_refuses_or_delays_a_change_and_stops_nothing() {
         assert!(matches!(refused, Err(ProposeError::Storage(error)) if error.is_full()));
         disk.leave_room(None);
 
-        // As on a file system on which space cannot be held.
+        // As on a file system without preallocation.
         disk.set_fault_hook(|operation, _| {
             (operation == Operation::Write).then_some(Fault::NoSpace)
         });

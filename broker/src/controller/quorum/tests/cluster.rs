@@ -1,4 +1,4 @@
-//! Quorums alone on simulated machines.
+//! Test harness: quorum nodes without brokers, on simulated machines.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -24,10 +24,10 @@ const PORT: u16 = 9190;
 /// Small, so that snapshots are taken and sent all the time.
 const SNAPSHOT_INTERVAL: ByteSize = ByteSize::kib(96);
 const KEPT_BYTES: usize = 32 << 10;
-/// Longer than an election, and short enough for stories in which a voter is often away.
+/// Longer than an election, and short enough for scenarios in which a voter is often down.
 pub(super) const RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a node with an empty folder asks.
+/// The join request of an empty node.
 #[derive(Serialize, Deserialize)]
 struct Join(Member);
 
@@ -36,7 +36,7 @@ impl Call for Join {
     type Answer = Option<NodeNumber>;
 }
 
-/// Brokers are counted from 1. The first founds the cluster, and the first three want to vote.
+/// Broker ids start at 1. The first bootstraps the cluster, and the first three want to vote.
 pub(super) struct Cluster {
     pub(super) world: World,
     hosts: Vec<Rc<Host>>,
@@ -104,7 +104,7 @@ impl Cluster {
         &self.host(broker).machine
     }
 
-    /// Only what reads no clock may be asked of it outside its machine.
+    /// Outside its machine, call only methods that do not read the clock.
     pub(super) fn quorum(&self, broker: i32) -> Option<Quorum> {
         self.host(broker).quorum.borrow().clone()
     }
@@ -131,7 +131,7 @@ impl Cluster {
         });
     }
 
-    /// Restarts the broker, and returns what kills it and puts its disk back to the time of that restart.
+    /// Restarts the broker. The returned closure kills it and rolls its disk back to that restart.
     pub(super) async fn back_up(&self, broker: i32) -> impl Fn() + use<> {
         let (machine, model) = (self.machine(broker).clone(), Rc::clone(&self.model));
         let node = self.quorum(broker).unwrap().node();
@@ -152,7 +152,8 @@ impl Cluster {
         }
     }
 
-    /// Starts `work` on the broker's machine; `None` if no quorum runs there, or the machine ends it.
+    /// Starts `work` on the broker's machine; `None` if no quorum runs there, or the machine ends
+    /// it.
     pub(super) fn on<T: 'static, F: AsyncFnOnce(Quorum) -> T + 'static>(
         &self,
         broker: i32,
@@ -225,7 +226,7 @@ impl Cluster {
         (brokers.len() == voters.len()).then_some(brokers)
     }
 
-    /// Three vote at least, and all show the same.
+    /// There are at least three voters, and all nodes have published the same entry.
     pub(super) fn is_settled(&self) -> bool {
         let shown = |broker| self.quorum(broker).and_then(|it| it.committed());
         self.voters().is_some_and(|voters| voters.len() >= 3)
@@ -237,7 +238,7 @@ impl Cluster {
         self.until("all to agree", is_settled).await;
     }
 
-    /// All hold what was acknowledged, and nothing of what was refused.
+    /// Checks that every node has all acknowledged topics and no rejected one.
     pub(super) fn check_topics(&self) {
         for broker in self.brokers() {
             let image = self.quorum(broker).unwrap().image();

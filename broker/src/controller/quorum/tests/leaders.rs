@@ -47,7 +47,8 @@ fn a_dead_leader_is_replaced_soon_after_its_lease() {
     assert!(gaps.len() < 9 || median < Duration::from_millis(1400));
 }
 
-/// A controller that goes on without its quorum hands out what the others never hear of (KAFKA-15489).
+/// A controller that continues without a majority serves state that the others never see
+/// (KAFKA-15489).
 #[test]
 fn a_leader_without_a_majority_commits_nothing_and_says_so() {
     World::run(2, async |world| {

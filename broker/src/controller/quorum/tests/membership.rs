@@ -1,4 +1,4 @@
-//! Nodes that come and go, and calls of those that do not belong.
+//! Membership changes, and requests from non-members.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn the_voters_go_from_one_to_three_and_are_never_two() {
             .await;
         sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.voters(), Some(vec![1]));
-        // The only voter needs nobody to lead again.
+        // A sole voter re-elects itself.
         cluster.machine(1).cut_power();
         cluster.start(1);
         cluster.start(3);
@@ -82,7 +82,8 @@ fn the_next_leader_ends_a_change_of_voters_that_was_half_done() {
     }
 }
 
-/// The story: the two voters that were left needed the one that had stopped, and nobody led until it was back.
+/// Otherwise the remaining two voters would include the stopped one, and there would be no leader
+/// until it returns.
 #[test]
 fn a_voter_that_has_just_stopped_is_not_counted_on_when_another_is_removed() {
     World::run(5, async |world| {
@@ -103,7 +104,7 @@ fn a_voter_that_has_just_stopped_is_not_counted_on_when_another_is_removed() {
 fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
     World::run(3, async |world| {
         let cluster = Cluster::formed(&world, 3).await;
-        // The leader first: it has to hand over.
+        // Remove the leader first, which forces a leader transfer.
         let (first, _) = cluster.leader().await;
         let (second, last) = (first % 3 + 1, (first + 1) % 3 + 1);
         set_wants_vote(&cluster, first, false).await;

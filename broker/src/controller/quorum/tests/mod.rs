@@ -12,7 +12,7 @@ use corelog_protocol::BrokerId;
 
 use super::{MembersError, Quorum};
 
-/// Expels the broker with the newest disk that this node knows of it.
+/// Removes the broker's newest member that this node knows.
 async fn expel(quorum: &Quorum, broker: BrokerId) -> Result<(), MembersError> {
     let members = quorum.members();
     match members.nodes.values().rfind(|it| it.broker == broker) {

@@ -1,4 +1,4 @@
-//! All that the nodes have ever shown, and what must hold of it.
+//! Records every state that the nodes publish, and checks Raft's invariants on it.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ pub(super) struct Model {
     pub(super) leaders: BTreeMap<u64, NodeNumber>,
     /// By index: the entry, the digest of the image, and the members.
     pub(super) committed: BTreeMap<u64, (EntryId, u32, Members)>,
-    /// What each node has shown, and the term of the vote that it has called flushed.
+    /// Each node's last published entry, and the term of the last vote that it reported as durable.
     pub(super) promised: BTreeMap<NodeNumber, (Option<EntryId>, u64)>,
     pub(super) owners: BTreeMap<NodeNumber, DirectoryId>,
-    /// Topics that were proposed: created, refused, or nobody knows.
+    /// The result of each proposed topic: created, rejected or unknown.
     pub(super) topics: Vec<Option<bool>>,
-    /// What a start has found to be lost, or why a node has stopped. It stays down.
+    /// Data loss detected at startup, or the error that stopped a node. The node stays down.
     pub(super) loss: Option<String>,
 }
 

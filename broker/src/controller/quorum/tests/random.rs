@@ -1,5 +1,5 @@
-//! Three to five nodes under a seed: proposals, changes of the members and faults come at random. Then
-//! everything heals, and all must agree on a log with every acknowledged entry.
+//! Seeded runs of three to five nodes with random proposals, membership changes and faults. After
+//! all faults heal, the nodes must agree on a log with every acknowledged entry.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ struct Outcome {
 
 struct Story {
     cluster: Cluster,
-    /// A node whose disk was replaced. While it is a member, the loss of another could cost the majority.
+    /// A node whose disk was replaced. While it is a member, the loss of another could cost the
+    /// majority.
     wiped: Option<NodeNumber>,
 }
 
@@ -43,7 +44,7 @@ fn run(seed: u64) -> Outcome {
         };
         for _ in 0..STEPS {
             story.step();
-            // Short pauses meet writes and changes of members half done, long ones let time-outs fire.
+            // Short pauses interrupt writes and membership changes; long ones let timeouts fire.
             let longest = [2_000, 30_000, 1_000_000][below(3) as usize];
             runtime::sleep(Duration::from_micros(below(longest))).await;
         }
@@ -97,7 +98,7 @@ impl Story {
         }
     }
 
-    /// Asks everybody: only a leader does it.
+    /// Sends the change to every node; only a leader accepts it.
     fn change_members(&self, broker: BrokerId) {
         let what = below(6);
         let members = self.cluster.model.borrow().members();
@@ -135,7 +136,7 @@ impl Story {
         self.cluster.start_all();
     }
 
-    /// Whether all agree, or something is lost for good. Nodes that were expelled join anew.
+    /// Returns whether all nodes agree or data is lost. Removed nodes rejoin.
     fn mend(&self) -> bool {
         let cluster = &self.cluster;
         let members = cluster.model.borrow().members();
@@ -207,8 +208,8 @@ fn an_image_that_is_shown_before_it_is_durable_is_found() {
     assert!(loss.contains("lacks an image"));
 }
 
-/// A voter loses its power the moment it has voted. Had it forgotten that, it could vote for another in the
-/// same term (KAFKA-10533). Chance seldom meets this moment: the next entry flushes the vote too.
+/// A voter loses power right after voting. If it forgot the vote, it could vote twice in the term
+/// (KAFKA-10533). Random runs rarely hit this window, because the next entry fsyncs the vote too.
 #[test]
 fn votes_survive_power() {
     let run = |seed| {

@@ -1,4 +1,4 @@
-//! A voter's disk goes back to an earlier state.
+//! A voter's disk is rolled back to an earlier state.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::controller::canary::{self, Canary};
 use crate::runtime::sim::{World, seeds};
 use crate::runtime::sleep;
 
-/// Long enough for elections, and within the time for which an absent voter is waited for.
+/// Long enough for elections, but shorter than the restart timeout.
 const A_WHILE: Duration = Duration::from_millis(2_500);
 
 /// The leader first.
@@ -16,8 +16,8 @@ async fn cast(cluster: &Cluster) -> [i32; 3] {
     [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
 }
 
-/// Whether the voter follows a leader, or votes in a later term, within [`A_WHILE`]. Returns before an entry can take
-/// the place of a committed one, at which the model would panic.
+/// Whether the voter follows a leader, or votes in a later term, within [`A_WHILE`]. Returns before
+/// an entry can take the place of a committed one, at which the model would panic.
 async fn takes_part(cluster: &Cluster, voter: i32, term: u64) -> bool {
     let began = cluster.world.age();
     while cluster.world.age() - began < A_WHILE {
@@ -66,7 +66,8 @@ fn a_follower_is_sent_again_what_it_had_acknowledged() {
     }
 }
 
-/// Two voters commit an entry while the third is down. All die, one of the two loses the entry, and starts with the third.
+/// Two voters commit an entry while the third is down. All die, one of the two loses the entry, and
+/// starts with the third.
 #[test]
 fn voters_that_lack_a_committed_entry_wait_for_the_one_that_has_it() {
     holds_unless_the_disk_is_trusted(|seed| {
@@ -94,8 +95,9 @@ fn voters_that_lack_a_committed_entry_wait_for_the_one_that_has_it() {
     });
 }
 
-/// A sound voter starts, and hears of an uncommitted entry, which the leader's disk then loses with committed ones.
-/// Only that voter can lead now, and must do so before the other two give up waiting for it.
+/// A healthy voter restarts and learns of an uncommitted entry, which the leader's disk then loses
+/// along with committed ones. Only that voter can lead now, and must do so before the other two
+/// stop waiting for it.
 #[test]
 fn a_voter_does_not_wait_for_an_entry_that_its_only_holder_has_lost() {
     for seed in seeds(2) {
@@ -143,7 +145,8 @@ fn a_voter_does_not_wait_for_an_entry_that_its_only_holder_has_lost() {
     }
 }
 
-/// The only voter that still has a committed entry stays away until the others have elected without it.
+/// The only voter that still has a committed entry stays away until the others have elected without
+/// it.
 #[test]
 fn a_voter_whose_committed_entries_the_quorum_has_lost_stops_and_names_the_remedy() {
     World::run(3, async |world| {
@@ -174,7 +177,8 @@ fn a_voter_whose_committed_entries_the_quorum_has_lost_stops_and_names_the_remed
     });
 }
 
-/// A leader is cut off and deposed. One of those who elected the next forgets that, and reaches only the old one.
+/// A leader is partitioned and deposed. A voter of its successor forgets that election, and can
+/// reach only the old leader.
 #[test]
 fn a_voter_that_has_forgotten_an_election_does_not_follow_the_deposed_leader() {
     holds_unless_the_disk_is_trusted(|seed| {

@@ -1,4 +1,4 @@
-//! The bytes of one entry of format 1: a header and the records of one write.
+//! Decodes a format 1 log entry: a header and the records of one write.
 
 use crate::metadata::{MetadataRecord, RecordError, decode_record};
 use crate::runtime::BLOCK;
@@ -6,7 +6,6 @@ use crate::runtime::BLOCK;
 pub(super) const HEADER_BYTES: usize = 32;
 const MAGIC: [u8; 4] = *b"CLML";
 
-/// What stands before an entry's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct EntryHeader {
     /// The number of the log that the entry was written to.
@@ -18,7 +17,7 @@ pub(super) struct EntryHeader {
     pub(super) length: u32,
 }
 
-/// Why bytes are not an entry of this log.
+/// Why an entry cannot be decoded, or does not belong at this position.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum EntryError {
     #[error("no entry begins there")]
@@ -37,7 +36,7 @@ pub(super) enum EntryError {
 }
 
 impl EntryHeader {
-    /// The header at the beginning of `bytes`, if one stands there whole.
+    /// Decodes the header at the start of `bytes`, if it is intact.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let crc = u32::from_le_bytes(field(bytes, 28));
@@ -52,7 +51,7 @@ impl EntryHeader {
         })
     }
 
-    /// Bytes that the entry takes in the file: whole blocks.
+    /// The entry's size in the file, padded to whole blocks.
     pub(super) fn padded_bytes(&self) -> u64 {
         (HEADER_BYTES as u64 + u64::from(self.length)).next_multiple_of(BLOCK as u64)
     }

@@ -1,5 +1,5 @@
-//! Reading the log at a start: what is whole is applied, what a crash tore is left out, what is damaged
-//! is refused.
+//! Replays a format 1 log: applies complete entries, ignores a torn last write, and fails on
+//! corruption.
 
 use super::super::MetadataError;
 use super::entry::{EntryError, EntryHeader, HEADER_BYTES, decode_records};
@@ -71,7 +71,7 @@ async fn read_entry(
     Ok(decode_records(&header, &bytes).map(|records| (header, records)))
 }
 
-/// The first position behind `bad` where a later entry of this log stands.
+/// The position of the first valid later entry after `bad`.
 async fn find_entry(
     log: &File,
     file_length: u64,

@@ -1,11 +1,12 @@
-//! The bytes of a snapshot of format 1.
+//! Decodes a format 1 snapshot.
 
 use super::super::SnapshotError;
 use super::super::snapshot::field;
 use super::super::state::decode_records;
 use crate::metadata::{BrokerDefaults, MetadataImage};
 
-/// The image, and the number of the log that goes on from it. The header has been checked.
+/// Returns the image and the number of the log that follows it. The caller has validated the
+/// header.
 pub(super) fn decode(
     bytes: &[u8],
     defaults: BrokerDefaults,

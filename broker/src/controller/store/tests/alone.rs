@@ -23,7 +23,7 @@ fn what_was_appended_is_there_after_a_restart() {
     let store = simulator.run(open(&disk, NEVER));
     assert_eq!(*store.state(), written);
     assert_eq!(&*written.image.cluster_id, CLUSTER);
-    // The record that formed the cluster, two of the start, ten topics, which each grew once.
+    // One bootstrap record, two startup records, and ten topics that were each expanded once.
     assert_eq!(written.image.offset, 22);
     assert_eq!(partition_count(&written.image), 30);
     assert_eq!(written.members, Members::alone(store.node(), member(1)));
@@ -155,7 +155,7 @@ fn after_a_failed_write_or_sync_nothing_more_is_written() {
     }
 }
 
-/// The kernel may carry it out yet, over whatever would be written next.
+/// The kernel may still complete the cancelled write, and overwrite the next one.
 #[test]
 fn after_a_write_that_was_dropped_nothing_more_is_written() {
     let mut simulator = Simulator::new(12);

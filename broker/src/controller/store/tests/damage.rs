@@ -1,4 +1,4 @@
-//! What a start cuts off, and what it refuses.
+//! Recovery truncates torn writes and rejects corruption.
 
 use super::super::log_file::HEADER_BYTES;
 use super::*;
@@ -60,7 +60,7 @@ fn a_torn_last_entry_is_cut_off() {
     assert_eq!(simulator.run(open(&disk, NEVER)).image(), image);
 }
 
-/// Its checksums are right, so it was acknowledged: cutting it off would forget it.
+/// Its checksums are valid, so it was acknowledged and must not be truncated.
 #[test]
 fn a_last_write_of_an_unknown_kind_is_refused() {
     let mut simulator = Simulator::new(6);
@@ -144,8 +144,8 @@ fn metadata_of_another_cluster_or_folder_is_refused() {
     );
 }
 
-/// The story: a voter without partitions loses its folder `metadata`. Under the same directory id it would be
-/// given its old number again, and vote a second time in a term.
+/// A voter without partitions loses its `metadata` directory. Under the same directory id it would
+/// get its old node number, and could vote twice in a term.
 #[test]
 fn a_folder_that_joined_names_its_cluster_and_is_refused_without_metadata() {
     for steps in 1.. {

@@ -1,6 +1,8 @@
-//! The folders `metadata` that released brokers left, in `broker/fixtures`. None of those files ever changes.
+//! Golden `metadata` directories of released brokers, in `broker/fixtures`. These files never
+//! change.
 //!
-//! A fixture lists each file's path, perhaps its length, and those lines of 32 bytes that are not all zeros.
+//! A fixture lists each file's path, optionally its length, and its 32-byte lines that are not all
+//! zeros.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -80,17 +82,17 @@ fn snapshot_version(disk: &SimulatedDisk) -> u16 {
     snapshot::version(&disk.contents(Path::new(SNAPSHOT)).unwrap()).unwrap()
 }
 
-/// What stands around the folder when it is rewritten.
+/// The state of the disk during the format upgrade.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Around {
     Nothing,
     /// The last broker died while it wrote an entry and a snapshot.
     Leftovers,
-    /// Neither a byte nor a file is free, and there is what the last broker held back.
+    /// No bytes or inodes are free, except the previous broker's reserve.
     FullDisk,
 }
 
-/// A disk with a folder of format 1, and the image that its snapshot and log give.
+/// A disk with a directory of format 1, and the image that its snapshot and log give.
 fn old_folder(
     simulator: &mut Simulator,
     fixture: &str,
@@ -125,8 +127,8 @@ fn old_folder(
     (disk, image)
 }
 
-/// The story: a new version starts on an old folder, and the power goes or the process is killed in the middle
-/// of the rewrite. The next start must find the same topics, and go on from them for good.
+/// A power failure or a kill interrupts the format upgrade. The next startup must find the same
+/// topics, and keep them durably.
 #[test]
 fn every_released_folder_opens_whole_wherever_its_rewrite_ends() {
     let arounds = [Around::Nothing, Around::Leftovers, Around::FullDisk];

@@ -19,8 +19,8 @@ fn a_write_that_finds_no_room_changes_nothing_and_can_be_repeated() {
     assert_eq!((topic_count(&image), partition_count(&image)), (3, 3));
 }
 
-/// The story: the disk fills up, and the operator deletes topics to get room: before a restart, after it,
-/// and when a snapshot is due. Were a deletion refused, nothing would help but a shell on the machine.
+/// The disk fills up, and the operator deletes topics to free space: before a restart, after it,
+/// and when a snapshot is due. If a deletion were rejected, only shell access could help.
 #[test]
 fn a_full_disk_takes_deletions_and_refuses_what_needs_room() {
     for seed in seeds(20) {
@@ -58,7 +58,7 @@ fn a_full_disk_takes_deletions_and_refuses_what_needs_room() {
     }
 }
 
-/// An entry that is in the quorum's log cannot be refused any more.
+/// An entry that is in the quorum's log cannot be rejected any more.
 #[test]
 fn when_the_space_that_is_held_is_used_up_it_is_said_before_the_write() {
     let mut simulator = Simulator::new(3);

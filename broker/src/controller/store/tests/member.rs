@@ -1,8 +1,8 @@
-//! The store of a node among others.
+//! The store of a member of a multi-node quorum.
 
 use super::*;
 
-/// What node 1 has after it founded the cluster.
+/// Node 1's state after bootstrapping the cluster.
 fn founded() -> State {
     let mut simulator = Simulator::new(0);
     let disk = simulator.disk();

@@ -1,15 +1,15 @@
-//! Stores that end at any step.
+//! Crashes the store at every step.
 
 use std::cell::RefCell;
 
 use super::*;
 use crate::controller::canary::{Canary, plant};
 
-/// What a node has told others that it holds.
+/// The state that a node has acknowledged.
 #[derive(Clone, PartialEq, Debug)]
 struct Held {
     vote: Option<Vote>,
-    /// From the founding on.
+    /// All entries since the bootstrap.
     log: Vec<Entry>,
     committed: usize,
 }
@@ -23,8 +23,8 @@ impl Held {
             && topic_count(&store.image()) as usize == self.committed - 1
     }
 
-    /// After a vote, entries in place of some that are not committed, a commit, or several of these. Also
-    /// returns how many entries stay.
+    /// The state after a random mix of a vote, a replacement of uncommitted entries, and a commit.
+    /// Also returns how many entries are kept.
     fn next(&self, choices: &mut StdRng) -> (Self, usize) {
         let mut next = self.clone();
         let term = self.vote.unwrap().term;
@@ -46,7 +46,7 @@ impl Held {
     }
 }
 
-/// Whether a follower always starts with what it last wrote, or with all of the write that was under way.
+/// Whether a follower always recovers either its last completed write or the whole write in flight.
 fn keeps_its_word(seed: u64) -> bool {
     let mut choices = StdRng::seed_from_u64(seed);
     let mut simulator = Simulator::new(seed);
@@ -101,8 +101,8 @@ fn keeps_its_word(seed: u64) -> bool {
     true
 }
 
-/// The story: a node votes, or confirms an entry, and its power goes. If it forgot the vote, a term could have
-/// two leaders; if it forgot the entry, a topic that was acknowledged could be gone.
+/// A node votes or acknowledges an entry, then loses power. A lost vote could give a term two
+/// leaders; a lost entry could drop an acknowledged topic.
 #[test]
 fn votes_entries_and_commits_survive_power_cuts_and_deaths() {
     for seed in seeds(40) {
@@ -120,8 +120,8 @@ fn a_vote_or_an_entry_that_is_not_flushed_is_found() {
     }
 }
 
-/// The story: a topic is created and acknowledged, producers fill it, the power goes. If the topic
-/// were gone at the next start, its acknowledged records would be gone with it.
+/// A topic is created and produced to, then the power fails. Losing the topic would lose its
+/// acknowledged records.
 #[test]
 fn a_cluster_of_one_loses_nothing_that_was_acknowledged_or_seen() {
     for seed in seeds(30) {
@@ -160,9 +160,9 @@ fn a_cluster_of_one_loses_nothing_that_was_acknowledged_or_seen() {
     }
 }
 
-/// The story: the process dies between a write and its sync, or between a rename and its sync. The
-/// next start finds the topic, shows it to the shards, and producers fill it; then the power goes. What
-/// that start found was never synced, and the topic would be gone with its acknowledged records.
+/// The process dies between a write or rename and its fsync. The next startup finds and publishes
+/// the topic, producers write to it, and then the power fails. Unless that startup fsynced what it
+/// found, the topic and its acknowledged records are lost.
 #[test]
 fn what_a_start_found_survives_the_next_power_cut() {
     for seed in seeds(400) {

@@ -1,4 +1,4 @@
-//! Copies that are all that is left of a quorum.
+//! Recovery from a lost quorum.
 
 use corelog_protocol::ProducerId;
 

@@ -1,4 +1,4 @@
-//! Damaged metadata gives way to that of a new node.
+//! Replacing corrupt metadata by rejoining as a new node.
 
 use super::*;
 
