@@ -151,7 +151,7 @@ impl Controller {
         }
         if is_short() {
             tracing::warn!(
-                "a new topic is to have {wanted} replicas, and only {} of the cluster's nodes are registered as \
+                "a new topic asks for {wanted} replicas, and only {} of the cluster's nodes are registered as \
                  brokers: if it is made with fewer, add the rest with `corelog topic reassign --replication-factor`",
                 self.image().brokers.len()
             );
@@ -200,7 +200,7 @@ impl Controller {
             Outcome::UnregisterBroker(Ok(_)) => {
                 if let Err(error) = self.quorum.expel(member).await {
                     tracing::warn!(
-                        "broker {broker} is removed, and still a member of the quorum: {error}"
+                        "broker {broker} is unregistered, but could not be removed from the quorum: {error}"
                     );
                 }
                 Ok(outcome)

@@ -89,7 +89,7 @@ impl Controller {
             tracing::warn!("this broker asks to be fenced: {why}");
         }
         match (&before.degradation, &condition.degradation) {
-            (None, Some(why)) => tracing::warn!("this broker asks that other replicas lead: {why}"),
+            (None, Some(why)) => tracing::warn!("this broker asks to be demoted: {why}"),
             (Some(_), None) => tracing::info!("this broker can lead again"),
             _ => {}
         }
@@ -122,7 +122,7 @@ impl Controller {
             trouble: (receiving.length >= session).then(|| {
                 format!(
                     "it reaches the controller but gets no metadata: check that the controller can connect to {}, \
-                     and that this broker's disk answers and has room",
+                     and that this broker's disk responds and has free space",
                     self.own.address
                 )
             }),

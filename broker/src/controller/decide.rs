@@ -331,7 +331,7 @@ fn delete_topics(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision
                     &topic.name,
                     ErrorCode::InvalidTopicException,
                     format!(
-                        "topic `{}` is the cluster's own and stays: {instead}",
+                        "topic `{}` is internal and cannot be deleted: {instead}",
                         topic.name
                     ),
                 ));

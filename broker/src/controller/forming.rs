@@ -48,7 +48,7 @@ pub(super) fn next_step(me: &Identity, wanted: Option<&str>, asked: &[Asked]) ->
         Some(Asked {
             broker, address, ..
         }) => Step::Wait(format!(
-            "waiting for node {broker} at {address} to form the cluster: its log says for whom it waits"
+            "waiting for node {broker} at {address} to form the cluster: its log names the nodes that it waits for"
         )),
         None if me.may_vote => Step::Found,
         None => Step::Refuse(
@@ -64,7 +64,7 @@ pub(super) fn next_step_to_rejoin(wanted: Option<&str>, asked: &[Asked]) -> Step
     let words = match join(wanted, asked) {
         Some(Step::Wait(words)) => words,
         Some(step) => return step,
-        None => "waiting for a node in `cluster.nodes` that has the cluster's: start the others. If none has it any \
+        None => "waiting for a node in `cluster.nodes` that has a copy: start the others. If none has it any \
                  more, restore `metadata` from a backup and run `corelog cluster recover`"
             .to_owned(),
     };

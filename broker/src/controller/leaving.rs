@@ -35,7 +35,7 @@ impl Controller {
         };
         if any_partition(&self.image(), |it| shares(it) && it.leader == Some(me)) {
             tracing::warn!(
-                "this broker stops without having handed all its partitions over, so records that only it has \
+                "this broker stops without having transferred all its leaderships, so records that only it has \
                  (acks=1) are lost if another is elected: {why}"
             );
         }

@@ -257,7 +257,7 @@ impl Node {
                                 && empty.directory() == first_id =>
                         {
                             tracing::warn!(
-                                "asking to join as a new node, for the controller says: {error}"
+                                "asking to join as a new node, because the controller responded: {error}"
                             );
                             empty.draw_directory();
                         }
@@ -389,7 +389,7 @@ impl Node {
         }
         match self.controller() {
             Some(controller) => controller.answer(request).await,
-            None => request.too_early("this node is no member of the cluster yet"),
+            None => request.too_early("this node is not a member of the cluster yet"),
         }
     }
 }

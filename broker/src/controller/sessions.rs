@@ -295,7 +295,7 @@ impl Sessions {
         match session {
             Some(session) if session.is_gone => Some("its process has ended".to_owned()),
             _ if silence >= self.timeout => {
-                Some(format!("it was not heard for {} ms", silence.as_millis()))
+                Some(format!("it sent no heartbeat for {} ms", silence.as_millis()))
             }
             Some(session) if session.at >= self.since => session.beat.trouble.clone(),
             _ => None,

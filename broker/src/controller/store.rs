@@ -271,7 +271,7 @@ impl MetadataStore {
     /// Marks the store as stopped until [`MetadataStore::end_change`], so a cancelled write leaves
     /// it stopped.
     fn begin_change(&mut self) {
-        self.stopped = Some("a write was given up before it had ended".to_owned());
+        self.stopped = Some("a write was cancelled before it completed".to_owned());
     }
 
     /// After an error the store stays stopped: the file's contents are unknown, and a failed fsync

@@ -230,7 +230,7 @@ impl Draft<'_> {
 /// The change stands even if the caller has gone away.
 fn answer(jobs: Vec<Job>, result: Result<Vec<Result<Done, ControllerError>>, ControllerError>) {
     if let Err(error @ ControllerError::Storage { .. }) = &result {
-        tracing::error!(%error, "a metadata change was refused");
+        tracing::error!(%error, "a metadata change was rejected");
     }
     let results = result.unwrap_or_else(|error| jobs.iter().map(|_| Err(error.clone())).collect());
     for (job, result) in jobs.into_iter().zip(results) {
@@ -255,7 +255,7 @@ fn tell(verdict: &Verdict) {
 fn new_topic_id(image: &MetadataImage) -> TopicId {
     let mut drawn = std::iter::repeat_with(random_id);
     let free = drawn.find(|id| image.topic_by_id(*id).is_none() && !image.is_deleted(*id));
-    free.expect("there is no end to them")
+    free.expect("the iterator is infinite")
 }
 
 /// A random version 4 UUID whose text form does not start with `-`, which command lines would parse

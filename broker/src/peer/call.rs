@@ -49,9 +49,9 @@ pub(crate) enum LinkError {
     #[error("{0}")]
     TurnedAway(String),
     /// The request was sent, but the connection closed or the response was invalid.
-    #[error("the answer was lost: {0}")]
+    #[error("the response was lost: {0}")]
     Closed(String),
-    #[error("no answer came in time")]
+    #[error("the request timed out")]
     TimedOut,
 }
 

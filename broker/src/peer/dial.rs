@@ -85,10 +85,10 @@ impl Callee {
                 Err(LinkError::TurnedAway(why.message))
             }
             Ok(Err(Unwelcome::Broken(broken))) => Err(LinkError::NotSent(format!(
-                "not greeted, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
+                "handshake failed, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
             ))),
             Err(_) => Err(LinkError::NotSent(format!(
-                "not greeted within {GREETING_TIMEOUT:?}"
+                "no handshake within {GREETING_TIMEOUT:?}"
             ))),
         }
     }

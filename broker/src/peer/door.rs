@@ -105,7 +105,7 @@ impl Door {
             seat,
         };
         if sender.try_send(incoming).is_err() {
-            tracing::debug!(?seat, "a node's connection is closed: its seat takes none");
+            tracing::debug!(?seat, "closed a peer connection: the endpoint's queue is full or closed");
         }
     }
 

@@ -75,7 +75,7 @@ impl Greeting<'_> {
         let theirs = wire::response(&self.receive().await?)?.map_err(Unwelcome::TurnedAway)?;
         match &self.node.secret {
             Some(secret) if !said.is_proved(secret, CALLED, &theirs) => Err(unproved(format!(
-                "whoever is there does not know the secret of node {}: {SAME_SECRET}",
+                "the remote process does not know the secret of node {}: {SAME_SECRET}",
                 self.node.id
             ))),
             _ => Ok(()),

@@ -67,7 +67,7 @@ struct Sent {
 
 impl Link {
     pub(super) fn new(callee: Callee) -> Rc<Self> {
-        assert!(!callee.addresses.is_empty(), "a link leads somewhere");
+        assert!(!callee.addresses.is_empty(), "a link has an address");
         Rc::new(Self {
             callee,
             places: Semaphore::new(CALLS_PER_CONNECTION),
@@ -122,7 +122,7 @@ impl Link {
             Ok(Ok(answer)) => answer,
             _ if is_sent.get() => Err(LinkError::TimedOut),
             _ => Err(LinkError::NotSent(match self.state.get() {
-                State::Connected => format!("earlier calls held it up for {timeout:?}"),
+                State::Connected => format!("queued behind earlier requests for {timeout:?}"),
                 State::Dialling | State::Unconnected => format!("no connection within {timeout:?}"),
             })),
         }
@@ -188,7 +188,7 @@ impl Link {
             Err(error) if error.code == ANSWER_LOST => Err(LinkError::Closed(error.message)),
             Err(error) => {
                 self.callee.node.warn(format!(
-                    "{} refuses a call: {}",
+                    "{} rejected a request: {}",
                     self.callee.addresses[0], error.message
                 ));
                 Err(LinkError::TurnedAway(error.message))
@@ -249,7 +249,7 @@ impl Link {
                 sent.deadline > now
             });
             if is_silent {
-                return "the connection was dropped, since nothing came over it in the time of a call";
+                return "the connection was dropped, since nothing arrived within a request's timeout";
             }
             let changed = self.changed.notified();
             let next = self.sent.borrow().values().map(|sent| sent.deadline).min();

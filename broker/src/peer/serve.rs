@@ -111,7 +111,7 @@ async fn greet(peers: &Peers, incoming: Incoming) -> Option<(Caller, (Reader, Wr
         Err(why) => {
             peers
                 .node
-                .warn(format!("a connection from {source} is turned away: {why}"));
+                .warn(format!("a connection from {source} is rejected: {why}"));
             return None;
         }
     };
@@ -213,12 +213,12 @@ impl Calls<'_> {
         let Peers { node, guests, .. } = self.peers;
         let from = self.caller.id;
         let refuse = |code, words: String| {
-            node.warn(format!("a call of node {from} is refused: {words}"));
+            node.warn(format!("a request from node {from} is rejected: {words}"));
             Reply::error(code, words)
         };
         if !self.caller.means_this_node && call.kind != IDENTIFY {
             let words = format!(
-                "its greeting does not name node {}, so it may only ask who is there: see whether another \
+                "its handshake does not name node {}, so it may only ask who is there: see whether another \
                  program has the port of a node, and passes connections on",
                 node.id
             );
@@ -228,7 +228,7 @@ impl Calls<'_> {
             .map_err(|words| refuse(ErrorCode::InconsistentClusterId, words))?;
         guests.calls.try_acquire(1).ok_or_else(|| {
             let words = format!(
-                "node {} has {CALLS_PER_THREAD} calls under way: see whether its disk answers",
+                "node {} has {CALLS_PER_THREAD} requests in flight: check whether its disk responds",
                 node.id
             );
             refuse(ErrorCode::ThrottlingQuotaExceeded, words)

@@ -53,7 +53,7 @@ pub(crate) enum Broken {
     #[error("the other side took no bytes for {WRITE_TIMEOUT:?}")]
     Stalled,
     #[error(
-        "a call was not whole after {CALL_READ_TIMEOUT:?}: its sender has stalled, or other calls took all room"
+        "a request was incomplete after {CALL_READ_TIMEOUT:?}: its sender has stalled, or other requests hold all memory"
     )]
     Unfinished,
     #[error(transparent)]
@@ -165,7 +165,7 @@ pub(super) fn error_frame(api: u16, id: u32, mut error: ErrorResponse) -> Bytes 
     words.truncate(end.unwrap_or_default());
     let mut frame = BytesMut::new();
     let written = Encoder::new(GREETING).error_frame(api, id, &error, &mut frame);
-    written.expect("the words were cut to fit");
+    written.expect("the message was truncated to fit");
     frame.freeze()
 }
 

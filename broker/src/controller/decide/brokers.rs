@@ -55,7 +55,7 @@ pub(crate) enum RegistrationError {
     #[error("the registration names no shard: a broker has at least one")]
     NoShards,
     #[error(
-        "waiting for the metadata, which knows a later start of broker {id} than this node does"
+        "waiting for the metadata, which has a later incarnation of broker {id} than this node knows"
     )]
     Overtaken { id: BrokerId },
 }

@@ -42,7 +42,7 @@ fn decide(
         Drain::Leaders | Drain::Replicas => (true, broker.stopping),
         Drain::ForStop(start) if start == broker.incarnation => (broker.draining, true),
         Drain::ForStop(_) => {
-            let message = format!("another start of broker {id} is registered");
+            let message = format!("another incarnation of broker {id} is registered");
             return Err((ErrorCode::StaleBrokerEpoch, message));
         }
     };

@@ -44,7 +44,7 @@ fn check(
     let (now, highest) = (image.feature_level, FeatureLevels::OWN.highest);
     if level < now {
         return Err(format!(
-            "the cluster is at feature level {now} and cannot go back to {level}: its logs hold what that lacks"
+            "the cluster is at feature level {now} and cannot go back to {level}: its logs have records of the higher level"
         ));
     }
     if level > highest {
@@ -67,7 +67,7 @@ fn check(
             }
             None if !image.brokers.contains_key(&node) => {
                 return Err(format!(
-                    "node {node} has not been heard, and may not know feature level {level}: start it with this \
+                    "node {node} has sent no heartbeat, and may not support feature level {level}: start it with this \
                      version first, or remove it"
                 ));
             }

@@ -126,7 +126,7 @@ impl<'a> Placement<'a> {
         }
         if !replicas.iter().any(|it| self.image.is_live(*it)) {
             return Err(format!(
-                "a partition is assigned only to what is not live, {}: choose among {}",
+                "a partition is assigned only to brokers that are not live, {}: choose among {}",
                 brokers_in_words(replicas.iter().copied()),
                 brokers_in_words(self.image.live_brokers().map(|it| it.id)),
             ));

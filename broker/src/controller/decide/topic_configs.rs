@@ -51,7 +51,7 @@ pub(super) fn check_internal(topic: &TopicImage, alter: &AlterTopic) -> Result<(
             &topic.name,
             ErrorCode::InvalidTopicException,
             format!(
-                "{name} of topic `{}` stays as it is: the topic is the cluster's own",
+                "{name} of topic `{}` cannot be changed: the topic is internal",
                 topic.name
             ),
         )),

@@ -112,7 +112,7 @@ impl Node {
             Ok(AppendEntriesResponse::HigherVote(vote)) => {
                 return Ok(Appended::HigherVote(vote.into()));
             }
-            Ok(AppendEntriesResponse::PartialSuccess(_)) => unreachable!("only a network says so"),
+            Ok(AppendEntriesResponse::PartialSuccess(_)) => unreachable!("only a network layer returns PartialSuccess"),
             Err(_) => return Err(Refusal::Stopped),
         };
         if has_entries && appended == Appended::Flushed {
@@ -167,7 +167,7 @@ impl Node {
         let goes_on =
             |it: &mut Arriving| (it.checksum, it.bytes.len() as u64) == (checksum, piece.position);
         let Some(Arriving { mut bytes, .. }) = arriving.take_if(goes_on) else {
-            return Err(Refusal::Malformed("a piece out of order".to_owned()));
+            return Err(Refusal::Malformed("a snapshot chunk out of order".to_owned()));
         };
         bytes.extend_from_slice(&piece.bytes);
         if (bytes.len() as u64) < piece.length {

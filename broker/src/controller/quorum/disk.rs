@@ -127,7 +127,7 @@ impl Disk {
     /// Stops the quorum on this node. The first cause is kept.
     pub(super) fn fail(&self, cause: &dyn std::error::Error) {
         if self.failure.borrow().is_none() && !self.is_closing.get() {
-            tracing::error!(%cause, "this node keeps no more metadata until it is started again");
+            tracing::error!(%cause, "the metadata log has failed on this node: restart it");
             self.failure.replace(Some(cause.to_string()));
             self.stirred.notify_waiters();
         }
@@ -168,7 +168,7 @@ impl Disk {
             return Err(io::Error::other(error));
         }
         if !self.waits_for_room.replace(true) {
-            tracing::error!(%error, "the metadata stands still on this node until its disk has room");
+            tracing::error!(%error, "metadata writes are stalled on this node until its disk has free space");
             self.stirred.notify_waiters();
         }
         runtime::sleep(LOOK_FOR_ROOM_EVERY).await;

@@ -130,7 +130,7 @@ impl Link {
             match self.call(piece).await? {
                 Some(vote) => return Ok(vote.into()),
                 None if rest.is_empty() => {
-                    return Err(Unreachable::from_string("it waits for more pieces"));
+                    return Err(Unreachable::from_string("the member expects more snapshot chunks"));
                 }
                 None => {}
             }
@@ -158,7 +158,7 @@ impl RaftNetworkV2<Types> for Link {
         // replication stream running. Once that stream's entries are purged, it sends empty
         // requests until one fails.
         if call.entries.is_empty() && self.log.take_missed_read(after) {
-            return Err(Unreachable::from_string("the next entries are dropped").into());
+            return Err(Unreachable::from_string("the next entries are purged").into());
         }
         let appended = self.call(call).await?;
         let conflict = after.filter(|_| appended == Appended::Conflict);

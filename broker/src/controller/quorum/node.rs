@@ -295,5 +295,5 @@ fn config(is_sole_member: bool) -> Config {
         state_machine_channel_size: Some(64),
         ..Config::default()
     };
-    config.validate().expect("the time-outs fit each other")
+    config.validate().expect("the Raft timeouts are consistent")
 }

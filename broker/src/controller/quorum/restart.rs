@@ -88,7 +88,7 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
         if runtime::timeout(restart.timeout, caught_up).await.is_err() {
             tracing::warn!(
                 "another voter had more of the metadata at this start, and no controller has sent it within \
-                 `controller.quorum.restart.timeout.ms`: this node votes by what it has"
+                 `controller.quorum.restart.timeout.ms`: this node votes based on its own log"
             );
         }
     }

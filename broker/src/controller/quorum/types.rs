@@ -119,7 +119,7 @@ impl RaftPayload for Payload {
 
     fn with_membership(self, membership: Membership<NodeNumber, BrokerId>) -> Self {
         let own = self.get_membership();
-        assert_eq!(own, Some(membership), "openraft makes up no members");
+        assert_eq!(own, Some(membership), "openraft does not change the membership");
         self
     }
 

@@ -29,7 +29,7 @@ pub enum MetadataError {
     LogMissing { name: String },
     #[error(
         "{path} is damaged at byte {position}: {reason}; a good entry follows at byte \
-         {good_position}, so that this is no write that a crash cut short"
+         {good_position}, so this is not a torn write"
     )]
     Damaged {
         path: String,

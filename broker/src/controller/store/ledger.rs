@@ -188,7 +188,7 @@ fn index_after(id: Option<EntryId>) -> u64 {
 }
 
 fn does_not_follow(index: u64, expected: u64) -> MetadataError {
-    let reason = format!("stands where entry {expected} belongs");
+    let reason = format!("was found where entry {expected} was expected");
     MetadataError::Entry { index, reason }
 }
 

@@ -85,7 +85,7 @@ impl LogFile {
     pub(super) async fn replay(&mut self, ledger: &mut Ledger) -> Result<(), MetadataError> {
         let length = self.file.len().await?;
         if length < self.position {
-            return Err(self.unreadable("it ends before this place, which the snapshot names"));
+            return Err(self.unreadable("it ends before the position that the snapshot references"));
         }
         while self.position < length {
             let bytes = match self.read_write(length).await? {
@@ -110,7 +110,7 @@ impl LogFile {
             let position = self.position;
             tracing::info!(
                 position,
-                "cut a torn or damaged last write off the metadata log"
+                "truncated a torn or corrupt last write of the metadata log"
             );
             self.file.truncate(position).await?;
         }
