@@ -271,6 +271,7 @@ impl MetadataStore {
     /// Marks the store as stopped until [`MetadataStore::end_change`], so a cancelled write leaves
     /// it stopped.
     fn begin_change(&mut self) {
+        assert!(self.stopped.is_none(), "a stopped store does not write");
         self.stopped = Some("a write was cancelled before it completed".to_owned());
     }
 
@@ -278,6 +279,7 @@ impl MetadataStore {
     /// must not be retried. A full disk is the exception: nothing was acknowledged, and the next
     /// write overwrites the partial one.
     fn end_change<T>(&mut self, result: std::io::Result<T>) -> Result<T, MetadataError> {
+        assert!(self.stopped.is_some(), "a change is in progress");
         let result = result.map_err(MetadataError::Io);
         let final_error = result.as_ref().err().filter(|error| !error.is_full());
         self.stopped = final_error.map(ToString::to_string);

@@ -233,6 +233,7 @@ fn answer(jobs: Vec<Job>, result: Result<Vec<Result<Done, ControllerError>>, Con
         tracing::error!(%error, "a metadata change was rejected");
     }
     let results = result.unwrap_or_else(|error| jobs.iter().map(|_| Err(error.clone())).collect());
+    assert_eq!(results.len(), jobs.len(), "one result per event");
     for (job, result) in jobs.into_iter().zip(results) {
         let _ = job.reply.send(result);
     }

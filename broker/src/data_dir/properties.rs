@@ -14,6 +14,7 @@ const KAFKA_VERSION: &str = "1";
 
 /// The format version of the directory's contents: journals, checkpoints and metadata.
 pub(crate) const FORMAT_VERSION: u32 = 2;
+const _: () = assert!(FORMAT_VERSION < 10, "an upgrade overwrites one digit in place");
 
 pub(super) const CLUSTER_ID: &str = "cluster.id";
 const FORMAT: &str = "corelog.format.version";

@@ -15,6 +15,7 @@ use crate::config::{
 /// [`IMPLICIT_MIN_ISR`]. Otherwise one broker alone could acknowledge acks=all.
 pub(super) const SAFE_FACTOR: usize = 3;
 const SAFE_MINIMUM: u16 = 2;
+const _: () = assert!(SAFE_FACTOR > SAFE_MINIMUM as usize, "the implicit min ISR tolerates one stopped broker");
 
 /// The topic defaults in this broker's static config.
 #[derive(Clone, PartialEq, Debug)]

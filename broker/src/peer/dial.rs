@@ -32,6 +32,7 @@ pub(super) struct Callee {
 impl Callee {
     /// If all addresses fail, prefers the first error other than "connection refused".
     pub(super) async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
+        assert!(!self.addresses.is_empty(), "the target has an address");
         let mut failures = Vec::new();
         for address in &self.addresses {
             let found = resolve(address).await.unwrap_or_else(|error| {

@@ -97,6 +97,7 @@ impl Link {
     ) -> Result<Bytes, LinkError> {
         let deadline = runtime::now() + timeout;
         let is_sent = Rc::<Cell<bool>>::default();
+        assert!(body.len() <= MAX_BODY_BYTES, "encoding limits the body");
         let answered = async {
             let place = self.places.acquire(1).await;
             let bytes = self.bytes.acquire(body.len()).await;
@@ -139,6 +140,7 @@ impl Link {
 
     async fn run(self: Rc<Self>) {
         while self.waiting.borrow().iter().any(Waiting::is_wanted) {
+            assert!(self.sent.borrow().is_empty(), "no call is in flight without a connection");
             self.state.set(State::Dialling);
             match self.callee.dial().await {
                 Ok((reader, writer)) => {
@@ -233,6 +235,7 @@ impl Link {
                 _place: call.place,
             };
             self.sent.borrow_mut().insert(call.id, sent);
+            debug_assert!(self.sent.borrow().len() <= CALLS_PER_CONNECTION, "every call in flight holds a slot");
             frames.push((call.frame, call.bytes));
         }
         frames

@@ -32,6 +32,7 @@ const CALLS_PER_THREAD: usize = 16 * CALLS_PER_CONNECTION;
 /// Bodies up to this size bypass the memory budget, so that votes and heartbeats never wait for
 /// another connection's memory. Only the request count limits them.
 pub(super) const SMALL_BODY_BYTES: usize = 4096;
+const _: () = assert!(SMALL_BODY_BYTES <= MAX_BODY_BYTES, "a small body fits a frame");
 /// For a caller that may only send `IDENTIFY`.
 const SMALL_CALLS: FrameLimits = FrameLimits {
     max_payload: SMALL_BODY_BYTES as u32,

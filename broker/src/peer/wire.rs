@@ -36,6 +36,7 @@ const READ_BYTES: usize = 4096;
 const KEPT_BYTES: usize = 64 << 10;
 /// Longer error messages are truncated.
 const WORDS_BYTES: usize = 2048;
+const _: () = assert!(WORDS_BYTES < GREETING.max_metadata as usize, "an error message fits a frame");
 /// The connection closes if one write takes this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The connection closes if a request is incomplete this long after its first byte.

@@ -69,6 +69,8 @@ impl Revision<'_> {
 
     /// Elects a leader if all required log reports have arrived.
     pub(super) fn elect_by_comparison(&mut self, brokers: &Brokers) {
+        assert!(self.compares_logs, "comparison needs feature level 3");
+        assert!(self.leader.is_none(), "the partition has no leader");
         let mut live = self.replicas.iter().filter(|it| brokers.is_live(**it));
         if live.any(|it| self.report_of(*it).is_none()) {
             return;

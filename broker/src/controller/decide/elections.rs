@@ -64,6 +64,8 @@ impl Revision<'_> {
         }
         self.let_stopping_go(brokers);
         self.successor = self.wanted_successor(brokers);
+        debug_assert!(self.successor.is_none_or(|it| self.in_sync_replicas.contains(&it)), "the successor is in the ISR");
+        debug_assert!(self.successor.is_none_or(|it| self.leader != Some(it)), "the successor is not the leader");
         self.drop_overtaken_replicas();
         if self.in_sync_replicas.len() == self.replicas.len() {
             self.recovering_since = None;

@@ -159,6 +159,7 @@ impl Disk {
 
     async fn take(&self) -> Busy<'_> {
         let store = self.store.lock().await;
+        assert!(self.busy_since.get().is_none(), "one operation at a time");
         self.busy_since.set(Some(runtime::now()));
         Busy { store, disk: self }
     }

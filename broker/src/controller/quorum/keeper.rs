@@ -25,6 +25,7 @@ const CAMPAIGN_SPREAD: Duration = Duration::from_millis(300);
 /// When the leader's process has exited, voters start elections in slots of this length. That is
 /// enough for a vote request, so split votes are rare.
 const TURN: Duration = Duration::from_millis(15);
+const _: () = assert!(TURN.as_millis() < HEARTBEAT.as_millis(), "several voters get a slot");
 
 /// The state of the `watch` task.
 struct Watcher {

@@ -139,6 +139,7 @@ pub(super) fn set_wants_vote(
     broker: BrokerId,
     wants_vote: bool,
 ) -> Result<Option<Members>, MembersError> {
+    assert!(members.voters.len() <= 1, "joint consensus is complete");
     let nodes = nodes_of(members, broker);
     let voters = match members.voters.last() {
         Some(voters) if !nodes.is_empty() => voters,

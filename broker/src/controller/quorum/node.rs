@@ -30,9 +30,11 @@ use crate::runtime::{self, Instant, Notify, Semaphore};
 /// The Raft heartbeat interval, which is also a heartbeat's timeout.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const _: () = assert!(HEARTBEAT.as_millis() < ELECTION_TIMEOUT_MIN.as_millis(), "a heartbeat precedes the election timeout");
 /// The maximum election timeout, and the Raft leader's lease: a voter grants no vote for this long
 /// after a heartbeat.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
+const _: () = assert!(ELECTION_TIMEOUT_MIN.as_millis() < LEASE.as_millis(), "the lease is the longest election timeout");
 
 /// A member that lags by at most this many entries has caught up.
 const LAG_MAX: u64 = 16;

@@ -13,6 +13,7 @@ use crate::field_reader::FieldReader;
 use crate::runtime::{BLOCK, BufferPool, File, MAX_IO, is_full};
 
 pub(super) const HEADER_BYTES: usize = 32;
+const _: () = assert!(HEADER_BYTES <= BLOCK, "replay reads the header from the first block");
 const MAGIC: [u8; 4] = *b"CLM2";
 
 /// Space preallocated past the end of the log, for 64 commands on a full disk. Each frees more than
@@ -63,6 +64,7 @@ impl LogFile {
 
     /// Appends the items and fsyncs.
     pub(super) async fn write(&mut self, items: &[Item]) -> io::Result<()> {
+        assert!(!items.is_empty(), "a write has at least one item");
         let bytes = self.encode(items)?;
         let padded = bytes.len().next_multiple_of(BLOCK) as u64;
         self.hold_space_if_there_is(padded).await?;
