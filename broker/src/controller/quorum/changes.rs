@@ -10,7 +10,7 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::{Precondition, ReadPolicy};
 
-use super::members::{self, Sight};
+use super::members::{self, MemberProgress};
 use super::node::Node;
 use super::types::{self, Leader, Payload, Raft};
 use super::{MembersError, ProposeError, Role};
@@ -82,7 +82,7 @@ impl Node {
     /// starts.
     pub(super) async fn change_members<T>(
         &self,
-        decide: impl FnOnce(&Members, &Sight) -> Result<(T, Option<Members>), MembersError>,
+        decide: impl FnOnce(&Members, &MemberProgress) -> Result<(T, Option<Members>), MembersError>,
     ) -> Result<T, MembersError> {
         let Role::Leads { term } = self.role() else {
             return Err(self.refusal().into());

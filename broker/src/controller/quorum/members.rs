@@ -19,7 +19,7 @@ pub(super) type Nodes = BTreeSet<NodeNumber>;
 
 /// The leader's view of the members' replication progress.
 #[derive(Debug)]
-pub(super) struct Sight {
+pub(super) struct MemberProgress {
     pub(super) leader: NodeNumber,
     /// Members that respond and lag by a few entries at most, including the leader.
     pub(super) caught_up: Nodes,
@@ -49,7 +49,7 @@ pub(super) fn is_removed(members: &Members, node: NodeNumber) -> bool {
 /// is already in it.
 pub(super) fn admit(
     members: &Members,
-    sight: &Sight,
+    sight: &MemberProgress,
     mut member: Member,
 ) -> Result<(NodeNumber, Option<Members>), MembersError> {
     let broker = member.broker;
@@ -98,7 +98,7 @@ pub(super) fn admit(
 }
 
 /// The next automatic membership change, if any.
-pub(super) fn next_step(members: &Members, sight: &Sight) -> Option<Members> {
+pub(super) fn next_step(members: &Members, sight: &MemberProgress) -> Option<Members> {
     let voters = members.voters.last()?;
     let mut next = members.clone();
     next.voters = vec![voters.clone()];
@@ -135,7 +135,7 @@ pub(super) fn next_step(members: &Members, sight: &Sight) -> Option<Members> {
 /// in joint consensus.
 pub(super) fn set_wants_vote(
     members: &Members,
-    sight: &Sight,
+    sight: &MemberProgress,
     broker: BrokerId,
     wants_vote: bool,
 ) -> Result<Option<Members>, MembersError> {
@@ -186,7 +186,7 @@ pub(super) fn set_wants_vote(
 /// Removes all nodes of `member`'s broker, provided that `member` is its newest disk.
 pub(super) fn expel(
     members: &Members,
-    sight: &Sight,
+    sight: &MemberProgress,
     member: Member,
 ) -> Result<Option<Members>, MembersError> {
     let broker = member.broker;
@@ -210,7 +210,7 @@ fn nodes_of(members: &Members, broker: BrokerId) -> Nodes {
     nodes.map(|(node, _)| *node).collect()
 }
 
-fn has_majority(voters: &Nodes, sight: &Sight) -> bool {
+fn has_majority(voters: &Nodes, sight: &MemberProgress) -> bool {
     voters.intersection(&sight.caught_up).count() * 2 > voters.len()
 }
 

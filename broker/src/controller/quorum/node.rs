@@ -18,7 +18,7 @@ use super::disk::Disk;
 use super::links::Links;
 use super::log::{Log, Tail};
 use super::machine::Machine;
-use super::members::{self, Sight};
+use super::members::{self, MemberProgress};
 use super::restart::Restart;
 use super::types::{Raft, Types};
 use super::{Description, MemberState, Role};
@@ -201,7 +201,7 @@ impl Node {
         }
     }
 
-    pub(super) fn sight(&self) -> Sight {
+    pub(super) fn sight(&self) -> MemberProgress {
         let Description {
             committed, members, ..
         } = self.describe();
@@ -212,7 +212,7 @@ impl Node {
                 || is_planted(Canary::VoterBeforeCatchUp)
         };
         let begun = members.iter().filter(|it| it.reached.is_some());
-        Sight {
+        MemberProgress {
             leader: self.number,
             caught_up: members
                 .iter()

@@ -30,8 +30,8 @@ fn members(count: u64, voters: &[u64]) -> Members {
     }
 }
 
-fn sight(caught_up: &[u64]) -> Sight {
-    Sight {
+fn sight(caught_up: &[u64]) -> MemberProgress {
+    MemberProgress {
         leader: NodeNumber(1),
         caught_up: nodes(caught_up),
         begun: nodes(caught_up),
