@@ -83,10 +83,18 @@ pub(super) struct Heartbeat {
     /// The broker has removed all files of the topics deleted at or below this offset.
     pub deletions_finished: Option<i64>,
     /// Why the broker asks to be fenced.
+    #[serde(rename = "trouble")]
     pub trouble: Option<String>,
     /// Why the broker asks to be demoted: to lead only partitions that no other broker can.
     #[serde(default)]
     pub degradation: Option<String>,
+}
+
+impl Heartbeat {
+    /// The reported fault, or else the degradation.
+    pub(super) fn problem(&self) -> Option<String> {
+        self.trouble.clone().or_else(|| self.degradation.clone())
+    }
 }
 
 /// The active controller's response to a heartbeat. Other voters respond with `None`.

@@ -30,6 +30,13 @@ pub(crate) struct Condition {
     pub is_followed: bool,
 }
 
+impl Condition {
+    /// The fault, or else the degradation.
+    pub(super) fn into_problem(self) -> Option<String> {
+        self.trouble.or(self.degradation)
+    }
+}
+
 /// Measures how long pending work has made no progress.
 #[derive(Default)]
 pub(crate) struct Stall<T> {

@@ -40,12 +40,7 @@ impl Controller {
                 // The last heartbeat of a dead broker is stale.
                 trouble: session
                     .filter(|_| sessions.lives(broker, now()))
-                    .and_then(|it| {
-                        it.beat
-                            .trouble
-                            .clone()
-                            .or_else(|| it.beat.degradation.clone())
-                    }),
+                    .and_then(|it| it.beat.problem()),
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
@@ -87,7 +82,7 @@ impl Controller {
             _ => {}
         }
         let condition = self.self_check.condition.borrow().clone();
-        let cannot_lead = condition.trouble.or(condition.degradation);
+        let cannot_lead = condition.into_problem();
         let cannot_lead = cannot_lead.filter(|_| image.brokers.len() > 1);
         let cannot_lead =
             cannot_lead.map(|why| format!("this broker gives up its leaderships: {why}"));

@@ -65,8 +65,10 @@ pub(super) struct AskVote {
     pub(super) vote: Vote,
     pub(super) last: Option<EntryId>,
     /// Asks whether the vote would be granted, and changes nothing.
+    #[serde(rename = "is_trial")]
     pub(super) is_trial: bool,
     /// The leader has asked the candidate to take over.
+    #[serde(rename = "is_hand_over")]
     pub(super) is_hand_over: bool,
 }
 
