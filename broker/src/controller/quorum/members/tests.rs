@@ -15,7 +15,7 @@ fn member(broker: i32, directory: u128, wants_vote: bool) -> Member {
     }
 }
 
-/// Node *n* is broker *n* with directory *n*, and wants to vote if it does.
+/// Node *n* is broker *n* with directory *n*. Only the voters have `wants_vote`.
 fn members(count: u64, voters: &[u64]) -> Members {
     let node = |n: u64| {
         (
@@ -30,8 +30,8 @@ fn members(count: u64, voters: &[u64]) -> Members {
     }
 }
 
-fn sight(caught_up: &[u64]) -> Sight {
-    Sight {
+fn sight(caught_up: &[u64]) -> MemberProgress {
+    MemberProgress {
         leader: NodeNumber(1),
         caught_up: nodes(caught_up),
         begun: nodes(caught_up),
