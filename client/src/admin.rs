@@ -1,4 +1,4 @@
-//! Manages topics, their configuration, groups and transactions, and looks at the cluster.
+//! The admin client: manages topics, configs, groups and transactions, and describes the cluster.
 
 mod calls;
 mod cluster;
@@ -41,36 +41,37 @@ use crate::offsets::{self, ListedOffset};
 use crate::record::TopicPartition;
 use calls::Repeat;
 
-/// Manages topics, their configuration, groups and transactions. Clones share their connections.
+/// Manages topics, configs, groups and transactions. Clones share their connections.
 ///
-/// Calls that name several topics return one result per topic, in the order of the question; the outer error is that of
-/// the call as a whole.
+/// Calls that take several topics return one result per topic, in request order. The outer error
+/// applies to the whole call.
 #[derive(Clone)]
 pub struct Admin {
     cluster: Arc<Cluster>,
     settings: Arc<AdminSettings>,
 }
 
-/// A topic of the cluster, in short.
+/// A summary of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
     /// The topic's name.
     pub name: String,
     /// Its id.
     pub id: corelog_protocol::TopicId,
-    /// True for the cluster's own topics.
+    /// Whether this is an internal topic.
     pub internal: bool,
-    /// What an acknowledgement means in it.
+    /// The durability that an acknowledgement guarantees.
     pub durability: corelog_protocol::Durability,
     /// How many partitions it has.
     pub partitions: usize,
 }
 
 impl Admin {
-    /// Reads the settings and connects to the cluster, trying for up to `default.api.timeout.ms`.
+    /// Validates the config and connects to the cluster, retrying for up to
+    /// `default.api.timeout.ms`.
     ///
     /// # Errors
-    /// A setting that is unknown or out of range; no bootstrap server that answers.
+    /// A setting is unknown or out of range, or no bootstrap server responds.
     pub async fn new(config: &ClientConfig) -> Result<Self, ConnectError> {
         let settings = AdminSettings::read(config)?;
         let cluster = Cluster::connect(settings.connection.clone(), settings.api_timeout).await?;
@@ -80,8 +81,9 @@ impl Admin {
         })
     }
 
-    /// The same client, on the same connections, with other time-outs: `call` in the place of `default.api.timeout.ms`,
-    /// and `change` for the answer to a request that creates, deletes or enlarges topics, which comes when that is done.
+    /// Returns a client that shares these connections but has different timeouts. `call` replaces
+    /// `default.api.timeout.ms`. `change` limits the wait for a response to CreateTopics,
+    /// DeleteTopics and CreatePartitions, which the broker sends once the change is complete.
     #[must_use]
     pub fn with_timeouts(&self, call: Duration, change: Duration) -> Self {
         let settings = AdminSettings {
@@ -95,12 +97,12 @@ impl Admin {
         }
     }
 
-    /// Creates topics. A success means that every shard of the broker that was asked serves the topic; so do the other
-    /// live brokers, unless one is several seconds behind with the metadata.
+    /// Creates topics. On success, every shard of the broker that handled the request serves the
+    /// topic. So do the other live brokers, unless their metadata lags by several seconds.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole;
-    /// [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires.
+    /// [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn create_topics(
         &self,
         topics: &[NewTopic],
@@ -127,8 +129,8 @@ impl Admin {
     /// Deletes topics by name.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole;
-    /// [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires.
+    /// [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn delete_topics(
         &self,
         topics: &[&str],
@@ -153,10 +155,10 @@ impl Admin {
             .collect()
     }
 
-    /// All topics, by name.
+    /// Lists all topics, sorted by name.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused.
+    /// The request is rejected, or `default.api.timeout.ms` expires.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, AdminError> {
         let request = MetadataRequest { topics: None };
         let response = self
@@ -178,15 +180,16 @@ impl Admin {
         Ok(topics)
     }
 
-    /// Brings topics to more partitions, without loss. A success means what it does of [`create_topics`](Self::create_topics).
+    /// Adds partitions to topics, keeping their records. Success gives the same guarantee as for
+    /// [`create_topics`](Self::create_topics).
     ///
-    /// Producers and consumers that run notice them when they refresh their metadata, at the latest after
-    /// `metadata.max.age.ms`. A record with a key may go to another partition than the earlier ones of its key: readers
-    /// see the order of a key only up to here, and again from here on.
+    /// Running clients discover the partitions at their next metadata refresh, within
+    /// `metadata.max.age.ms`. Keys may map to different partitions afterwards, so per-key order
+    /// holds before and after the change, but not across it.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole;
-    /// [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires.
+    /// [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn create_partitions(
         &self,
         topics: &[MorePartitions],
@@ -194,10 +197,10 @@ impl Admin {
         self.more_partitions(topics, false, Repeat::Harmful).await
     }
 
-    /// Says what [`create_partitions`](Self::create_partitions) would say, and adds none.
+    /// A dry run of [`create_partitions`](Self::create_partitions).
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires.
     pub async fn validate_create_partitions(
         &self,
         topics: &[MorePartitions],
@@ -228,10 +231,11 @@ impl Admin {
             .collect()
     }
 
-    /// Offsets by place or time. `None` means that no record is at or after the time asked for.
+    /// Looks up offsets by log position or timestamp. `None` means that there is no record at or
+    /// after the timestamp.
     ///
     /// # Errors
-    /// A partition that does not exist, or no answer within `default.api.timeout.ms`.
+    /// A partition does not exist, or `default.api.timeout.ms` expires.
     pub async fn list_offsets(
         &self,
         queries: &[(TopicPartition, OffsetQuery)],
@@ -257,16 +261,16 @@ impl Admin {
         .await
     }
 
-    /// Deletes the oldest records of partitions. Each result is the offset that the log starts at once that is
-    /// durable: no restart brings a deleted record back. A log that starts there already, or further on, is left as it
-    /// is.
+    /// Deletes the oldest records of partitions. Each result is the new log start offset, returned
+    /// once it is durable: deleted records never reappear after a restart. The log start offset
+    /// never moves backwards.
     ///
-    /// A call whose answer is lost is sent again: with [`DeleteUntil::HighWatermark`] it then also deletes what was
-    /// written meanwhile.
+    /// The request is retried if its response is lost. With [`DeleteUntil::HighWatermark`], the
+    /// retry also deletes records written in the meantime.
     ///
     /// # Errors
-    /// Per partition: an offset beyond the high watermark, a topic whose `cleanup.policy` does not hold `delete`, a
-    /// partition that does not exist, or no answer within `default.api.timeout.ms`.
+    /// Per partition: the offset is above the high watermark, `cleanup.policy` does not include
+    /// `delete`, the partition does not exist, or `default.api.timeout.ms` expires.
     pub async fn delete_records(
         &self,
         deletions: &[(TopicPartition, DeleteUntil)],

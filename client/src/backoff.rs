@@ -1,5 +1,5 @@
-//! Waiting between attempts: doubled each time up to a maximum, with jitter so that many clients that lost one broker do
-//! not come back at the same instant.
+//! Exponential backoff, with jitter so that clients that lose the same broker do not all retry at
+//! once.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use rand::Rng;
 
 use crate::config::BackoffSettings;
 
-/// How far a wait strays from its nominal length, as in Kafka (KIP-580).
+/// The relative jitter, as in Kafka (KIP-580).
 const JITTER: f64 = 0.2;
 
 #[derive(Debug)]

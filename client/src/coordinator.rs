@@ -1,5 +1,5 @@
-//! The way to the coordinator of a group or of a transactional id: looked up when first needed, and again when it turned
-//! out to be elsewhere.
+//! Finds and caches the coordinator of a group or transactional id, and rediscovers it when it
+//! moves.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -22,14 +22,14 @@ pub(crate) struct Coordinator {
     node: Mutex<Option<Node>>,
 }
 
-/// What a coordinator looks after.
+/// The coordinator key.
 #[derive(Debug)]
 enum Subject {
     Group(String),
     Transactions(String),
 }
 
-/// What every answer of a coordinator says.
+/// The fields common to all coordinator responses.
 pub(crate) trait FromCoordinator {
     fn error(&self) -> ErrorCode;
     fn error_message(&self) -> Option<&str>;
@@ -63,7 +63,7 @@ from_coordinator! {
     EndTransactionResponse,
 }
 
-/// Of answers that are another one under a name of their own.
+/// For responses that are newtypes of another response.
 macro_rules! from_coordinator_within {
     ($($response:ty,)*) => {
         $(impl FromCoordinator for $response {
@@ -101,7 +101,7 @@ impl FromCoordinator for ListGroupsResponse {
     }
 }
 
-/// Of answers about the one group that was asked about.
+/// For batched responses to a request for a single group.
 macro_rules! from_coordinator_of_one {
     ($($response:ty,)*) => {
         $(impl FromCoordinator for $response {
@@ -142,8 +142,8 @@ impl Coordinator {
         }
     }
 
-    /// Asks the coordinator once. Its answer may hold an error; if that says that another one is to be asked, the next
-    /// call does.
+    /// Sends one request to the coordinator. The response may carry an error code; if the
+    /// coordinator has moved, the next call rediscovers it.
     pub(crate) async fn call<R>(&self, request: &R) -> Result<R::Response, RequestError>
     where
         R: Request<Response: FromCoordinator>,
@@ -151,7 +151,7 @@ impl Coordinator {
         self.call_noting(request, &mut false).await
     }
 
-    /// As [`call`](Self::call); sets `sent` before the first byte of the request may have left.
+    /// Like [`call`](Self::call), but sets `sent` before any byte of the request can be written.
     pub(crate) async fn call_noting<R>(
         &self,
         request: &R,
@@ -183,7 +183,7 @@ impl Coordinator {
         answer
     }
 
-    /// Where the coordinator is: known, or asked of any broker.
+    /// Returns the cached coordinator, or looks it up through any broker.
     pub(crate) async fn find(&self) -> Result<Node, RequestError> {
         if let Some(node) = *self.node.lock().unwrap_or_else(PoisonError::into_inner) {
             return Ok(node);
@@ -236,7 +236,7 @@ impl Coordinator {
         *self.node.lock().unwrap_or_else(PoisonError::into_inner) = node;
     }
 
-    /// Unless somebody has found another one meanwhile.
+    /// Clears the cache, unless another call has already found a different coordinator.
     fn forget(&self, failed: Node) {
         let mut node = self.node.lock().unwrap_or_else(PoisonError::into_inner);
         if *node == Some(failed) {

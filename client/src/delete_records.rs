@@ -1,4 +1,4 @@
-//! Has the leaders of partitions delete their oldest records.
+//! Sends DeleteRecords to partition leaders.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::cluster::Cluster;
 use crate::leaders::{Answered, Asked, Found, Inquiry, ask_each};
 use crate::record::TopicPartition;
 
-/// Deletes, again and again while leaders are not to be had, for at most `within`. Returns where
-/// each log starts now.
+/// Deletes records, retrying for up to `within` while leaders are unavailable. Returns the new log
+/// start offsets.
 pub(crate) async fn delete_records(
     cluster: &Cluster,
     deletions: &[(TopicPartition, DeleteUntil)],
@@ -51,7 +51,7 @@ impl Inquiry for Deletion {
             partition: answer.partition,
             error: answer.error,
             error_message: answer.error_message,
-            // Beside a success the leader always tells.
+            // Always present on success.
             found: answer.log_start_offset.unwrap_or(Offset::ZERO),
         });
         answered.collect()

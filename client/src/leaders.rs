@@ -1,4 +1,5 @@
-//! Asks the leaders of partitions, each for its own, again and again while they are not to be had.
+//! Fans per-partition queries out to the partition leaders, and retries while leaders are
+//! unavailable.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,13 +15,13 @@ use crate::error::{ConsumeError, words};
 use crate::record::TopicPartition;
 use crate::troubles::NO_LEADER;
 
-/// A request that names partitions, goes to their leader, and is answered partition by partition.
+/// An API that is sent to partition leaders and returns a result per partition.
 pub(crate) trait Inquiry {
-    /// What is asked of one partition.
+    /// The per-partition argument.
     type Question: Copy;
-    /// What a leader answers when it does not refuse.
+    /// The per-partition result on success.
     type Found;
-    /// The request that carries the questions.
+    /// The request message.
     type Request: Request;
     /// What is being done, for error messages.
     const ACTION: &'static str;
@@ -28,11 +29,11 @@ pub(crate) trait Inquiry {
     /// The request to one leader.
     fn request(&self, asked: Vec<Asked<Self::Question>>) -> Self::Request;
 
-    /// The answers in a leader's response.
+    /// Extracts the per-partition results.
     fn answers(response: <Self::Request as Request>::Response) -> Vec<Answered<Self::Found>>;
 }
 
-/// One question as its leader gets it.
+/// One partition's entry in a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Asked<Q> {
     pub(crate) topic_id: TopicId,
@@ -41,7 +42,7 @@ pub(crate) struct Asked<Q> {
     pub(crate) question: Q,
 }
 
-/// One answer as its leader gave it.
+/// One partition's entry in a response.
 pub(crate) struct Answered<F> {
     pub(crate) topic_id: TopicId,
     pub(crate) partition: PartitionIndex,
@@ -50,10 +51,10 @@ pub(crate) struct Answered<F> {
     pub(crate) found: F,
 }
 
-/// What became of each question.
+/// The result for each partition.
 pub(crate) type Found<F> = HashMap<TopicPartition, Result<F, ConsumeError>>;
 
-/// Asks for at most `within`.
+/// Runs the queries, retrying for up to `within`.
 pub(crate) async fn ask_each<I: Inquiry>(
     cluster: &Cluster,
     inquiry: &I,
@@ -76,7 +77,7 @@ pub(crate) async fn ask_each<I: Inquiry>(
         if left.is_empty() {
             return found;
         }
-        // The first round costs no wait where only the metadata is missing.
+        // Skip the backoff if nothing was sent because the topics' metadata was missing.
         let asked = left
             .iter()
             .any(|(partition, _)| image.topics.contains_key(&partition.topic));
@@ -139,7 +140,7 @@ pub(crate) async fn ask_each<I: Inquiry>(
     }
 }
 
-/// A topic that the cluster does not know, or a partition beyond its count.
+/// Fails if the metadata shows that the topic or partition does not exist.
 pub(crate) fn check_exists(
     image: &ClusterImage,
     partition: &TopicPartition,
@@ -167,7 +168,7 @@ enum Answer<F> {
     Never(ConsumeError),
 }
 
-/// What one leader is asked, and the names of the partitions it is about.
+/// The queries for one leader, and their partitions.
 type Questions<Q> = (Vec<Asked<Q>>, Vec<TopicPartition>);
 
 async fn ask_leaders<I: Inquiry>(
@@ -197,7 +198,7 @@ async fn ask_leaders<I: Inquiry>(
         });
         names.push(partition.clone());
     }
-    // Each for itself: a leader that hangs takes nobody else's answer away.
+    // Time out each leader separately, so that a hung leader does not discard the other responses.
     let asking = by_node.into_iter().map(async |(node, (asked, names))| {
         let unanswered = names.clone();
         let asking = ask_leader(cluster, node, inquiry, asked, names);

@@ -1,133 +1,142 @@
-//! Corelog's client: write records to topics, read them in groups, and administer brokers, over the native protocol.
+//! Corelog's native protocol client: producer, consumers and admin client.
 //!
-//! # A whole program
+//! # Example
 //!
-//! It makes a topic, sends a thousand orders of ten customers, and bills them as a member of a group. Start a broker
-//! (`corelog-broker --data-dir /tmp/corelog`), and run it with
+//! This program creates a topic, produces a thousand orders for ten customers, and bills them in a
+//! consumer group. Start a broker (`corelog-broker --data-dir /tmp/corelog`), then run
 //! `cargo run -p corelog-client --example guide -- 127.0.0.1:9190`.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/guide.rs")]
 //! ```
 //!
-//! Everything runs on the caller's tokio runtime, and every type is built from a [`ClientConfig`] of Kafka's setting names. A
-//! setting that is unknown, out of range, or contradicts another one is an error of the constructor that names it.
+//! Everything runs on the caller's tokio runtime. Each client is built from a [`ClientConfig`] with
+//! Kafka's key names. The constructor rejects unknown, out-of-range and conflicting settings by
+//! name.
 //!
-//! # Writing
+//! # Producing
 //!
-//! [`Producer::send`] copies a record into the batch of its partition and returns a [`Delivery`], the acknowledgement to come.
-//! It waits only while `buffer.memory` is full or the topic is unknown, for up to `max.block.ms`.
+//! [`Producer::send`] copies a record into its partition's batch and returns a [`Delivery`], a
+//! future for the acknowledgement. It waits only for `buffer.memory` or topic metadata, for up to
+//! `max.block.ms`.
 //!
-//! - **Where a record goes.** To the partition it names; else to that of its key, the same that Kafka's Java clients choose;
-//!   else where a batch is being filled (`partitioner`). Clients on librdkafka choose others unless they are told: see
-//!   [`Producer`].
-//! - **Order.** Records of one partition are written in the order of the calls of `send`, also when connections break, brokers
-//!   restart and batches are sent again. That holds with `enable.idempotence` (the default), and without it with
+//! - **Partitioning.** An explicit partition wins. Otherwise the key is hashed as in Kafka's Java
+//!   client, and records without a key follow `partitioner`. librdkafka hashes differently by
+//!   default: see [`Producer`].
+//! - **Ordering.** A partition's records are written in `send` order, across reconnects, broker
+//!   restarts and retries. This requires `enable.idempotence` (the default) or
 //!   `max.in.flight.requests.per.connection=1`.
-//! - **Once.** With `enable.idempotence` a batch that is sent again is written once: the broker knows what the last five requests
-//!   of each producer brought for a partition. A program that calls `send` twice writes twice.
-//! - **Durable.** With `acks=all` (the default) an acknowledged record survives what the topic's `durability` says: at
-//!   `sync` a power cut, at `written` the end of the broker's process.
-//! - **Failure.** A delivery fails when no acknowledgement came within `delivery.timeout.ms`, or the broker refused for good.
-//!   After a time-out nobody knows whether the record was written.
+//! - **Idempotence.** With `enable.idempotence`, a retried batch is written once: the broker tracks
+//!   each producer's last five requests per partition. Calling `send` twice writes twice.
+//! - **Durability.** With `acks=all` (the default), the topic's `durability` applies: an
+//!   acknowledged record survives a power loss with `sync`, and a process crash with `written`.
+//! - **Failure.** A delivery fails after `delivery.timeout.ms`, or on a fatal broker error. After a
+//!   timeout, the record may or may not have been written.
 //!
-//! # Reading
+//! # Consuming
 //!
-//! A [`GroupConsumer`] shares the partitions of its topics with the other members of its `group.id`. The coordinator, a core of
-//! a broker, decides who reads what (KIP-848); members that keep a partition read on during a rebalance. What was processed is
-//! committed, by itself or by hand, and another member goes on from there: see [`GroupConsumer`] for what is lost, what is
-//! repeated, and how a program that stores its offsets with its results counts each record exactly once.
+//! A [`GroupConsumer`] shares its topics' partitions with the other members of its `group.id`. The
+//! group coordinator assigns them (KIP-848), and members keep consuming their retained partitions
+//! during a rebalance. Offsets are committed automatically or manually, and a partition's next
+//! owner resumes from there. See [`GroupConsumer`] for at-least-once and exactly-once processing.
 //!
-//! A [`Consumer`] reads partitions that the program names, without a group.
+//! A [`Consumer`] reads manually assigned partitions, without a group.
 //!
-//! A record borrows from the batch it came in; [`GroupConsumer::poll_batches`] hands out whole batches undecoded.
+//! Records share the memory of their batch. [`GroupConsumer::poll_batches`] returns whole batches
+//! undecoded.
 //!
 //! # Transactions
 //!
-//! What a producer with a `transactional.id` sends between [`Producer::begin`] and [`Producer::commit`], to any partitions, is
-//! seen whole or not at all by readers with `isolation.level=read_committed`. Other readers see every record at once, aborted
-//! ones too. A committed transaction survives a power cut, whatever `durability` its topics have.
+//! Records that a producer with a `transactional.id` sends between [`Producer::begin`] and
+//! [`Producer::commit`], to any partitions, are atomic for consumers with
+//! `isolation.level=read_committed`. Other consumers see every record immediately, including
+//! aborted ones. A committed transaction survives a power loss, regardless of its topics'
+//! `durability`.
 //!
-//! | to have | use | example |
+//! | goal | use | example |
 //! |---|---|---|
-//! | no record lost or doubled by the producer's retries | a plain [`Producer`]: no transaction is needed | `produce` |
-//! | several records that count together | [`Producer::begin`], [`commit`](Producer::commit), [`abort`](Producer::abort) | `transfers` |
-//! | records made of other records, each exactly once | [`Transform`] | `transform` |
-//! | the same where one output stands for many records, or the program decides when to commit | a loop with [`Producer::commit_offsets`] and [`GroupConsumer::rewind`] | `exactly_once_by_hand` |
-//! | results in a database, each exactly once | no transaction: keep the offsets in that database, see [`GroupConsumer`] | |
+//! | no loss or duplicates from producer retries | a plain [`Producer`]; no transaction is needed | `produce` |
+//! | write several records atomically | [`Producer::begin`], [`commit`](Producer::commit), [`abort`](Producer::abort) | `transfers` |
+//! | consume, transform and produce exactly once | [`Transform`] | `transform` |
+//! | the same with aggregation, or custom commit points | a loop with [`Producer::commit_offsets`] and [`GroupConsumer::rewind`] | `exactly_once_by_hand` |
+//! | exactly-once results in a database | no transaction: store the offsets in that database, see [`GroupConsumer`] | |
 //!
-//! - **Cost.** A transaction waits for three flushes of the broker's disk in a row, however large it is. For throughput, commit
-//!   about every 100 ms and not after each record. A producer has one transaction at a time.
-//! - **Open transactions hold readers back.** A reader of committed records stops at the first record of one, also where others
-//!   have written behind it. That lasts for at most `transaction.timeout.ms`.
-//! - **One producer for each id.** A new producer fences the one that had its `transactional.id`, and aborts what that has open.
+//! - **Cost.** A transaction of any size waits for three sequential fsyncs on the broker. For
+//!   throughput, commit about every 100 ms, not after each record. A producer has one transaction
+//!   at a time.
+//! - **Open transactions block consumers.** A `read_committed` consumer stops at the first record
+//!   of an open transaction, even if other producers have written after it, for up to
+//!   `transaction.timeout.ms`.
+//! - **One producer per id.** A new producer fences the previous owner of its `transactional.id`,
+//!   and aborts that producer's open transaction.
 //!
-//! [`TransactionError::remedy`] says what to do after an error:
+//! [`TransactionError::remedy`] tells how to recover from an error:
 //!
-//! | remedy | when | the program |
+//! | remedy | when | action |
 //! |---|---|---|
-//! | [`Abort`](Remedy::Abort) | a record was not written, the transaction timed out, its partitions went to another member | aborts, rewinds its consumer, and does the work again |
-//! | [`Discard`](Remedy::Discard) | a record can never be written: it is too large, or invalid | aborts, and does not send that record again |
-//! | [`Commit`](Remedy::Commit) | an earlier call of `commit` has not ended | calls `commit` |
-//! | [`GoOn`](Remedy::GoOn) | `abort` found the transaction committed | begins the next one |
-//! | [`Retry`](Remedy::Retry) | no answer within `delivery.timeout.ms`; a commit may have happened | makes the same call again |
-//! | [`GiveUp`](Remedy::GiveUp) | the producer is fenced, or a call was out of turn | ends |
+//! | [`Abort`](Remedy::Abort) | a record was not written, the transaction timed out, or input partitions were reassigned | abort, rewind the consumer, and redo the work |
+//! | [`Discard`](Remedy::Discard) | a record is too large or invalid | abort, and do not resend that record |
+//! | [`Commit`](Remedy::Commit) | an earlier `commit` has not completed | call `commit` |
+//! | [`GoOn`](Remedy::GoOn) | `abort` found the transaction committed | begin the next one |
+//! | [`Retry`](Remedy::Retry) | no response within `delivery.timeout.ms`; a commit may have succeeded | repeat the call |
+//! | [`GiveUp`](Remedy::GiveUp) | the producer is fenced, or a call was invalid in its state | stop |
 //!
 //! # Errors
 //!
-//! Each operation has its own error type. `is_retriable()` tells whether the same call may succeed later without a change by
-//! the program: a broker restarts, a partition changes its leader, a group rebalances. Until then the client itself tries
-//! again, with pauses from `retry.backoff.ms` to `retry.backoff.max.ms`, for a bounded time:
+//! Each operation has its own error type. `is_retriable()` tells whether the same call may succeed
+//! later, as after a broker restart, leader change or rebalance. The client first retries
+//! internally, backing off from `retry.backoff.ms` to `retry.backoff.max.ms`, until a timeout:
 //!
-//! | what | tries for |
+//! | operation | timeout |
 //! |---|---|
-//! | sending a record, from `send` to the acknowledgement | `delivery.timeout.ms` |
-//! | room in the buffer, a topic's metadata, a producer's id | `max.block.ms` |
+//! | delivering a record, from `send` to the acknowledgement | `delivery.timeout.ms` |
+//! | waiting for buffer memory, topic metadata or a producer id | `max.block.ms` |
 //! | each step of committing or aborting a transaction | `delivery.timeout.ms` |
-//! | everything else: a group's commits, offsets, administration | `default.api.timeout.ms` |
-//! | one request on one connection | `request.timeout.ms` |
+//! | everything else: offset commits, offset lookups, admin calls | `default.api.timeout.ms` |
+//! | a single request | `request.timeout.ms` |
 //!
-//! # Standing still
+//! # Stalls
 //!
-//! What a client waits for it tells as `tracing` events of the target `corelog_client::trouble`, in whole sentences: a
-//! warning when no broker can be connected to, or when one has refused a partition, a group or a producer for two seconds,
-//! and an info when it goes on. Each is told once, however often it is tried again. `corelog produce` and
-//! `corelog consume` print them.
+//! The client reports stalls as `tracing` events with the target `corelog_client::trouble`. It logs
+//! a warning when it cannot connect to a broker, or when a partition, group or producer has had
+//! retriable errors for two seconds, and an info event on recovery. Each stall is logged once,
+//! regardless of retries. `corelog produce` and `corelog consume` print these events.
 //!
 //! # Throughput and latency
 //!
-//! | to have | set |
+//! | goal | tuning |
 //! |---|---|
-//! | more records a second | `batch.size` to 1 MiB, `linger.ms` to 5 or more, several records in flight: await deliveries later, and many of them by [`Deliveries`] |
-//! | less waiting for a record | `linger.ms=0`; the topic's `durability=written`, if a power cut may take the last moment |
+//! | higher throughput | `batch.size` of 1 MiB, `linger.ms` of 5 or more; await deliveries later, in bulk with [`Deliveries`] |
+//! | lower latency | `linger.ms=0`; the topic's `durability=written`, if a power loss may drop the latest records |
 //! | fewer bytes | `compression.type=lz4` or `zstd` |
 //! | larger reads | `max.partition.fetch.bytes`, `max.poll.records`, [`GroupConsumer::poll_batches`] |
 //!
-//! The client knows which core of which broker owns a partition and keeps one connection to each core that it needs, so that a
-//! record reaches its owner without a hop.
+//! The client connects directly to the broker shard that owns each partition, so records need no
+//! cross-core hop.
 //!
-//! # Several brokers
+//! # Clusters
 //!
-//! One address in `bootstrap.servers` that answers is enough; name several, so that there is one while a broker is away. A broker
-//! that is dead or silent holds up its own partitions, and the groups and transactional ids that it coordinates. Readers go on with
-//! the other partitions, and records without a key go to those. Records that must go to it wait for `delivery.timeout.ms`, and take
-//! their part of `buffer.memory` meanwhile.
+//! One reachable address in `bootstrap.servers` is enough; list several to tolerate an outage. A
+//! dead or unresponsive broker stalls its own partitions, and the groups and transactional ids that
+//! it coordinates. Consumers continue with the other partitions, and records without a key are sent
+//! to those. Records bound to that broker wait for up to `delivery.timeout.ms`, and occupy
+//! `buffer.memory` meanwhile.
 //!
 //! # Where to look
 //!
 //! | for | see |
 //! |---|---|
-//! | settings of connections, producers, readers, members, transforms | [`ClientConfig`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`Transform`] |
-//! | sending, and what became of it | the example `produce` |
-//! | hearing which partitions come and go | [`RebalanceListener`], the example `consume_in_a_group` |
-//! | state per key, committed by hand | the example `keyed_processing` |
-//! | topics, partitions, settings, groups, offsets, brokers, voters | [`Admin`] |
+//! | settings | [`ClientConfig`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`Transform`] |
+//! | producing and checking deliveries | the example `produce` |
+//! | rebalance callbacks | [`RebalanceListener`], the example `consume_in_a_group` |
+//! | per-key state with manual commits | the example `keyed_processing` |
+//! | topics, partitions, configs, groups, offsets, brokers, voters | [`Admin`] |
 //!
-//! # Inside
+//! # Internals
 //!
-//! The layers, top down: `transform`; `producer` and `admin`; `group`; `consumer`; `leaders` and `coordinator` (who answers for
-//! a partition, and for a group or a transactional id); `cluster` (metadata, a connection per broker and shard); `connection`
-//! (one socket: frames, pipelining, subscriptions). Nothing below knows anything above.
+//! The layers, top down: `transform`; `producer` and `admin`; `group`; `consumer`; `leaders` and
+//! `coordinator` (request routing); `cluster` (metadata and the connection pool); `connection` (one
+//! socket: framing, pipelining, subscriptions). No layer depends on one above it.
 #![warn(missing_docs)]
 
 mod admin;

@@ -1,23 +1,23 @@
-//! What clients tell about topics and their partitions.
+//! Partition metadata, as exposed to applications.
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ShardId};
 
 use crate::cluster::Topic;
 
-/// A partition and where it is led.
+/// A partition's leader and replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionInfo {
     /// The partition's index in its topic.
     pub partition: PartitionIndex,
     /// The broker that leads it, if one does.
     pub leader: Option<BrokerId>,
-    /// The core of that broker which owns it.
+    /// The leader's shard that owns the partition.
     pub leader_shard: Option<ShardId>,
-    /// Counts the leaders the partition has had.
+    /// The leader epoch.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The brokers that hold a copy.
+    /// The assigned replicas.
     pub replicas: Vec<BrokerId>,
-    /// Those of them that have everything acknowledged with `acks=all`.
+    /// The ISR: the replicas that have every record acknowledged with `acks=all`.
     pub in_sync_replicas: Vec<BrokerId>,
 }
 

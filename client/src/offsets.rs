@@ -1,4 +1,4 @@
-//! Asks the leaders of partitions for offsets: the log's start, its end, or the first record at or after a time.
+//! Sends ListOffsets to partition leaders, for the earliest offset, the latest, or a timestamp.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::error::ConsumeError;
 use crate::leaders::{Answered, Asked, Found, Inquiry, ask_each};
 use crate::record::TopicPartition;
 
-/// What a leader found.
+/// The result of ListOffsets for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset; for a time, of the first record at or after it.
+    /// The offset. For a timestamp query, that of the first record at or after the timestamp.
     pub offset: Offset,
-    /// That record's time, when a time was asked for.
+    /// That record's timestamp, for a timestamp query.
     pub timestamp: Option<Timestamp>,
 }
 
-/// Asks for one offset per partition; the first error is the whole call's.
+/// Looks up one offset per partition. Any partition's error fails the call.
 pub(crate) async fn list_offsets(
     cluster: &Cluster,
     queries: &[(TopicPartition, OffsetQuery)],
@@ -37,7 +37,7 @@ pub(crate) async fn list_offsets(
         .collect()
 }
 
-/// Asks for one offset per partition, again and again while leaders are not to be had, for at most `within`.
+/// Looks up one offset per partition, retrying for up to `within` while leaders are unavailable.
 pub(crate) async fn list_offsets_each(
     cluster: &Cluster,
     queries: &[(TopicPartition, OffsetQuery)],
@@ -54,8 +54,8 @@ pub(crate) async fn list_offsets_each(
         .collect()
 }
 
-/// As [`list_offsets_each`], with the epoch of the leader that answered: by it a later leader sees whether its log still
-/// reaches the offset.
+/// Like [`list_offsets_each`], but also returns the leader epoch, which lets a later leader detect
+/// truncation.
 pub(crate) async fn positions_each(
     cluster: &Cluster,
     queries: &[(TopicPartition, OffsetQuery)],
@@ -104,7 +104,7 @@ impl Inquiry for OffsetsAt {
     }
 }
 
-/// A list without the duplicates that a caller may have put in.
+/// Builds one query per distinct partition.
 pub(crate) fn each_once(
     partitions: &[TopicPartition],
     query: OffsetQuery,

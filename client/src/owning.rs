@@ -1,4 +1,4 @@
-//! Records that own what they hold.
+//! Producer records that own their key or value.
 
 use bytes::Bytes;
 use corelog_protocol::{PartitionIndex, Timestamp};
@@ -21,9 +21,9 @@ use crate::record::{Header, ProducerRecord};
 pub struct OwningRecord<'a> {
     /// Everything that is borrowed.
     borrowed: ProducerRecord<'a>,
-    /// In the place of the borrowed one.
+    /// Overrides the borrowed key.
     key: Option<Bytes>,
-    /// In the place of the borrowed one.
+    /// Overrides the borrowed value.
     value: Option<Bytes>,
 }
 
@@ -90,10 +90,10 @@ impl<'a> From<ProducerRecord<'a>> for OwningRecord<'a> {
     }
 }
 
-/// What a key or a value can be: a reference to anything that is bytes, or a `String`, a `Vec<u8>` or `Bytes`, of which
-/// nothing is copied before the producer does, or an array such as `id.to_be_bytes()`.
+/// A record key or value: a reference to bytes, a `String`, a `Vec<u8>`, `Bytes`, or an array such
+/// as `id.to_be_bytes()`. Only arrays are copied before the producer appends the record.
 pub trait Content<'a>: sealed::Content {
-    /// The record that holds it: one that borrows, or one that owns.
+    /// The resulting record type, borrowing or owning.
     type Record: Into<OwningRecord<'a>>;
 
     #[doc(hidden)]
@@ -188,7 +188,7 @@ impl RecordToSend for OwningRecord<'_> {
     }
 }
 
-/// Keeps other crates from adding to the kinds there are.
+/// Prevents implementations in other crates.
 mod sealed {
     use super::{Bytes, OwningRecord, ProducerRecord};
 

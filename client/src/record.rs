@@ -1,4 +1,4 @@
-//! Records as callers see them, going out and coming in.
+//! The public record types of producers and consumers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl<'a> ProducerRecord<'a> {
         key.into_key(self)
     }
 
-    /// Sets the value: what a key can be too.
+    /// Sets the value. Accepts the same types as `key`.
     #[inline]
     #[must_use]
     pub fn value<C: Content<'a>>(self, value: C) -> C::Record {
@@ -105,8 +105,7 @@ impl<'a> ProducerRecord<'a> {
         self
     }
 
-    /// Sets the record's time. A program that knows it, or sends many records at one moment, saves `send` a look at the clock
-    /// for each.
+    /// Sets the timestamp. This also saves `send` a clock read per record.
     #[must_use]
     pub fn timestamp(mut self, timestamp: Timestamp) -> Self {
         self.timestamp = Some(timestamp);
@@ -114,21 +113,21 @@ impl<'a> ProducerRecord<'a> {
     }
 }
 
-/// Where an acknowledged record stands.
+/// The location and timestamp of an acknowledged record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
     /// The topic's name.
     pub topic: Arc<str>,
     /// The partition it was written to.
     pub partition: PartitionIndex,
-    /// Its offset; `None` with `acks=0`, where the broker says nothing.
+    /// Its offset; `None` with `acks=0`.
     pub offset: Option<Offset>,
     /// Its time: the sender's, or the broker's in topics with `message.timestamp.type=LogAppendTime`.
     pub timestamp: Timestamp,
 }
 
-/// A record read. Key, value and headers share the memory of the batch they came in: keep a copy of what is kept for
-/// long.
+/// A consumed record. Its key, value and headers keep the whole batch in memory, so copy them for
+/// long-term storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
     /// The topic's name.
@@ -149,7 +148,7 @@ pub struct ConsumerRecord {
     pub headers: Vec<RecordHeader>,
 }
 
-/// A header of a record read.
+/// A header of a consumed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
     /// The header's key; keys may repeat.

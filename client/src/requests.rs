@@ -1,4 +1,4 @@
-//! Which response answers which request.
+//! Maps each request type to its response type.
 
 use corelog_protocol::native::{
     AbortTransactionRequest, AbortTransactionResponse, AlterBrokerConfigsRequest,

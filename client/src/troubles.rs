@@ -1,8 +1,7 @@
-//! What holds a client up for a while, told once when it begins and once when it is over: a client tries again by
-//! itself, and whoever runs the program would otherwise see it stand still without a word.
+//! Logs stalls, which the client's internal retries would otherwise hide from the operator.
 //!
-//! It is told as `tracing` events of [`TARGET`], in whole sentences: a warning, and an info when it is over. What is
-//! tried again under the same name within [`FORGOTTEN_AFTER`] belongs to the same trouble.
+//! Each stall produces one warning and one info event on recovery, with the `tracing` target
+//! [`TARGET`]. Failures of the same subject within `EXPIRE_AFTER` belong to the same stall.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,36 +13,37 @@ use corelog_protocol::ErrorCode;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-/// Named in the crate's documentation: programs listen to it.
+/// Public interface: applications filter on this target.
 const TARGET: &str = "corelog_client::trouble";
 
-/// How long something must be refused before it is told: whatever passes sooner is part of every restart.
+/// Shorter stalls are normal during a broker restart, and are not logged.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Longer than any pause between two attempts, time-outs included: nobody wants any more what was not tried for so long.
+/// Longer than any gap between retries, including timeouts. A subject with no attempt for this long
+/// is no longer in use.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);
 
-/// Why nothing goes on with a topic that is not there, and what helps.
+/// The stall reason and remedy for a nonexistent topic.
 pub(crate) fn no_such_topic(name: &str) -> String {
     let code = ErrorCode::UnknownTopicOrPartition;
     format!("{code}: there is no such topic; `corelog topic create {name}` makes it")
 }
 
-/// Why nothing goes on with a partition that has no leader, and what helps.
+/// The stall reason and remedy for a leaderless partition.
 pub(crate) const NO_LEADER: &str =
     "LEADER_NOT_AVAILABLE: its broker is away; `corelog cluster describe` shows which one";
 
 #[derive(Default)]
 pub(crate) struct Troubles {
-    /// Addresses at which nobody can be talked to.
+    /// Addresses that cannot be connected to.
     unreachable: Mutex<Standstill>,
-    /// Partitions, groups and the like that a broker refuses for the moment.
+    /// Partitions, groups and other subjects that are getting retriable errors.
     refused: Mutex<Standstill>,
-    /// So that what goes well costs no lock.
+    /// Keeps the success path lock-free.
     are_refusals: AtomicBool,
 }
 
-/// Things that do not go on, by their names, and whether that was told.
+/// The stalled subjects by name, and whether the warning has been logged.
 #[derive(Default)]
 struct Standstill {
     since: BTreeMap<String, Attempts>,
@@ -56,7 +56,7 @@ struct Attempts {
 }
 
 impl Troubles {
-    /// None of these addresses could be connected to; `why` names the last one.
+    /// Records that connecting failed for all `addresses`. `why` is the last error.
     pub(crate) fn unreachable<'a>(
         &self,
         addresses: impl IntoIterator<Item = &'a str>,
@@ -72,7 +72,7 @@ impl Troubles {
         }
     }
 
-    /// A connection stands to one of these addresses, by `address`.
+    /// Records a successful connection to `address`, which ends the stall for all `addresses`.
     pub(crate) fn reached<'a>(&self, addresses: impl IntoIterator<Item = &'a str>, address: &str) {
         let mut unreachable = lock(&self.unreachable);
         let mut is_over = false;
@@ -84,13 +84,13 @@ impl Troubles {
         }
     }
 
-    /// A broker that can be talked to refuses this for the moment.
+    /// Records a retriable error from a reachable broker.
     pub(crate) fn refused(&self, what: &dyn Display, why: &dyn Display) {
         self.refused_for(PATIENCE, what, why);
     }
 
-    /// As [`refused`](Self::refused), for a topic that is not there: no restart explains it, only a topic that was made
-    /// a moment ago.
+    /// Like [`refused`](Self::refused), for a nonexistent topic. Warns sooner, because only a very
+    /// recent creation explains it, not a restart.
     pub(crate) fn missing(&self, topic: &dyn Display, why: &dyn Display) {
         self.refused_for(PATIENCE / 4, topic, why);
     }
@@ -106,7 +106,7 @@ impl Troubles {
         }
     }
 
-    /// This goes well.
+    /// Records a success.
     #[inline]
     pub(crate) fn served(&self, what: &dyn Display) {
         if self.are_refusals.load(Ordering::Relaxed) {
@@ -114,7 +114,7 @@ impl Troubles {
         }
     }
 
-    /// Nobody waits for this any more, and whoever did is told so.
+    /// Drops a subject whose operation has returned an error to the caller.
     pub(crate) fn given_up(&self, what: &dyn Display) {
         let mut refused = lock(&self.refused);
         refused.since.remove(&what.to_string());
@@ -137,7 +137,7 @@ fn lock(standstill: &Mutex<Standstill>) -> MutexGuard<'_, Standstill> {
 }
 
 impl Standstill {
-    /// Notes an attempt that failed; true if it is time to tell.
+    /// Returns true if the warning should be logged now.
     fn goes_on(&mut self, what: &str, patience: Duration) -> bool {
         let now = Instant::now();
         self.forget_old(now);
@@ -152,7 +152,7 @@ impl Standstill {
         is_news
     }
 
-    /// Notes that something goes on; true if it was told that it does not, and nothing else is left.
+    /// Records a success. Returns true if that ends a stall that was logged.
     fn is_over(&mut self, what: &str) -> bool {
         self.since.remove(what);
         self.forget_old(Instant::now());

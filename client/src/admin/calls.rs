@@ -1,4 +1,4 @@
-//! Sends a request to whoever answers it, until there is an answer or the time is over.
+//! Routes admin requests, and retries them until they succeed or time out.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use crate::connection::{Request, name_of};
 use crate::coordinator::{Coordinator, FromCoordinator};
 use crate::error::{AdminError, ConnectionError, RequestError, words};
 
-/// What becomes of the cluster when a request is carried out twice.
+/// Whether a request may safely be executed twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Repeat {
-    /// Nothing: it only asks.
+    /// Repeating it has no side effects.
     Harmless,
-    /// The same as after once.
+    /// It changes the cluster, but repeating it gives the same result.
     Idempotent,
-    /// The second time may meet, or undo, what somebody else did in between.
+    /// A repeat may conflict with, or undo, a concurrent change.
     Harmful,
 }
 
-/// Who is asked.
+/// Where a request is sent.
 pub(super) trait Destination<R: Request> {
-    /// Asks once. `sent` is set before the first byte of the request may have left.
+    /// Makes one attempt. Sets `sent` before any byte of the request can be written.
     fn ask(
         &self,
         cluster: &Cluster,
@@ -37,7 +37,7 @@ pub(super) trait Destination<R: Request> {
     ) -> impl Future<Output = Result<R::Response, RequestError>> + Send;
 }
 
-/// Any broker, and a second one if that is silent: for requests that only ask.
+/// Any broker, hedged to a second one if the first is slow. For read-only requests.
 struct AnyBroker;
 
 impl<R: Request> Destination<R> for AnyBroker {
@@ -55,7 +55,7 @@ impl<R: Request> Destination<R> for AnyBroker {
 
 /// The controller, through any broker.
 struct Controller {
-    /// How long the answer may take.
+    /// The response timeout.
     within: Duration,
 }
 
@@ -69,7 +69,8 @@ impl<R: Request> Destination<R> for Controller {
         let mut connection = cluster.any().await?;
         let image = cluster.image();
         if image.has_others(connection.broker()) {
-            // A change cannot be taken back from a silent broker and given to another one; a question can.
+            // A change cannot be hedged to a second broker. A metadata refresh can, so use one to
+            // find a responsive broker first.
             cluster.refresh(image.version).await?;
             connection = cluster.any().await?;
         }
@@ -101,7 +102,7 @@ impl<R: Request> Destination<R> for OneBroker {
     }
 }
 
-/// As [`OneBroker`], asked again while it refuses for the moment.
+/// Like [`OneBroker`], but also retries on retriable error codes in the response.
 impl<R: Request<Response: FromCoordinator>> Destination<R> for BrokerId {
     async fn ask(
         &self,
@@ -124,7 +125,7 @@ impl<R: Request<Response: FromCoordinator>> Destination<R> for Coordinator {
     }
 }
 
-/// A group's coordinator, asked again while an open transaction holds one of the offsets.
+/// A group coordinator. Retries on `UNSTABLE_OFFSET_COMMIT`.
 pub(super) struct UntilStable(pub(super) Coordinator);
 
 impl Destination<StableOffsetFetchRequest> for UntilStable {
@@ -152,7 +153,7 @@ impl Destination<StableOffsetFetchRequest> for UntilStable {
     }
 }
 
-/// A refusal that passes by itself counts as an error, so that the request is sent again.
+/// Turns a retriable error code into `Err`, so that the request is retried.
 fn unless_it_passes<R: Request<Response: FromCoordinator>>(
     response: R::Response,
 ) -> Result<R::Response, RequestError> {
@@ -168,8 +169,8 @@ fn unless_it_passes<R: Request<Response: FromCoordinator>>(
 }
 
 impl Admin {
-    /// Sends a request to any broker, again and again while there is none to be had. A request that may have been carried
-    /// out is sent again only if nothing changes by it.
+    /// Sends a request to any broker, retrying while none is available. A request that may have
+    /// been executed is retried only if `repeat` allows it.
     pub(super) async fn call<R: Request>(
         &self,
         action: &'static str,
@@ -184,7 +185,7 @@ impl Admin {
             .await
     }
 
-    /// Asks all live brokers at once. Those that the others give up meanwhile are left out.
+    /// Sends a request to all live brokers concurrently. Skips brokers that are fenced meanwhile.
     pub(super) async fn call_each<R: Request<Response: FromCoordinator>>(
         &self,
         action: &'static str,
@@ -207,7 +208,7 @@ impl Admin {
         let seen = self.cluster.image().version;
         let given_up = async {
             loop {
-                // The attempts to reach it refresh the metadata.
+                // Failed connection attempts in `call_at` refresh the metadata.
                 tokio::time::sleep(SILENCE).await;
                 let image = self.cluster.image();
                 if image.version > seen && !image.brokers.contains_key(&broker) {
@@ -229,7 +230,7 @@ impl Admin {
         }
     }
 
-    /// As [`call`](Self::call), to somebody in particular.
+    /// Like [`call`](Self::call), with an explicit destination.
     pub(super) async fn call_at<R: Request>(
         &self,
         destination: &impl Destination<R>,
@@ -266,7 +267,7 @@ impl Admin {
                 Err(_elapsed) if answer_lost => {
                     format!("no answer came within {} ms", start.elapsed().as_millis())
                 }
-                // What was heard before says more than that the time is over.
+                // The previous error is more informative than the timeout.
                 Err(_elapsed) => reason,
             };
             if answer_lost && repeat == Repeat::Harmful {
@@ -285,12 +286,12 @@ impl Admin {
     }
 }
 
-/// True if a request that failed with this error, after it was sent, may have been carried out.
+/// Whether a request that was sent and failed with this error may have been executed.
 fn leaves_open(error: &RequestError) -> bool {
     match error {
         RequestError::Connection(ConnectionError::Unsendable { .. }) => false,
         RequestError::Connection(_) => true,
-        // A coordinator that cannot be had any more may have been there for long enough.
+        // The coordinator may have executed the request before it became unavailable.
         RequestError::Broker { code, .. } => matches!(
             code,
             ErrorCode::RequestTimedOut | ErrorCode::CoordinatorNotAvailable

@@ -1,4 +1,5 @@
-//! The brokers and the quorum: looking at them, changing the voters, removing a broker, and ending an upgrade.
+//! Cluster administration: describe brokers and the quorum, change voters, remove a broker, and
+//! finalize an upgrade.
 
 use corelog_protocol::native::{
     ApiKey, ChangeVoterRequest, DescribeClusterRequest, FinalizeUpgradeRequest, MetadataRequest,
@@ -17,7 +18,7 @@ use crate::error::{AdminError, RequestError, words};
 pub struct ClusterDescription {
     /// The cluster's id.
     pub cluster_id: String,
-    /// A broker that takes changes of the metadata, if there is one. [`ClusterStatus`] has the one that decides.
+    /// A broker that accepts metadata changes, if any. [`ClusterStatus`] has the active controller.
     pub controller: Option<BrokerId>,
     /// The brokers, by id.
     pub brokers: Vec<BrokerInfo>,
@@ -29,26 +30,27 @@ pub struct ClusterDescription {
 pub struct ClusterStatus {
     /// The cluster's id.
     pub cluster_id: String,
-    /// The voter that decides about metadata. There is none while most voters cannot reach each other; topics,
-    /// settings and the states of brokers then stay as they are.
+    /// The active controller. `None` while no majority of voters is connected; topics, configs and
+    /// broker states cannot change then.
     pub controller: Option<BrokerId>,
-    /// Whose view of the quorum this is: the controller's, or without one that of the broker that was asked.
+    /// The node that reported this view: the controller or, if there is none, the broker that
+    /// handled the request.
     pub seen_by: BrokerId,
-    /// Rises with every election.
+    /// The Raft term, which increases with every election.
     pub term: u64,
-    /// Entries of the metadata log that are committed.
+    /// The number of committed entries in the metadata log.
     pub committed: u64,
-    /// The brokers, the fenced ones too, by id.
+    /// All brokers, including fenced ones, sorted by id.
     pub brokers: Vec<RegisteredBroker>,
     /// The nodes that hold the metadata log, by id: brokers, and dedicated controllers.
     pub members: Vec<QuorumMember>,
 }
 
 impl Admin {
-    /// The cluster and its live brokers.
+    /// Describes the cluster and its live brokers.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused.
+    /// The request is rejected, or `default.api.timeout.ms` expires.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, AdminError> {
         let request = MetadataRequest {
             topics: Some(Vec::new()),
@@ -67,10 +69,10 @@ impl Admin {
         })
     }
 
-    /// All brokers and the quorum. One broker that runs is enough for it.
+    /// Describes all brokers and the quorum. Needs only one running broker.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused.
+    /// The request is rejected, or `default.api.timeout.ms` expires.
     pub async fn cluster_status(&self) -> Result<ClusterStatus, AdminError> {
         let request = DescribeClusterRequest {};
         let response = self
@@ -91,11 +93,11 @@ impl Admin {
         })
     }
 
-    /// The live brokers that this client can connect to now, by id. A cluster without a controller takes a dead broker
-    /// for live.
+    /// Returns the live brokers that this client can currently reach, sorted by id. A cluster
+    /// without a controller keeps listing dead brokers as live.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms` of any broker.
+    /// No broker responds within `default.api.timeout.ms`.
     pub async fn answering_brokers(&self) -> Result<Vec<BrokerId>, AdminError> {
         let brokers = self.describe_cluster().await?.brokers;
         let asking = brokers.iter().map(|broker| self.cluster.answers(broker.id));
@@ -104,19 +106,20 @@ impl Admin {
         Ok(answering.map(|(broker, _)| broker.id).collect())
     }
 
-    /// Gives a node that has joined the cluster a vote in its quorum.
+    /// Promotes a node that has joined the cluster to a voter.
     ///
     /// # Errors
-    /// A node that is no member or has not caught up, a cluster without a controller, or no answer within
-    /// `default.api.timeout.ms`.
+    /// The node is not a member or has not caught up, there is no controller, or
+    /// `default.api.timeout.ms` expires.
     pub async fn add_voter(&self, id: BrokerId) -> Result<(), AdminError> {
         self.change_voter("adding a voter", id, true).await
     }
 
-    /// Takes a node's vote away. It stays a member, and a broker if it is one.
+    /// Removes a node from the voters. It remains a member, and keeps its broker role if it has
+    /// one.
     ///
     /// # Errors
-    /// The last voter, a cluster without a controller, or no answer within `default.api.timeout.ms`.
+    /// The node is the last voter, there is no controller, or `default.api.timeout.ms` expires.
     pub async fn remove_voter(&self, id: BrokerId) -> Result<(), AdminError> {
         self.change_voter("removing a voter", id, false).await
     }
@@ -132,21 +135,21 @@ impl Admin {
         accept(id, response.error, response.error_message)
     }
 
-    /// Has the cluster forget a broker that is gone for good.
+    /// Unregisters a broker that is permanently gone.
     ///
     /// # Errors
-    /// A broker that the cluster does not know or still needs, a cluster without a controller, or no answer within
-    /// `default.api.timeout.ms`; [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    /// The broker is unknown or still needed, there is no controller, or `default.api.timeout.ms`
+    /// expires. [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn remove_broker(&self, id: BrokerId) -> Result<(), AdminError> {
         self.remove(id, false).await.map(drop)
     }
 
-    /// As [`remove_broker`](Self::remove_broker), and gives up the partitions of which it has the only replica: they begin
-    /// anew, empty, on other brokers. Returns how many. Their records are lost, and with them the offsets of the groups
-    /// and the transactions that the broker coordinated.
+    /// Like [`remove_broker`](Self::remove_broker), but partitions whose only replica is on that
+    /// broker are recreated empty on other brokers. Returns their number. Their records are lost,
+    /// including the group offsets and transactions that the broker coordinated.
     ///
     /// # Errors
-    /// As of [`remove_broker`](Self::remove_broker).
+    /// See [`remove_broker`](Self::remove_broker).
     pub async fn abandon_broker(&self, id: BrokerId) -> Result<u32, AdminError> {
         self.remove(id, true).await
     }
@@ -161,13 +164,14 @@ impl Admin {
         accept(id, response.error, response.error_message).map(|()| response.abandoned)
     }
 
-    /// Raises the cluster's feature level, which ends an upgrade: from then on brokers write what older programs cannot read,
-    /// and none of those can join. [`Replicas::highest_feature_level`](super::Replicas::highest_feature_level) is the level
-    /// that all brokers know. A cluster that is at the level stays there.
+    /// Finalizes an upgrade by raising the cluster's feature level. Brokers then write formats that
+    /// older versions cannot read, and older versions can no longer join.
+    /// [`Replicas::highest_feature_level`](super::Replicas::highest_feature_level) is the highest
+    /// level that all brokers support. Does nothing if the cluster is already at `level`.
     ///
     /// # Errors
-    /// A level that some registered broker does not know or that is below the cluster's, a cluster without a controller, or
-    /// no answer within `default.api.timeout.ms`.
+    /// A registered broker does not support the level, the level is below the current one, there is
+    /// no controller, or `default.api.timeout.ms` expires.
     pub async fn finalize_upgrade(&self, level: u16) -> Result<(), AdminError> {
         let request = FinalizeUpgradeRequest {
             level,
@@ -183,7 +187,7 @@ impl Admin {
     }
 }
 
-/// The outcome of a change that concerns no broker in particular.
+/// Converts the error code of a cluster-wide change into a result.
 pub(super) fn accept_for_all(
     api: ApiKey,
     code: ErrorCode,

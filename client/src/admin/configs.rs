@@ -1,4 +1,4 @@
-//! Settings of topics and brokers.
+//! Describes and alters topic and broker configs.
 
 use corelog_protocol::native::{
     AlterBrokerConfigsRequest, AlterTopic, AlterTopicConfigsRequest, ApiKey,
@@ -15,10 +15,10 @@ use super::{
 use crate::error::{AdminError, words};
 
 impl Admin {
-    /// Changes the configuration of one topic: all changes, or none.
+    /// Alters the configs of one topic atomically.
     ///
     /// # Errors
-    /// A change that is refused, or no answer within `default.api.timeout.ms`.
+    /// A change is rejected, or `default.api.timeout.ms` expires.
     pub async fn alter_topic_configs(
         &self,
         topic: &str,
@@ -42,11 +42,11 @@ impl Admin {
         accept(answer.error, &answer.error_message, topic)
     }
 
-    /// Changes settings that brokers take while they run, such as the throttles of replication: all changes, or none. Without
-    /// a broker, they hold for all that do not set something else themselves.
+    /// Alters dynamic broker configs, such as replication throttles, atomically. If `broker` is
+    /// `None`, alters the cluster-wide defaults, which per-broker values override.
     ///
     /// # Errors
-    /// A change that is refused, or no answer within `default.api.timeout.ms`.
+    /// A change is rejected, or `default.api.timeout.ms` expires.
     pub async fn alter_broker_configs(
         &self,
         broker: Option<BrokerId>,
@@ -65,14 +65,14 @@ impl Admin {
         }
     }
 
-    /// Settings of topics and brokers: for each its value, where that comes from, its default, type and meaning. The
-    /// results are in the order of the question.
+    /// Describes topic and broker configs: value, source, default, type and documentation. Results
+    /// are in request order.
     ///
-    /// A broker's settings include those that give topics their defaults, and are read when it starts.
+    /// A broker's configs include the topic defaults, and are read at startup.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole. Per resource: one that does
-    /// not exist, or a setting that it does not have.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires. Per resource: the
+    /// resource or a requested config does not exist.
     pub async fn describe_configs(
         &self,
         resources: &[ConfigResource],
@@ -84,7 +84,8 @@ impl Admin {
             true => self.describe_cluster().await?.brokers,
             false => Vec::new(),
         };
-        // Each broker alone knows its settings. Of one that is not there, any says so.
+        // Only a broker itself knows its configs. If it is not live, any broker can return the
+        // error.
         let owner = |resource: &ConfigResource| -> Option<BrokerId> {
             let mut ids = live.iter().map(|broker| broker.id);
             let named = ids.find(|id| is_broker(resource) && id.to_string() == resource.name);
@@ -105,7 +106,7 @@ impl Admin {
                 }
                 None => self.call(ACTION, &request, Repeat::Harmless).await?,
             };
-            // One that is asked about twice, for different settings, is told apart by the order alone.
+            // Match by position: a resource may be requested twice, with different keys.
             let mut answers = response.resources.into_iter();
             for resource in some {
                 let answer = answers

@@ -1,4 +1,4 @@
-//! Offsets that groups have committed: looking at them, moving them, forgetting them.
+//! Lists, alters and deletes the committed offsets of groups.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,20 +17,21 @@ use crate::error::{AdminError, RequestError, words};
 use crate::group::CommittedOffset;
 use crate::record::TopicPartition;
 
-/// Offsets of one request: what they take in the coordinator's log is bounded.
+/// Bounds the size of the batch that one request appends to the coordinator's log.
 const OFFSETS_AT_ONCE: usize = 1_000;
 
 const ASKING: &str = "asking for committed offsets";
 
-/// What became of each partition.
+/// The result for each partition.
 type Outcomes = HashMap<TopicPartition, Result<(), AdminError>>;
 
 impl Admin {
-    /// Everything that a group has committed. A group that does not exist has committed nothing. A transaction may be about
-    /// to move these offsets: a program that goes on from them asks for [`stable_group_offsets`](Self::stable_group_offsets).
+    /// Returns all committed offsets of a group; empty if the group does not exist. An open
+    /// transaction may be about to change them, so use
+    /// [`stable_group_offsets`](Self::stable_group_offsets) to resume consuming.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a refusal.
+    /// The request is rejected, or `default.api.timeout.ms` expires.
     pub async fn group_offsets(
         &self,
         group: &str,
@@ -40,10 +41,12 @@ impl Admin {
         committed_in(asking.await?, group)
     }
 
-    /// As [`group_offsets`](Self::group_offsets), but waits until no transaction holds an offset of the group.
+    /// Like [`group_offsets`](Self::group_offsets), but waits until the group has no pending
+    /// transactional offsets.
     ///
     /// # Errors
-    /// As [`group_offsets`](Self::group_offsets); a transaction that stays open for `default.api.timeout.ms`.
+    /// See [`group_offsets`](Self::group_offsets). Also fails if a transaction stays open for
+    /// `default.api.timeout.ms`.
     pub async fn stable_group_offsets(
         &self,
         group: &str,
@@ -63,12 +66,12 @@ impl Admin {
         }
     }
 
-    /// Commits offsets in the name of a group without members; it need not exist. Each is where the group goes on: the
-    /// offset after that of the last record processed.
+    /// Commits offsets for an empty or nonexistent group. Each offset is the next one to consume:
+    /// the last processed offset plus one.
     ///
     /// # Errors
-    /// A group that has members, no answer within `default.api.timeout.ms`. Per partition: one that does not exist, a
-    /// refusal, or what ended the request after others were committed.
+    /// The group has members, or `default.api.timeout.ms` expires. Per partition: it does not
+    /// exist, its offset is rejected, or a request failed after other partitions were committed.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -111,7 +114,7 @@ impl Admin {
                     })
                     .collect(),
             };
-            // Twice the same offsets are the same offsets.
+            // Committing the same offsets twice is harmless.
             let called = self
                 .call_at(&coordinator, ACTION, &request, Repeat::Harmless)
                 .await;
@@ -135,12 +138,13 @@ impl Admin {
         told_of_each(ACTION, offsets.keys(), outcomes)
     }
 
-    /// Forgets what a group has committed of these partitions. Topics need not exist any more.
+    /// Deletes a group's committed offsets for these partitions. The topics need not exist.
     ///
     /// # Errors
-    /// A group that does not exist, no answer within `default.api.timeout.ms`, [`AdminError::OutcomeUnknown`] if the
-    /// request was sent and its answer lost. Per partition: a topic that members of the group subscribe to, or what
-    /// ended the request after others were forgotten.
+    /// The group does not exist, or `default.api.timeout.ms` expires.
+    /// [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost. Per
+    /// partition: a member subscribes to the topic, or a request failed after other offsets were
+    /// deleted.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -187,7 +191,7 @@ impl Admin {
         told_of_each(ACTION, partitions, outcomes)
     }
 
-    /// The ids of topics, or why there is none.
+    /// Resolves topic names to ids, with an error per topic.
     async fn ids_of<'a>(
         &self,
         action: &'static str,
@@ -257,7 +261,8 @@ fn committed_in(
     Ok(committed)
 }
 
-/// Gives an error to all partitions that nothing became of yet. If that is all of them, the error is the request's.
+/// Assigns `error` to every partition without a result. If no partition has succeeded, fails the
+/// whole call instead.
 fn fail_the_rest<'a>(
     error: &AdminError,
     asked: impl IntoIterator<Item = &'a TopicPartition>,
@@ -274,7 +279,7 @@ fn fail_the_rest<'a>(
     Ok(())
 }
 
-/// Notes what became of one topic's partitions.
+/// Records the results for one topic's partitions.
 fn take(
     group: &str,
     topic: &Arc<str>,
@@ -312,7 +317,7 @@ fn refused_offset(
     }
 }
 
-/// Exactly what was asked about, or an error that names what the answer leaves out.
+/// Returns the results for exactly the requested partitions. Fails if the response omits one.
 fn told_of_each<'a>(
     action: &'static str,
     asked: impl IntoIterator<Item = &'a TopicPartition>,

@@ -1,4 +1,4 @@
-//! Consumer groups: which there are, who is in them, and deleting them.
+//! Lists, describes and deletes consumer groups.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use crate::coordinator::Coordinator;
 use crate::error::{AdminError, words};
 use crate::record::TopicPartition;
 
-/// Groups that are asked about at the same time: their coordinators are cores of brokers.
+/// Each group needs its own request, because coordinators are spread over shards.
 const GROUPS_AT_ONCE: usize = 32;
 
-/// Everything about one group.
+/// The description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     /// Its name.
     pub group: String,
-    /// Which protocol its members speak.
+    /// The group protocol.
     pub kind: GroupKind,
-    /// How far it has come.
+    /// The group's state.
     pub state: GroupState,
     /// Its epoch; a classic group's generation.
     pub epoch: i32,
-    /// The epoch for which the members' targets were computed; a classic group's generation.
+    /// The epoch of the target assignment; a classic group's generation.
     pub assignment_epoch: i32,
-    /// Who computed them; a classic group's assignment protocol, empty while it has none.
+    /// The assignor. For a classic group, the selected protocol, or empty if there is none.
     pub assignor: String,
-    /// The broker that coordinates it, and the core there.
+    /// The coordinator's broker and shard.
     pub coordinator: (BrokerId, ShardId),
     /// Its members.
     pub members: Vec<GroupMember>,
@@ -46,31 +46,33 @@ pub struct GroupDescription {
 pub struct GroupMember {
     /// Its id.
     pub member_id: String,
-    /// The name of a static member.
+    /// `group.instance.id`, for a static member.
     pub instance_id: Option<String>,
-    /// Where it is.
+    /// The member's `client.rack`.
     pub rack_id: Option<String>,
-    /// What its program calls itself.
+    /// The member's `client.id`.
     pub client_id: String,
     /// The address of its connection.
     pub client_host: String,
-    /// Its epoch; a classic group's generation. Negative while a static member is away.
+    /// The member epoch, or a classic group's generation. Negative while a static member has
+    /// temporarily left.
     pub epoch: i32,
     /// The topics that it subscribes to.
     pub topic_names: Vec<String>,
-    /// A regular expression over the names of further topics.
+    /// The subscription regex, which matches additional topics.
     pub topic_pattern: Option<String>,
-    /// The partitions that it has, in order. Those of a topic that was deleted meanwhile are left out.
+    /// The current assignment, sorted. Omits partitions of deleted topics.
     pub assigned: Vec<TopicPartition>,
-    /// The partitions that it should have, in order.
+    /// The target assignment, sorted.
     pub target: Vec<TopicPartition>,
 }
 
 impl Admin {
-    /// All groups of the cluster's live brokers, by name. Those of a broker that is away are missing until it is back.
+    /// Lists the groups on all live brokers, sorted by name. Groups whose coordinator is offline
+    /// are omitted.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms` of a broker, or a request that is refused.
+    /// A broker rejects the request, or does not respond within `default.api.timeout.ms`.
     pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, AdminError> {
         let request = ListGroupsRequest {};
         let mut groups = BTreeMap::new();
@@ -81,10 +83,10 @@ impl Admin {
         Ok(groups.into_values().collect())
     }
 
-    /// State, members and assignment of groups, in the order of the question.
+    /// Describes the state, members and assignment of groups, in request order.
     ///
     /// # Errors
-    /// Per group: one that does not exist, or no answer within `default.api.timeout.ms`.
+    /// Per group: it does not exist, or `default.api.timeout.ms` expires.
     pub async fn describe_groups(
         &self,
         groups: &[&str],
@@ -130,7 +132,7 @@ impl Admin {
         })
     }
 
-    /// The names of the topics that members have, or should have. One that was deleted has none any more.
+    /// Resolves the topic ids in current and target assignments to names. Omits deleted topics.
     async fn names_of(
         &self,
         action: &'static str,
@@ -156,11 +158,11 @@ impl Admin {
             .collect())
     }
 
-    /// Deletes groups without members, and what they have committed.
+    /// Deletes empty groups and their committed offsets.
     ///
     /// # Errors
-    /// Per group: one that does not exist or has members, no answer within `default.api.timeout.ms`;
-    /// [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    /// Per group: it does not exist or has members, or `default.api.timeout.ms` expires.
+    /// [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn delete_groups(&self, groups: &[&str]) -> Vec<Result<(), AdminError>> {
         let mut deleted = Vec::with_capacity(groups.len());
         for some in groups.chunks(GROUPS_AT_ONCE) {

@@ -1,5 +1,5 @@
-//! Moves of leaders and replicas. A call returns when the controller has recorded the move, which then goes on by itself,
-//! through restarts of any broker.
+//! Leader elections, reassignments and broker drains. A call returns once the controller has
+//! recorded the operation, which then proceeds in the background and survives broker restarts.
 
 use corelog_protocol::native::{
     DrainBrokerRequest, ElectLeadersRequest, MoveOutcome, ReassignRequest,
@@ -11,33 +11,33 @@ use super::{Admin, Election, Reassignment, cluster};
 use crate::error::{AdminError, words};
 use crate::record::TopicPartition;
 
-/// What became of one partition: the controller's warning if it has one, or why nothing was changed.
+/// The result for one partition. `Ok` carries the controller's warning, if any.
 pub type MoveResult = Result<Option<String>, AdminError>;
 
-/// Who may win an election.
+/// The type of a leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionKind {
-    /// The first of the partition's replicas, if it is in sync. The leader hands over to it, and nothing is lost.
+    /// Transfers leadership to the first replica, if it is in the ISR. No records are lost.
     Preferred,
     /// Any live replica of a partition that has no leader. Acknowledged records that it lacks are lost.
     Unclean,
 }
 
-/// What leaves a broker that is drained.
+/// What a drain moves off a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drain {
-    /// It leads nothing, and goes on following: for work on its machine.
+    /// Leadership only; the broker remains a follower. Use this for maintenance.
     Leaders,
-    /// Its replicas move to other brokers too: before it is removed.
+    /// Leadership and replicas. Use this before removing the broker.
     Replicas,
 }
 
 impl Admin {
-    /// Gives partitions other leaders. The results are in the order of the question; a partition that has the leader asked
-    /// for gets `ELECTION_NOT_NEEDED`.
+    /// Elects partition leaders. Results are in request order. A partition that already has the
+    /// requested leader gets `ELECTION_NOT_NEEDED`.
     ///
     /// # Errors
-    /// A cluster without a controller, or no answer within `default.api.timeout.ms`.
+    /// There is no controller, or `default.api.timeout.ms` expires.
     pub async fn elect_leaders(
         &self,
         kind: ElectionKind,
@@ -55,11 +55,11 @@ impl Admin {
         results(ACTION, asked, response.partitions)
     }
 
-    /// Moves partitions to other brokers, or gives their moves up. New replicas are added first; the old ones go when those
-    /// are in sync. The results are in the order of the question.
+    /// Starts or cancels partition reassignments. Old replicas are removed once the new ones have
+    /// joined the ISR. Results are in request order.
     ///
     /// # Errors
-    /// A cluster without a controller, or no answer within `default.api.timeout.ms`.
+    /// There is no controller, or `default.api.timeout.ms` expires.
     pub async fn reassign(
         &self,
         partitions: &[Reassignment],
@@ -67,10 +67,10 @@ impl Admin {
         self.send_reassignments(partitions, false).await
     }
 
-    /// Says what [`reassign`](Self::reassign) would say, and moves nothing.
+    /// A dry run of [`reassign`](Self::reassign).
     ///
     /// # Errors
-    /// As of [`reassign`](Self::reassign).
+    /// See [`reassign`](Self::reassign).
     pub async fn validate_reassign(
         &self,
         partitions: &[Reassignment],
@@ -94,29 +94,30 @@ impl Admin {
         results(ACTION, asked, response.partitions)
     }
 
-    /// Has a broker hand over what it leads, and get nothing new until [`undrain_broker`](Self::undrain_broker). Returns the
-    /// controller's warning, if it has one. [`describe_replicas`](Self::describe_replicas) shows what is left on the broker.
+    /// Moves leadership off a broker, and assigns it nothing new until
+    /// [`undrain_broker`](Self::undrain_broker). Returns the controller's warning, if any.
+    /// [`describe_replicas`](Self::describe_replicas) shows what remains on the broker.
     ///
     /// # Errors
-    /// A broker that the cluster does not know or cannot do without, a cluster without a controller, or no answer within
-    /// `default.api.timeout.ms`.
+    /// The broker is unknown or indispensable, there is no controller, or `default.api.timeout.ms`
+    /// expires.
     pub async fn drain_broker(&self, id: BrokerId, drain: Drain) -> MoveResult {
         self.send_drain(id, Some(drain), false).await
     }
 
-    /// Says what [`drain_broker`](Self::drain_broker) would say, and moves nothing.
+    /// A dry run of [`drain_broker`](Self::drain_broker).
     ///
     /// # Errors
-    /// As of [`drain_broker`](Self::drain_broker).
+    /// See [`drain_broker`](Self::drain_broker).
     pub async fn validate_drain_broker(&self, id: BrokerId, drain: Drain) -> MoveResult {
         self.send_drain(id, Some(drain), true).await
     }
 
-    /// Lets a drained broker lead and get partitions again. Replicas that have moved away do not come back by that.
+    /// Makes a drained broker eligible for leadership and new partitions again. Does not move
+    /// replicas back.
     ///
     /// # Errors
-    /// A broker that the cluster does not know, a cluster without a controller, or no answer within
-    /// `default.api.timeout.ms`.
+    /// The broker is unknown, there is no controller, or `default.api.timeout.ms` expires.
     pub async fn undrain_broker(&self, id: BrokerId) -> Result<(), AdminError> {
         self.send_drain(id, None, false).await.map(drop)
     }

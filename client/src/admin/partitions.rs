@@ -1,4 +1,5 @@
-//! The partitions of topics: where they are, which any broker knows, and how far they reach, which their leaders do.
+//! Describes partitions. Placement comes from any broker's metadata; offsets and sizes come from
+//! the leaders.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -15,17 +16,18 @@ use crate::cluster::{Cluster, Topic};
 use crate::error::{AdminError, RequestError};
 use crate::metadata::PartitionInfo;
 
-/// A leader may hear of a new partition a moment after the broker that named it.
+/// A leader may learn of a new partition slightly later than the broker that listed it.
 const LOOKS: usize = 5;
 
-/// What leaders have told of their partitions.
+/// Partition descriptions, as reported by their leaders.
 type Told = HashMap<(TopicId, PartitionIndex), PartitionDescription>;
 
 impl Admin {
-    /// The partitions of topics and where they are led. No leader is asked, so none that is away is waited for.
+    /// Lists the partitions of topics and their leaders. Uses metadata only, so an offline leader
+    /// causes no delay.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires.
     pub async fn list_partitions(
         &self,
         topics: &[&str],
@@ -44,11 +46,12 @@ impl Admin {
         partitions.collect()
     }
 
-    /// Partitions, offsets and configuration of topics. Offsets and sizes come from each partition's leader. A partition
-    /// whose leader cannot be asked is shown without one, and with zeros for them.
+    /// Describes the partitions, offsets and configs of topics. Offsets and sizes come from each
+    /// partition's leader. If it is unreachable, the partition is reported with no leader and zero
+    /// offsets and size.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`, or a request that is refused as a whole.
+    /// The whole request is rejected, or `default.api.timeout.ms` expires.
     pub async fn describe_topics(
         &self,
         topics: &[&str],
@@ -68,7 +71,7 @@ impl Admin {
     }
 }
 
-/// Any broker, and then the other leaders that it names.
+/// Queries any broker, then the other leaders in its response.
 struct Leaders;
 
 impl Destination<DescribeTopicsRequest> for Leaders {
@@ -111,7 +114,8 @@ impl Destination<DescribeTopicsRequest> for Leaders {
     }
 }
 
-/// What a broker tells of the partitions that it leads, which should be `expected` many. Nothing if it is away.
+/// Describes the partitions that `leader` leads, retrying until it reports `expected` of them.
+/// Empty if it is unreachable.
 async fn ask_leader(
     cluster: &Cluster,
     leader: BrokerId,

@@ -1,4 +1,5 @@
-//! The replicas of partitions: where they are, which any broker knows, and how far each reaches, which its own broker does.
+//! Describes replicas. Placement comes from any broker's metadata; log offsets come from each
+//! replica's broker.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,21 +16,22 @@ use crate::error::{AdminError, RequestError};
 
 const ACTION: &str = "describing replicas";
 
-/// Who holds and leads partitions, and what is on the move.
+/// Replica placement, leadership, and reassignments in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replicas {
-    /// What all brokers may write and send. Level 2 has replication.
+    /// The cluster's feature level, which selects disk and wire formats. Level 2 adds replication.
     pub feature_level: u16,
     /// The registered brokers, by id.
     pub brokers: Vec<BrokerStanding>,
-    /// The disks of the brokers that were asked, and have answered.
+    /// Disk usage of the brokers that responded.
     pub disks: BTreeMap<BrokerId, Disk>,
-    /// What the brokers that were asked keep for an operator to look at. Those that keep nothing are left out.
+    /// Quarantined data on the queried brokers. Brokers with none are omitted.
     pub quarantines: BTreeMap<BrokerId, Quarantine>,
-    /// Only the partitions that await replicas, or have damaged ones. A broker too old to tell of them adds none.
+    /// Partitions that are waiting for replicas or have corrupt ones. Older brokers do not report
+    /// these.
     pub damage: BTreeMap<(TopicId, PartitionIndex), PartitionDamage>,
-    /// The topics: in the order of the question, or all by name.
+    /// The topics in request order, or all topics sorted by name.
     pub topics: Vec<TopicReplicas>,
 }
 
@@ -39,7 +41,7 @@ pub struct Replicas {
 pub struct Disk {
     /// Its size.
     pub bytes: u64,
-    /// What is free of it.
+    /// Its free space.
     pub free_bytes: u64,
 }
 
@@ -50,7 +52,7 @@ impl Replicas {
         known.min().unwrap_or(self.feature_level)
     }
 
-    /// Who is awaited stays as the first answer has it, like the leaders.
+    /// Merges corrupt replicas. Awaited replicas, like leaders, come from the first response only.
     fn note_damaged(&mut self, damage: Vec<PartitionDamage>) {
         for told in damage.into_iter().filter(|it| !it.damaged.is_empty()) {
             let known = self.damage.entry((told.topic_id, told.index));
@@ -68,10 +70,12 @@ impl Replicas {
 }
 
 impl Admin {
-    /// The replicas of these topics, or of all, as one broker's metadata has them. Their `logs` are empty.
+    /// Describes the replicas of these topics, or of all, from one broker's metadata. Their `logs`
+    /// are empty.
     ///
     /// # Errors
-    /// A topic that does not exist, brokers that are all too old for the question, or no answer within `default.api.timeout.ms`.
+    /// A topic does not exist, no broker supports DescribeReplicas, or `default.api.timeout.ms`
+    /// expires.
     pub async fn describe_replicas(&self, topics: Option<&[&str]>) -> Result<Replicas, AdminError> {
         let request = DescribeReplicasRequest {
             topics: topics.map(selectors),
@@ -105,11 +109,11 @@ impl Admin {
         })
     }
 
-    /// As [`describe_replicas`](Self::describe_replicas), and asks every live broker how far its replicas reach. Those of a
-    /// broker that does not answer are missing from the `logs`.
+    /// Like [`describe_replicas`](Self::describe_replicas), but also queries every live broker for
+    /// its replicas' log offsets. Brokers that do not respond are missing from `logs`.
     ///
     /// # Errors
-    /// As of [`describe_replicas`](Self::describe_replicas).
+    /// See [`describe_replicas`](Self::describe_replicas).
     pub async fn describe_replica_logs(
         &self,
         topics: Option<&[&str]>,
@@ -144,7 +148,7 @@ impl Admin {
         Ok(replicas)
     }
 
-    /// During an upgrade only some brokers know the question.
+    /// During a rolling upgrade, only some brokers support DescribeReplicas.
     async fn ask_a_newer_broker(
         &self,
         request: &DescribeReplicasRequest,

@@ -1,4 +1,4 @@
-//! Transactions: what coordinators and partitions know of them, and aborting one (KIP-664).
+//! Lists, describes and aborts transactions, and describes producer state (KIP-664).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use crate::record::TopicPartition;
 /// The topic whose leaders are the coordinators.
 const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// Transactional ids that are asked about at the same time: their coordinators are cores of brokers.
+/// Each id needs its own request, because coordinators are spread over shards.
 const IDS_AT_ONCE: usize = 32;
-/// Partitions of one request: each may remember thousands of producers.
+/// Bounds the response: each partition may have state for thousands of producers.
 const PARTITIONS_AT_ONCE: usize = 64;
 
-/// Which transactional ids are listed: those that meet every condition. The default has none.
+/// Selects the transactional ids that meet every condition. The default matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionFilter {
     /// In one of these states; empty: in any.
@@ -47,7 +47,7 @@ pub struct TransactionFilter {
 pub struct TransactionDescription {
     /// The id.
     pub transactional_id: String,
-    /// How far the transaction has come.
+    /// The transaction's state.
     pub state: TransactionState,
     /// The id's producer.
     pub producer_id: ProducerId,
@@ -55,24 +55,24 @@ pub struct TransactionDescription {
     pub producer_epoch: ProducerEpoch,
     /// How long a transaction may be open.
     pub timeout: Duration,
-    /// When the transaction began, if it has not ended everywhere.
+    /// The start time, unless the transaction is complete.
     pub started: Option<Timestamp>,
-    /// The partitions in which it has not ended, in order.
+    /// The partitions that have no marker yet, sorted.
     pub partitions: Vec<TopicPartition>,
 }
 
 /// The producers of each partition, or why they are not known.
 type Producers = HashMap<TopicPartition, Result<Vec<ProducerDescription>, AdminError>>;
 
-/// Where to ask about a partition, and by which id of its topic.
+/// A partition's leader and topic id.
 type Leader = (BrokerId, TopicId);
 
 impl Admin {
-    /// The transactional ids of the cluster, in order.
+    /// Lists the cluster's transactional ids, sorted. Never returns a partial list.
     ///
     /// # Errors
-    /// A pattern that is no regular expression, a coordinator whose broker is away, or no answer within
-    /// `default.api.timeout.ms` of some coordinator: the list is never short.
+    /// The pattern is not a valid regex, a coordinator is offline, or `default.api.timeout.ms`
+    /// expires.
     pub async fn list_transactions(
         &self,
         filter: &TransactionFilter,
@@ -89,7 +89,7 @@ impl Admin {
             let transactions = response.transactions.into_iter();
             listed.extend(transactions.map(|it| (it.transactional_id.clone(), it)));
         }
-        // Afterwards: a broker may have been left out while it was asked.
+        // Check afterwards: `call_each` skips a broker that is fenced during the call.
         let coordinators = self.list_partitions(&[TRANSACTION_STATE]).await?;
         let mut coordinators = coordinators.into_iter().flatten().flatten();
         if let Some(away) = coordinators.find(|it| it.leader.is_none()) {
@@ -102,10 +102,10 @@ impl Admin {
         Ok(listed.into_values().collect())
     }
 
-    /// The latest transaction of each id, in the order of the question.
+    /// Describes the latest transaction of each id, in request order.
     ///
     /// # Errors
-    /// Per id: one that is not known, or no answer within `default.api.timeout.ms`.
+    /// Per id: it is unknown, or `default.api.timeout.ms` expires.
     pub async fn describe_transactions(
         &self,
         transactional_ids: &[&str],
@@ -158,10 +158,11 @@ impl Admin {
         })
     }
 
-    /// The idempotent and transactional producers that partitions remember, and what they have open there.
+    /// Describes the idempotent and transactional producers of partitions, with their open
+    /// transactions.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`. Per partition: one that does not exist, or is not served.
+    /// `default.api.timeout.ms` expires. Per partition: it does not exist or is offline.
     pub async fn describe_producers(
         &self,
         partitions: &[TopicPartition],
@@ -204,13 +205,13 @@ impl Admin {
         Ok(described)
     }
 
-    /// Aborts the transaction that a producer has open in a partition, as
-    /// [`describe_producers`](Self::describe_producers) tells of it. One that a coordinator knows is aborted in all its
-    /// partitions, and its producer cannot commit it any more.
+    /// Aborts a producer's open transaction in a partition, as reported by
+    /// [`describe_producers`](Self::describe_producers). If a coordinator knows the transaction, it
+    /// is aborted in all its partitions and the producer can no longer commit it.
     ///
     /// # Errors
-    /// A transaction that has ended, a partition that does not exist, no answer within `default.api.timeout.ms`;
-    /// [`AdminError::OutcomeUnknown`] if the request was sent and its answer lost.
+    /// The transaction has already ended, the partition does not exist, or `default.api.timeout.ms`
+    /// expires. [`AdminError::OutcomeUnknown`] if the request was sent but its response was lost.
     pub async fn abort_transaction(
         &self,
         partition: &TopicPartition,
@@ -226,7 +227,7 @@ impl Admin {
             producer_epoch: producer.producer_epoch,
             coordinator_epoch: producer.coordinator_epoch,
         };
-        // The producer's next transaction may have the same epoch.
+        // Unsafe to retry: the producer's next transaction may have the same epoch.
         let response = self.call_at(&broker, ACTION, &request, Repeat::Harmful);
         let response = response.await?;
         match response.error {
@@ -279,7 +280,7 @@ fn refused(partition: &TopicPartition, code: ErrorCode, message: Option<String>)
     }
 }
 
-/// Says which part of an answer tells whether to ask again, if any does.
+/// Selects the part of each response whose error code decides whether to retry.
 macro_rules! asked_again_by {
     ($($response:ty: |$answer:ident| $part:expr;)*) => {
         $(impl FromCoordinator for $response {
@@ -304,7 +305,7 @@ asked_again_by! {
     ListTransactionsResponse: |answer| Some(answer);
     AbortTransactionResponse: |answer| Some(answer);
     DescribeTransactionsResponse: |answer| answer.transactions.first();
-    // A partition that is being opened is waited for; one that is out of service must not hide the others.
+    // Retry while a partition is loading. An offline partition must not fail the others.
     DescribeProducersResponse: |answer| {
         let mut partitions = answer.partitions.iter();
         partitions.find(|it| it.error == ErrorCode::NotLeaderOrFollower)

@@ -1,16 +1,16 @@
-//! How a group shares its partitions, as the leader of a classic group computes it.
+//! Client-side partition assignors for the classic group protocol.
 //!
-//! In the classic protocol the broker only passes assignments on; one of the members, the leader,
-//! computes them from what all have subscribed to. These are the strategies of Kafka's own client
-//! (`partition.assignment.strategy`), with its results, so that members of both can share a group.
-//! Members of the newer consumer protocol (KIP-848) leave the work to the broker.
+//! In the classic protocol the group leader computes the assignment from all subscriptions, and the
+//! broker only relays it. These assignors give the same results as those of Kafka's Java client
+//! (`partition.assignment.strategy`), so both clients can share a group. With the consumer protocol
+//! (KIP-848), the broker computes the assignment.
 //!
-//! | function | name in Kafka | gives |
+//! | function | name in Kafka | result |
 //! |---|---|---|
-//! | [`range()`] | `range` | of each topic, neighbours to each member; equal indexes of several topics together |
-//! | [`round_robin()`] | `roundrobin` | all partitions in turn, as one cuts a pack of cards |
-//! | [`sticky()`] | `sticky` | the fairest shares, with as few moves as that allows |
-//! | [`cooperative_sticky()`] | `cooperative-sticky` | the same, but what moves is given up first and handed over a round later |
+//! | [`range()`] | `range` | a contiguous range of each topic per member; co-partitions topics |
+//! | [`round_robin()`] | `roundrobin` | all partitions, assigned to the members in turn |
+//! | [`sticky()`] | `sticky` | a balanced assignment with as few moves as possible |
+//! | [`cooperative_sticky()`] | `cooperative-sticky` | the same, but a partition is revoked in one rebalance and assigned in the next |
 //!
 //! ```
 //! use corelog_client::assignors::{Subscriber, range};
@@ -25,8 +25,8 @@
 //! assert_eq!(shares["b"], [orders(2)]);
 //! ```
 //!
-//! Each partition of each topic that somebody subscribed to goes to exactly one member that did,
-//! but for those that [`cooperative_sticky`] holds back. Racks are not considered.
+//! Each partition of a subscribed topic goes to exactly one subscriber, except those that
+//! [`cooperative_sticky`] withholds. The assignors are not rack-aware.
 
 mod range;
 mod round_robin;
@@ -47,7 +47,7 @@ pub use sticky::{cooperative_sticky, sticky};
 /// Topics that exist, and how many partitions each has.
 pub type PartitionCounts = BTreeMap<String, i32>;
 
-/// What each member is given, by its id. Members that get nothing are listed too.
+/// The assignment, by member id. Includes members that have no partitions.
 pub type Shares = BTreeMap<String, Vec<TopicPartition>>;
 
 /// A member of the group, as its leader knows it.
@@ -57,11 +57,11 @@ pub struct Subscriber {
     pub member_id: String,
     /// `group.instance.id`, if it has one.
     pub instance_id: Option<String>,
-    /// What it subscribed to. Topics that do not exist are passed over.
+    /// The subscribed topics. Topics that do not exist are ignored.
     pub topics: Vec<String>,
-    /// What it says it owns, or had in the last generation it was part of.
+    /// The partitions that it reports as owned, now or in its last generation.
     pub owned: Vec<TopicPartition>,
-    /// The generation in which it was given that. A claim from a later generation is the better one.
+    /// The generation of `owned`. If two members claim a partition, the later generation wins.
     pub generation: Option<i32>,
 }
 
@@ -83,8 +83,8 @@ impl Subscriber {
     }
 }
 
-/// The members in the order in which Kafka deals: static ones first, by instance id, so that a
-/// restart under a new member id changes nothing.
+/// Sorts members as Kafka does: static members first, by instance id, so that a restart with a new
+/// member id does not change the assignment.
 fn in_dealing_order(members: &[Subscriber]) -> Vec<&Subscriber> {
     let mut sorted: Vec<&Subscriber> = members.iter().collect();
     sorted.sort_by_key(|member| {

@@ -1,8 +1,7 @@
 use super::{PartitionCounts, Shares, Subscriber, empty_shares, in_dealing_order, partitions};
 
-/// Cuts each topic into runs of neighbours, one for each of its subscribers; the first ones get one
-/// more where it does not divide. Equal indexes of topics with equally many partitions and the same
-/// subscribers meet in one member.
+/// Splits each topic into one contiguous range per subscriber; the first subscribers take the
+/// remainder. Topics with the same partition count and subscribers are co-partitioned.
 pub fn range(topics: &PartitionCounts, members: &[Subscriber]) -> Shares {
     let mut shares = empty_shares(members);
     let members = in_dealing_order(members);

@@ -1,7 +1,7 @@
 use super::{PartitionCounts, Shares, Subscriber, empty_shares, in_dealing_order, partitions};
 
-/// Deals all partitions of all topics to the members in turn, past those that did not subscribe to
-/// the topic.
+/// Assigns all partitions to the members in turn, skipping members that do not subscribe to the
+/// topic.
 pub fn round_robin(topics: &PartitionCounts, members: &[Subscriber]) -> Shares {
     let mut shares = empty_shares(members);
     let members = in_dealing_order(members);

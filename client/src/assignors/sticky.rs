@@ -1,19 +1,19 @@
-//! The sticky assignors: keep, fill, even out.
+//! The sticky assignors: keep owned partitions, assign the rest, then balance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{PartitionCounts, Shares, Subscriber, partitions};
 use crate::record::TopicPartition;
 
-/// Gives everyone as equal a share as the subscriptions allow, and moves as little as that takes: a
-/// member that has two partitions more than another holds none that the other could take.
+/// Balances the assignment as far as subscriptions allow, with minimal movement. A member with at
+/// least two more partitions than another owns none that the other could take.
 pub fn sticky(topics: &PartitionCounts, members: &[Subscriber]) -> Shares {
     Dealing::new(topics, members).deal()
 }
 
-/// As [`sticky`], but a partition that another member says it owns is held back: its owner learns
-/// from its share that it must give the partition up, and joins again; only then is it handed over.
-/// Members keep reading what does not move.
+/// Like [`sticky`], but withholds any partition that another member still owns. The owner revokes
+/// it and rejoins, and the next rebalance assigns it. Members keep consuming partitions that do not
+/// move.
 pub fn cooperative_sticky(topics: &PartitionCounts, members: &[Subscriber]) -> Shares {
     let mut shares = sticky(topics, members);
     let mut owners: BTreeMap<&TopicPartition, BTreeSet<&str>> = BTreeMap::new();
@@ -34,10 +34,10 @@ pub fn cooperative_sticky(topics: &PartitionCounts, members: &[Subscriber]) -> S
     shares
 }
 
-/// An assignment in the making. Members are known by their place in `members`.
+/// An assignment under construction. Members are identified by their index in `members`.
 struct Dealing<'a> {
     members: Vec<&'a Subscriber>,
-    /// Each topic that somebody subscribed to: its partitions, and who may have them.
+    /// The partition count and subscribers of each subscribed topic.
     topics: BTreeMap<&'a str, (i32, Vec<usize>)>,
     shares: Vec<Vec<TopicPartition>>,
 }
@@ -71,8 +71,8 @@ impl<'a> Dealing<'a> {
         ids.zip(self.shares).collect()
     }
 
-    /// Leaves with each member what it owns and may still have. Of two claims the one of the later
-    /// generation counts; of two from the same generation one is wrong, and nobody can say which.
+    /// Keeps each member's owned partitions if it still subscribes to them. Of conflicting claims
+    /// the later generation wins; claims from the same generation are all discarded.
     fn keep_owned(&mut self) -> BTreeSet<TopicPartition> {
         let mut claims: BTreeMap<&TopicPartition, (Option<i32>, BTreeSet<usize>)> = BTreeMap::new();
         for (index, member) in self.members.iter().enumerate() {
@@ -103,8 +103,8 @@ impl<'a> Dealing<'a> {
         topic.is_some_and(|(count, _)| partition.partition.get() < *count)
     }
 
-    /// Gives what nobody has to whoever has least. Topics with few subscribers come first: those of
-    /// the others have more of a choice.
+    /// Assigns each unowned partition to the least loaded subscriber. Topics with the fewest
+    /// subscribers go first, since they are the most constrained.
     fn fill(&mut self, kept: &BTreeSet<TopicPartition>) {
         let mut topics: Vec<_> = self.topics.iter().collect();
         topics.sort_by_key(|(name, (_, subscribers))| (subscribers.len(), **name));
@@ -123,9 +123,9 @@ impl<'a> Dealing<'a> {
         }
     }
 
-    /// Moves partitions from members that have at least two more than one that could take them, the
-    /// richest first. True if something moved: then another pass may find more. Every move brings
-    /// the shares closer together, so that this ends.
+    /// Makes one balancing pass, most loaded member first, moving partitions to subscribers that
+    /// have at least two fewer. Returns whether any moved. Every move reduces the imbalance, so
+    /// repeated passes terminate.
     fn even_out(&mut self) -> bool {
         let mut moved = false;
         let mut givers: Vec<usize> = (0..self.members.len()).collect();
@@ -140,7 +140,8 @@ impl<'a> Dealing<'a> {
         moved
     }
 
-    /// The last partition of `giver` that the poorest member who may have it should have instead.
+    /// Returns the index of a partition that `giver` should release, and the least loaded member
+    /// that can take it. Prefers later partitions.
     fn find_move(&self, giver: usize) -> Option<(usize, usize)> {
         let share = &self.shares[giver];
         let mut best: Option<(usize, usize)> = None;

@@ -1,4 +1,4 @@
-//! The examples of Kafka's documentation, and what must hold for every group.
+//! The examples from Kafka's documentation, and property tests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -333,9 +333,9 @@ proptest! {
         }
     }
 
-    /// Whoever comes and goes: what a member is given no other member says it owns, and once nobody
-    /// comes or goes all partitions are given out, after a round or two; with subscriptions that
-    /// differ, what is handed over can set off another move.
+    /// Under any membership change, no member is assigned a partition that another still owns. Once
+    /// membership is stable, all partitions are assigned within a few rebalances; with differing
+    /// subscriptions, one move can trigger another.
     #[test]
     fn cooperative_waits_for_the_owner((topics, members) in groups(), stay in 1..8_usize, come in 0..4_usize) {
         let first = cooperative_sticky(&topics, &members);

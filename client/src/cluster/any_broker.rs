@@ -1,5 +1,5 @@
-//! Requests that any broker can answer. They go over one connection, so that a client finds its own changes made, until
-//! the broker there is gone or silent.
+//! Requests that any broker can handle. They stay on one connection, so that a client reads its own
+//! writes, until that broker fails or becomes unresponsive.
 
 use std::pin::pin;
 
@@ -12,7 +12,8 @@ use crate::connection::{Connection, Dial, Request};
 use crate::error::{ConnectionError, RequestError};
 
 impl Cluster {
-    /// Sends a request that may be carried out twice to any broker, and to a second one if the first is silent.
+    /// Sends a request that is safe to repeat to any broker. Hedges to a second broker if the first
+    /// is slow.
     pub(crate) async fn call_any<R: Request>(
         &self,
         request: &R,
@@ -64,19 +65,20 @@ impl Cluster {
             .await
     }
 
-    /// Some answer has named these brokers as live. Those that are new are worth knowing before the others are gone.
+    /// Refreshes the metadata if `live` has an unknown broker, so that the client learns of new
+    /// brokers before the known ones disappear.
     pub(crate) async fn keep_up_with(&self, live: Vec<BrokerId>) {
         let image = self.image();
         if live
             .iter()
             .any(|broker| !image.brokers.contains_key(broker))
         {
-            // Whoever needs them asks again.
+            // Best effort: a caller that needs those brokers refreshes again.
             drop(tokio::time::timeout(SILENCE, self.refresh(image.version)).await);
         }
     }
 
-    /// For a client in which no task refreshes the metadata.
+    /// Enforces `metadata.max.age.ms` for clients without a background refresh task.
     pub(crate) async fn refresh_if_old(&self) -> Result<(), RequestError> {
         let image = self.image();
         let max_age = self.settings.metadata_max_age;
@@ -86,7 +88,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has further requests go to another broker, if one is soon connected to.
+    /// Moves the control connection to a different broker, if one can be reached quickly.
     pub(super) async fn turn_from(&self, broker: BrokerId) {
         drop(tokio::time::timeout(SILENCE, self.another_than(broker)).await);
     }
@@ -103,7 +105,7 @@ impl Cluster {
     }
 }
 
-/// In an order of chance, so that clients spread over them.
+/// Shuffled, to spread clients over the brokers.
 fn live_brokers(image: &ClusterImage) -> Vec<Dial> {
     let brokers = image.brokers.values().map(|broker| Dial {
         address: address_of(&broker.host, broker.port),

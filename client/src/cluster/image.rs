@@ -1,4 +1,4 @@
-//! An immutable picture of the cluster.
+//! An immutable snapshot of the cluster metadata.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::record::TopicPartition;
 
-/// A core of a broker: what a client keeps a connection to.
+/// One shard of a broker. The client keeps one connection per node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Node {
     pub(crate) broker: BrokerId,
@@ -27,14 +27,14 @@ impl fmt::Display for Node {
 pub(crate) struct ClusterImage {
     /// Counts the refreshes of this client; 0 before the first.
     pub(crate) version: u64,
-    /// When the last of them ended.
+    /// When the last refresh completed.
     pub(super) received: Option<Instant>,
     pub(crate) cluster_id: String,
     pub(crate) brokers: HashMap<BrokerId, BrokerInfo>,
     pub(crate) topics: HashMap<Arc<str>, Arc<Topic>>,
-    /// Topics that were asked for and are not to be had, and why.
+    /// The error code of each requested topic that is unavailable.
     pub(crate) missing: HashMap<Arc<str>, ErrorCode>,
-    /// Where in the cluster's metadata log this picture was taken.
+    /// The epoch and offset of this snapshot in the metadata log.
     pub(super) taken_at: (i32, i64),
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Partition {
 }
 
 impl ClusterImage {
-    /// The cluster's id, once a broker told it.
+    /// The cluster id, known after the first refresh.
     pub(crate) fn known_cluster_id(&self) -> Option<String> {
         (self.version > 0).then(|| self.cluster_id.clone())
     }
@@ -67,7 +67,7 @@ impl ClusterImage {
             .is_some_and(|topic| topic.partition(partition.partition).is_some())
     }
 
-    /// True if the partition is known, and known to have no leader: its broker is away.
+    /// Whether the partition exists and has no leader.
     pub(crate) fn is_leaderless(&self, partition: &TopicPartition) -> bool {
         let topic = self.topics.get(&partition.topic);
         let known = topic.and_then(|topic| topic.partition(partition.partition));
@@ -85,8 +85,8 @@ impl ClusterImage {
         self.brokers.keys().any(|other| *other != broker)
     }
 
-    /// The picture after a broker's answer. An answer older than this picture only counts as a look: a broker that lags
-    /// must not turn clients back to a leader that has gone.
+    /// Applies a Metadata response. A response older than this image only bumps the version: a
+    /// lagging broker must not send the client back to a former leader.
     pub(crate) fn updated(&self, response: MetadataResponse) -> Self {
         let taken_at = (response.metadata_epoch, response.metadata_offset);
         let (version, received) = (self.version + 1, Some(Instant::now()));
@@ -136,7 +136,7 @@ impl Topic {
         let partitions = partitions
             .into_iter()
             .enumerate()
-            // A gap would move every later partition: what cannot be numbered is left out.
+            // Stop at the first gap, which would shift the indexes of all later partitions.
             .take_while(|(position, partition)| {
                 i32::try_from(*position).is_ok_and(|index| index == partition.index.get())
             })

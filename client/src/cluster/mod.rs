@@ -1,7 +1,8 @@
-//! The cluster as one client sees it: its metadata, and a connection to each (broker, shard) that is needed.
+//! The client's metadata cache and connection pool, with one connection per (broker, shard).
 //!
-//! A connection is opened when first asked for and again after it ended; only one attempt per address is under way, and
-//! attempts back off. Metadata is an immutable image that is replaced as a whole: readers never wait.
+//! Connections are opened and reopened on demand, with one attempt at a time per address and
+//! backoff between attempts. Metadata is an immutable image that is replaced atomically, so readers
+//! never wait for a refresh.
 
 mod any_broker;
 mod image;
@@ -26,28 +27,31 @@ use crate::error::{ConnectError, ConnectionError, RequestError};
 use crate::troubles::{Troubles, no_such_topic};
 use slot::ConnectionSlot;
 
-/// One that was made a moment ago is found by the second look.
+/// A newly created topic may only appear in a later refresh.
 const LOOKS_FOR_TOPICS: usize = 3;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(300);
 
-/// A live broker answers sooner, as a rule. After that it is worth asking the others about it.
+/// A healthy broker normally responds within this time. After it, the client consults other
+/// brokers.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 
-/// A broker that answers nothing for so long counts as away. Without a controller, nobody else would say so.
+/// A broker that does not respond within this time counts as down. Without a controller, it would
+/// never be fenced.
 const AWAY_AFTER: Duration = Duration::from_secs(5);
 
-/// After so many refreshes that brought no news, the next ones ask another broker: this one may be cut off from the
-/// controller.
+/// After this many refreshes with unchanged metadata, switch brokers: this one may be partitioned
+/// from the controller.
 const LOOKS_WITHOUT_NEWS: u32 = 10;
 
 pub(crate) struct Cluster {
     settings: ConnectionSettings,
     image: RwLock<Arc<ClusterImage>>,
-    /// Held during a refresh, so that many who want news share one request. Counts the last refreshes that brought none.
+    /// Held during a refresh, so that concurrent callers share one request. Counts consecutive
+    /// refreshes with unchanged metadata.
     refreshing: tokio::sync::Mutex<u32>,
     /// The topics that a refresh asks for.
     topics: Mutex<BTreeSet<Arc<str>>>,
-    /// For metadata and admin requests: any shard of any broker, apart from the connections that carry records.
+    /// The connection for metadata and admin requests, to any broker. It carries no records.
     control: ConnectionSlot,
     nodes: Mutex<HashMap<Node, Arc<ConnectionSlot>>>,
     troubles: Troubles,
@@ -91,7 +95,6 @@ impl Cluster {
         &self.settings
     }
 
-    /// What a broker refuses for the moment is told here.
     pub(crate) fn troubles(&self) -> &Troubles {
         &self.troubles
     }
@@ -109,14 +112,14 @@ impl Cluster {
             .insert(Arc::clone(name));
     }
 
-    /// Looks for topics that somebody waits for, and tells within a second of those that are not there: their names
-    /// may be wrong.
+    /// Checks in the background that subscribed topics exist, and warns within a second if one does
+    /// not: its name may be misspelled.
     pub(crate) fn tell_of_missing(self: &Arc<Self>, topics: BTreeSet<String>) {
         let cluster = Arc::clone(self);
         tokio::spawn(async move {
             for _ in 0..LOOKS_FOR_TOPICS {
                 let Ok(image) = cluster.refresh(cluster.image().version).await else {
-                    return; // that has its own trouble
+                    return; // reported as a separate stall
                 };
                 let is_missing = |topic: &&String| {
                     let code = image.missing.get(topic.as_str());
@@ -134,7 +137,7 @@ impl Cluster {
         });
     }
 
-    /// Fetches metadata, unless someone else has brought an image newer than version `seen` meanwhile.
+    /// Refreshes the metadata, unless the image is already newer than version `seen`.
     pub(crate) async fn refresh(&self, seen: u64) -> Result<Arc<ClusterImage>, RequestError> {
         let mut without_news = self.refreshing.lock().await;
         let current = self.image();
@@ -174,7 +177,7 @@ impl Cluster {
         Ok(image)
     }
 
-    /// Resolves once the connection for metadata has ended, at once if the last attempt to open it failed.
+    /// Resolves when the control connection closes; immediately if the last connect failed.
     pub(crate) async fn lost(&self) {
         if let Some(connection) = self.control.current().await {
             connection.ended().await;
@@ -206,7 +209,8 @@ impl Cluster {
         slot.get(&[dial], &self.settings, &self.troubles).await
     }
 
-    /// As [`node`](Self::node), of a broker that may be younger than this client's metadata, or have moved.
+    /// Like [`node`](Self::node), but refreshes the metadata on failure, in case the broker is new
+    /// or has changed its address.
     pub(crate) async fn reach(&self, node: Node) -> Result<Connection, RequestError> {
         let seen = self.image();
         let error = match self.node(node).await {
@@ -223,7 +227,7 @@ impl Cluster {
         Ok(self.node(node).await?)
     }
 
-    /// Whether a broker answers now.
+    /// Probes a broker with ApiVersions.
     pub(crate) async fn answers(&self, broker: BrokerId) -> bool {
         let shard = ShardId::default();
         let asking = async {
@@ -234,7 +238,7 @@ impl Cluster {
         matches!(answer, Ok(Ok(_)))
     }
 
-    /// Waits for what a broker is to do, unless it is silent until the others have given it up.
+    /// Awaits `work`, but fails early if `broker` disappears from the cluster's live brokers.
     pub(crate) async fn while_live<T>(
         &self,
         broker: BrokerId,

@@ -1,4 +1,4 @@
-//! The place of one connection: opened when first asked for, and again after it ended.
+//! A slot for one connection, which is opened and reopened on demand.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::connection::{Connection, Dial, dial};
 use crate::error::ConnectionError;
 use crate::troubles::Troubles;
 
-/// How long an address has for itself before the next one is dialled too: a silent broker holds nobody up for longer.
+/// The delay before the next address is dialled in parallel. Bounds the time lost to an
+/// unresponsive broker.
 const HEAD_START: Duration = Duration::from_millis(250);
 
 pub(super) struct ConnectionSlot {
@@ -39,12 +40,13 @@ impl ConnectionSlot {
         }
     }
 
-    /// The connection opened last, whether it still is.
+    /// The most recent connection, which may be closed.
     pub(super) async fn current(&self) -> Option<Connection> {
         self.state.lock().await.connection.clone()
     }
 
-    /// The open connection, or a new one to the first of `dials` that answers. After a failure the next attempt waits.
+    /// Returns the open connection, or connects to the first of `dials` that responds. Backs off
+    /// after a failure.
     pub(super) async fn get(
         &self,
         dials: &[Dial],
@@ -74,15 +76,15 @@ impl ConnectionSlot {
         };
         let wait = state.backoff.next_wait();
         state.not_before = Some(Instant::now() + wait);
-        // Before a cluster was found, such an error ends the client, which tells it.
+        // A fatal error during bootstrap is returned to the application, so it needs no warning.
         if last.is_retriable() || dials.iter().any(|dial| dial.cluster_id.is_some()) {
             troubles.unreachable(addresses(), &last);
         }
         Err(last)
     }
 
-    /// A connection to another broker than `left`, which takes the place of one to that. Where none of `others` answers,
-    /// all stays as it is.
+    /// Replaces a connection to broker `left` with one to any of `others`. Keeps the current
+    /// connection if none responds.
     pub(super) async fn leave(
         &self,
         left: BrokerId,
@@ -93,14 +95,15 @@ impl ConnectionSlot {
         if let Some(connection) = self.current().await.filter(is_another) {
             return Ok(connection);
         }
-        // Without the lock: the broker that is left may only be slow, and the others gone.
+        // Dial without the lock: `left` may only be slow while the others are down.
         let connection = dial_any(others, settings).await?;
         self.state.lock().await.connection = Some(connection.clone());
         Ok(connection)
     }
 }
 
-/// A connection to the first of `dials` that answers. Each begins when one before it has failed, or has had its head start.
+/// Connects to the first of `dials` that responds. The next attempt starts when one fails, or after
+/// `CONNECT_STAGGER`.
 async fn dial_any(
     dials: &[Dial],
     settings: &ConnectionSettings,
@@ -123,7 +126,8 @@ async fn dial_any(
             }
             Some((Dial { address, .. }, Err(error))) => {
                 debug!(address, %error, "not connected");
-                // One that is gone for a moment is worth another attempt, whoever else is the wrong one.
+                // Prefer a retriable error, so that one wrong address does not prevent retrying the
+                // others.
                 if error.is_retriable() || !last.as_ref().is_some_and(|it| it.is_retriable()) {
                     last = Some(error);
                 }
@@ -145,12 +149,12 @@ mod tests {
     use super::*;
     use crate::config::{AdminSettings, ClientConfig};
 
-    /// The story: `a:9190,b:9092`, where `a` restarts and `b` is the wrong port. Whoever starts meanwhile waits for `a`,
-    /// whichever of them is asked last.
+    /// Scenario: `bootstrap.servers=a:9190,b:9092`, where `a` is restarting and `b` has the wrong
+    /// port. The client must keep retrying `a`, whichever address fails last.
     #[tokio::test]
     async fn an_address_that_is_gone_for_a_moment_outweighs_one_that_is_wrong_for_good() {
         let wrong = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        // Its port is taken, and nobody listens there.
+        // Bound, but not listening.
         let closed = TcpSocket::new_v4().unwrap();
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let to = |address: std::io::Result<SocketAddr>| Dial {
@@ -165,7 +169,7 @@ mod tests {
                 let (mut socket, _) = wrong.accept().await.unwrap();
                 let no_broker = b"HTTP/1.1 400 Bad Request\r\n\r\n";
                 socket.write_all(no_broker).await.unwrap();
-                // A socket that is closed with unread bytes takes the answer with it.
+                // Closing with unread bytes would reset the connection and discard the response.
                 let _ = socket.read_to_end(&mut Vec::new()).await;
             }
         });

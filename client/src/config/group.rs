@@ -12,10 +12,10 @@ pub(crate) struct GroupSettings {
     pub(crate) consumer: ConsumerSettings,
     pub(crate) group_id: String,
     pub(crate) instance_id: Option<String>,
-    /// The assignor wanted; none: the group's.
+    /// `group.remote.assignor`; `None` uses the group's assignor.
     pub(crate) assignor: Option<String>,
     pub(crate) rack: Option<String>,
-    /// How often positions are committed by themselves, if they are.
+    /// The auto-commit interval, if enabled.
     pub(crate) auto_commit: Option<Duration>,
     pub(crate) max_poll_interval: Duration,
 }
@@ -32,7 +32,7 @@ impl GroupSettings {
         let consumer = ConsumerSettings::read_keys(keys)?;
         let group_id = name(keys, "group.id")?;
         let instance_id = name(keys, "group.instance.id")?;
-        // Programs of Kafka's clients choose this one by name. There is no other here.
+        // Accepted for compatibility with Kafka configs. Only `consumer` is supported.
         keys.choice("group.protocol", (), &[("consumer", ())])?;
         let assignor = name(keys, "group.remote.assignor")?;
         let rack = consumer.connection.rack.clone();
@@ -54,7 +54,7 @@ impl GroupSettings {
     }
 }
 
-/// A name, which is not empty where it is given.
+/// Reads an optional string, which must not be empty.
 pub(super) fn name(keys: &mut Keys<'_>, key: &'static str) -> Result<Option<String>, ConfigError> {
     match keys.text(key) {
         Some("") => Err(ConfigError::InvalidValue {

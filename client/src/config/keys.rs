@@ -1,5 +1,5 @@
-//! Reads typed values out of a [`ClientConfig`] and remembers which names were asked for: a name left over at the end is
-//! one that this client does not have.
+//! Reads typed values from a [`ClientConfig`], and tracks the keys read so that unknown keys can be
+//! rejected.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -66,7 +66,7 @@ impl<'a> Keys<'a> {
             .map(Duration::from_millis)
     }
 
-    /// One of a few words.
+    /// One of a fixed set of values.
     pub(super) fn choice<T: Copy>(
         &mut self,
         name: &'static str,
@@ -90,7 +90,7 @@ impl<'a> Keys<'a> {
             })
     }
 
-    /// Refuses names that nobody asked for.
+    /// Rejects any key that was never read.
     pub(super) fn finish(mut self, role: Role) -> Result<(), ConfigError> {
         self.known.sort_unstable();
         self.known.dedup();

@@ -1,8 +1,7 @@
-//! Settings by Kafka's names.
+//! Client configuration, with Kafka's key names.
 //!
-//! A [`ClientConfig`] is only a list of names and texts. It is read once, when a producer, consumer or admin is built:
-//! a name that this kind of client does not know and a value out of its range are refused there, so that a typing error
-//! never runs silently with a default.
+//! A [`ClientConfig`] is a plain string map, parsed once when a client is built. Unknown keys and
+//! out-of-range values are rejected there, so a typo never silently falls back to a default.
 
 mod group;
 mod iso_duration;
@@ -23,23 +22,24 @@ pub(crate) use transactions::{TransactionSettings, TransformSettings};
 
 use crate::error::ConfigError;
 
-/// Kafka-named settings of a client, in the order of their names.
+/// Client settings, with Kafka's key names.
 ///
-/// Every client has those of connections; [`Producer`](crate::Producer), [`Consumer`](crate::Consumer) and
-/// [`GroupConsumer`](crate::GroupConsumer) say which others they have. An [`Admin`](crate::Admin) adds
-/// `default.api.timeout.ms`, 60000: how long a call may take. One that creates, deletes or enlarges topics waits so long
-/// for its answer too, unless `request.timeout.ms` is set.
+/// Every client accepts the connection settings below. [`Producer`](crate::Producer),
+/// [`Consumer`](crate::Consumer) and [`GroupConsumer`](crate::GroupConsumer) document their own.
+/// [`Admin`](crate::Admin) adds `default.api.timeout.ms` (60000), the timeout of a whole call. It
+/// is also the response timeout for creating or deleting topics and adding partitions, unless
+/// `request.timeout.ms` is set.
 ///
 /// | setting | default | meaning |
 /// |---|---|---|
-/// | `bootstrap.servers` | required | brokers to find the cluster by: `host:port`, several separated by commas; the port is that of the broker's setting `listen`, not the one for Kafka's clients |
-/// | `client.id` | `corelog` | what the program calls itself to the broker |
-/// | `request.timeout.ms` | 30000 | how long one request waits for its answer |
-/// | `retry.backoff.ms`, `retry.backoff.max.ms` | 100, 1000 | the first and the longest pause before something is tried again |
-/// | `reconnect.backoff.ms`, `reconnect.backoff.max.ms` | 50, 1000 | the same before a connection is opened again |
-/// | `socket.connection.setup.timeout.ms` | 10000 | how long a connection may take to open |
-/// | `metadata.max.age.ms` | 300000 | when topics and leaders are looked up again |
-/// | `send.buffer.bytes`, `receive.buffer.bytes` | -1 | of each socket; -1 leaves it to the operating system |
+/// | `bootstrap.servers` | required | comma-separated `host:port` list; use the broker's native port (`listen`), not its Kafka port |
+/// | `client.id` | `corelog` | identifies the application to the broker |
+/// | `request.timeout.ms` | 30000 | response timeout of one request |
+/// | `retry.backoff.ms`, `retry.backoff.max.ms` | 100, 1000 | initial and maximum backoff before a retry |
+/// | `reconnect.backoff.ms`, `reconnect.backoff.max.ms` | 50, 1000 | initial and maximum backoff before a reconnect |
+/// | `socket.connection.setup.timeout.ms` | 10000 | timeout for opening a connection |
+/// | `metadata.max.age.ms` | 300000 | maximum time between metadata refreshes |
+/// | `send.buffer.bytes`, `receive.buffer.bytes` | -1 | socket buffer sizes; -1 uses the OS default |
 ///
 /// ```
 /// use corelog_client::ClientConfig;
@@ -61,20 +61,21 @@ impl ClientConfig {
         Self::default()
     }
 
-    /// Sets one name, replacing an earlier value.
+    /// Sets a key, replacing any earlier value.
     #[must_use]
     pub fn set(mut self, name: impl Into<String>, value: impl ToString) -> Self {
         self.settings.insert(name.into(), value.to_string());
         self
     }
 
-    /// The text given for a name, if any.
+    /// Returns the value of a key, if set.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.settings.get(name).map(String::as_str)
     }
 
-    /// Only the settings that every kind of client has, those of its connections: for a second client beside the first.
+    /// Returns only the connection settings, which every client type accepts. Use it to build
+    /// another kind of client for the same cluster.
     #[must_use]
     pub fn of_connections(&self) -> Self {
         let names = ConnectionSettings::names();
@@ -83,7 +84,7 @@ impl ClientConfig {
         Self { settings }
     }
 
-    /// All names and texts given, ordered by name.
+    /// Iterates over all keys and values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings
             .iter()
@@ -91,7 +92,7 @@ impl ClientConfig {
     }
 }
 
-/// Which client reads the settings; it decides which names exist.
+/// The client type, which determines the valid keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Producer,

@@ -20,12 +20,12 @@ pub enum Partitioner {
     RoundRobin,
 }
 
-/// The partition of a record with a key.
+/// The hash that maps a record key to a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyHash {
-    /// As Kafka's Java clients have it.
+    /// Compatible with Kafka's Java client.
     Murmur2,
-    /// As librdkafka has it by default.
+    /// Compatible with librdkafka's default.
     Crc32,
 }
 
@@ -43,16 +43,16 @@ pub enum AutoOffsetReset {
     None,
 }
 
-/// How a consumer gets its bytes (`fetch.mode`, Corelog's own).
+/// How a consumer receives records (`fetch.mode`, specific to Corelog).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchMode {
     /// `subscribe`: the broker pushes batches as they commit, within the credit it was given.
     Subscribe,
-    /// `fetch`: the consumer asks for each portion, as in Kafka.
+    /// `fetch`: the consumer sends Fetch requests, as in Kafka.
     Fetch,
 }
 
-/// Waiting between attempts: doubled each time from `first` to `max`, with jitter.
+/// Exponential backoff from `first` to `max`, with jitter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BackoffSettings {
     pub(crate) first: Duration,
@@ -212,8 +212,8 @@ impl ProducerSettings {
     }
 }
 
-/// `enable.idempotence`: on, unless it was not asked for and another setting excludes it, as in Kafka's producer. Returns
-/// the setting that it lacks if it is off.
+/// Reads `enable.idempotence`. As in Kafka, it defaults to on, and a conflicting setting disables
+/// it unless it was set explicitly. If it is off, returns the setting needed to enable it.
 fn read_idempotence(
     keys: &mut Keys<'_>,
     acks: Acks,
@@ -242,12 +242,12 @@ fn read_idempotence(
     Ok(Some(hindrance))
 }
 
-/// The broker remembers so many batches of a producer and partition.
+/// The size of the broker's deduplication window per producer and partition.
 const IN_FLIGHT_MAX: usize = 5;
 
-/// Kafka's default is 16 KiB. Larger batches cost nothing at low rates, where `linger.ms` ends them, and save both sides
-/// work at high ones: of 1 KiB records, sent to a sink over loopback, one took 975 ns of this side's CPU at 16 KiB,
-/// 451 ns at 128 KiB and 368 ns at 1 MiB.
+/// Kafka's default is 16 KiB. Larger batches cost nothing at low rates, where `linger.ms` closes
+/// them, and save client and broker CPU at high rates. Client CPU per 1 KiB record, sent to a
+/// loopback sink: 975 ns at 16 KiB, 451 ns at 128 KiB, 368 ns at 1 MiB.
 const DEFAULT_BATCH_BYTES: usize = 128 << 10;
 
 /// Settings of a [`Consumer`](crate::Consumer).
@@ -319,13 +319,14 @@ pub(crate) struct AdminSettings {
     pub(crate) api_timeout: Duration,
     /// `request.timeout.ms`, if it was set.
     pub(crate) request_timeout: Option<Duration>,
-    /// How long the broker may work on a change, if the program said so.
+    /// Set by `Admin::with_timeouts`.
     pub(crate) change_timeout: Option<Duration>,
 }
 
 impl AdminSettings {
-    /// How long a request that changes something waits for its answer. It cannot be sent again, and the broker answers
-    /// when the change is done: unless the program says otherwise, the whole call waits for it.
+    /// The response timeout for requests that change the cluster. They cannot be retried, and the
+    /// broker responds only when the change is complete, so the default is the timeout of the whole
+    /// call.
     pub(crate) fn change_timeout(&self) -> Duration {
         let said = self.request_timeout.or(self.change_timeout);
         said.unwrap_or(self.api_timeout)

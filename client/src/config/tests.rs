@@ -236,7 +236,7 @@ fn settings_with_which_transactions_cannot_work_are_refused_with_the_remedy() {
     );
 }
 
-/// What a client that is given an unknown setting lists, against the tables that its readers find.
+/// Every key that a client accepts must appear in a settings table of its rustdoc.
 #[test]
 fn every_setting_is_in_a_table_of_its_client() {
     let unknown = config().set("unknown", 1).set("group.id", "g");

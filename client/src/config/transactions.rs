@@ -1,4 +1,4 @@
-//! The settings of transactions, and of the loop that is built on them.
+//! Settings of transactional producers and of `Transform`.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use super::keys::Keys;
 use super::settings::MAX_MS;
 use super::{ClientConfig, ConfigError, GroupSettings, ProducerSettings, Role};
 
-/// The coordinator's records count an id's bytes in 16 bits.
+/// The coordinator's log stores the id with a 16-bit length.
 const MAX_ID_BYTES: usize = i16::MAX as usize;
 
 const ID: &str = "transactional.id";
 const TIMEOUT: &str = "transaction.timeout.ms";
 
-/// Of a producer that has a `transactional.id`.
+/// Settings of a producer with a `transactional.id`.
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionSettings {
     pub(crate) id: String,
@@ -22,7 +22,8 @@ pub(crate) struct TransactionSettings {
 }
 
 impl TransactionSettings {
-    /// `lacking` is what the producer would need to be idempotent, which transactions rest on.
+    /// Transactions require idempotence. If it is off, `lacking` is the setting needed to enable
+    /// it.
     pub(super) fn read(
         keys: &mut Keys<'_>,
         lacking: Option<&str>,

@@ -14,16 +14,16 @@ use crate::error::{ConnectionError, RequestError};
 /// The versions of the native protocol that this client speaks.
 const NATIVE_VERSIONS: std::ops::RangeInclusive<u16> = 1..=1;
 
-/// Whom to call.
+/// The target of a connection attempt.
 #[derive(Clone, Debug)]
 pub(crate) struct Dial {
     /// `host:port`.
     pub(crate) address: String,
-    /// Who must answer, if known.
+    /// The expected cluster id, if known.
     pub(crate) cluster_id: Option<String>,
-    /// Who must answer, if known.
+    /// The expected broker id, if known.
     pub(crate) broker: Option<BrokerId>,
-    /// The shard to be handed to; any if none is named.
+    /// The shard that should serve the connection; `None` for any.
     pub(crate) shard: Option<ShardId>,
 }
 
@@ -63,7 +63,7 @@ async fn open(
     let rack = settings.rack.clone();
     let answer = match connection.call(&HelloFromRack { hello, rack }).await {
         Ok(answer) => answer,
-        // A broker that was one before restarts, or a network fails.
+        // After bootstrap this is a broker restart or a network failure, not a wrong address.
         Err(RequestError::Connection(error)) if dial.cluster_id.is_some() => return Err(error),
         Err(RequestError::Connection(error)) => return Err(stranger(dial, settings, error).await),
         Err(RequestError::Broker { code, message, .. }) => {
@@ -83,7 +83,7 @@ async fn open(
     Ok((connection, answer))
 }
 
-/// Says what can be said of somebody who does not answer as a broker does.
+/// Improves the error for a peer that does not speak the native protocol.
 async fn stranger(
     dial: &Dial,
     settings: &ConnectionSettings,
@@ -103,7 +103,7 @@ async fn stranger(
     }
 }
 
-/// The broker checks this too; here it also catches one that is older than the check.
+/// Verifies the peer's identity. The broker checks this too, but older brokers do not.
 fn check_peer(dial: &Dial, answer: &HelloResponse) -> Result<(), ConnectionError> {
     let wrong = |expected: String, found: String| {
         Err(ConnectionError::WrongPeer {
@@ -134,7 +134,8 @@ fn check_peer(dial: &Dial, answer: &HelloResponse) -> Result<(), ConnectionError
             format!("broker {}", answer.broker_id),
         );
     }
-    // Another shard than the wanted one is no error: a broker restarted with fewer cores forwards and gives hints.
+    // A different shard is not an error: a broker restarted with fewer shards forwards requests and
+    // returns route hints.
     Ok(())
 }
 

@@ -12,14 +12,15 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use super::Shared;
 use crate::error::ConnectionError;
 
-/// Room made for a read when no large frame is under way.
+/// The capacity reserved for a read, unless a large frame is partly received.
 const READ_BYTES: usize = 128 << 10;
-/// Most room made at once for a frame under way: memory grows with what arrives, not with what a header promises.
+/// The most capacity reserved at once, so that memory grows with the bytes received and not with
+/// the length that a header claims.
 const LARGE_READ_BYTES: usize = 1 << 20;
 /// Parts given to one vectored write.
 const SLICES_PER_WRITE: usize = 64;
 
-/// Cuts frames out of what arrives until the connection ends.
+/// Reads and dispatches frames until the connection closes.
 pub(super) async fn read(mut socket: OwnedReadHalf, shared: Arc<Shared>) {
     let limits = FrameLimits::default().for_replies();
     let mut buffer = BytesMut::new();
@@ -54,10 +55,12 @@ pub(super) async fn read(mut socket: OwnedReadHalf, shared: Arc<Shared>) {
     }
 }
 
-/// A large frame is read in one piece where possible, so that its batches lie side by side without a second copy.
+/// The capacity to reserve for the next read. A large frame is read contiguously where possible, to
+/// avoid a second copy.
 fn room_wanted(buffer: &BytesMut, limits: &FrameLimits) -> usize {
     let Some(head) = buffer.first_chunk::<FRAME_HEADER_BYTES>() else {
-        // The last frame is still in use, so asking for more than it has left would take new memory every time.
+        // The previous frame still shares this buffer, so reserving more than the spare capacity
+        // would allocate every time.
         let left = buffer.capacity() - buffer.len();
         return if left >= READ_BYTES / 2 {
             left
@@ -75,7 +78,7 @@ fn room_wanted(buffer: &BytesMut, limits: &FrameLimits) -> usize {
     }
 }
 
-/// Sends queued frames, all that are there in one go, until the connection ends.
+/// Writes queued frames, coalescing all that are available, until the connection closes.
 pub(super) async fn write(mut socket: OwnedWriteHalf, shared: Arc<Shared>) {
     let mut parts = VecDeque::new();
     let mut written = Vec::new();
@@ -94,7 +97,7 @@ pub(super) async fn write(mut socket: OwnedWriteHalf, shared: Arc<Shared>) {
             return;
         }
         for sender in written.drain(..) {
-            // The sender of an unanswered request may not care.
+            // The sender of a one-way request may have dropped its receiver.
             let _ = sender.send(());
         }
     }

@@ -1,8 +1,8 @@
-//! Finding out that an address is meant for Kafka's clients.
+//! Detects that a bootstrap address is a Kafka protocol port.
 //!
-//! A broker of Kafka's ends a connection that begins with a native frame without a word, and so does the port on which
-//! Corelog serves Kafka's clients. Whoever is treated so asks once more, in Kafka's words: the error then says who is there,
-//! and where Corelog's own clients are served.
+//! Kafka brokers, and Corelog's Kafka listener, silently close a connection that starts with a
+//! native frame. The client then probes the address with the Kafka protocol, so that the error can
+//! identify the peer and give Corelog's native address.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -22,14 +22,14 @@ use super::dial::connect;
 use crate::config::ConnectionSettings;
 use crate::error::ConnectionError;
 
-/// How long the first question may take: somebody was there a moment ago.
+/// Short, because the peer has just accepted a connection.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Far more than any of the answers takes.
+/// Far larger than any expected response.
 const MOST_BYTES: usize = 1 << 20;
 /// `ConfigResource.Type` of a broker.
 const BROKER: i8 = 4;
 
-/// What is wrong with the address, if a broker of Kafka's protocol answers there.
+/// Returns a descriptive error if the address speaks the Kafka protocol.
 pub(super) async fn recognize(
     address: &str,
     settings: &ConnectionSettings,
@@ -51,13 +51,13 @@ pub(super) async fn recognize(
     })
 }
 
-/// What a broker of Kafka's protocol has for native clients.
+/// The probed broker's native listener.
 #[derive(Debug, PartialEq, Eq)]
 enum NativePort {
     At(String),
-    /// The system chose it.
+    /// It listens on an ephemeral port.
     Unknown,
-    /// It is none of Corelog's.
+    /// It is not a Corelog broker.
     None,
 }
 
@@ -67,8 +67,8 @@ struct KafkaBroker {
 }
 
 impl KafkaBroker {
-    /// Asks what every broker of Kafka's answers. Corelog's port for native clients refuses the same question, and a
-    /// connection that it ended is worth another attempt.
+    /// Sends ApiVersions v0, which every Kafka broker supports. Corelog's native port rejects it,
+    /// so a connection closed by that port remains a retriable error.
     async fn greet(address: &str, settings: &ConnectionSettings) -> Option<Self> {
         let socket = connect(address, settings).await.ok()?;
         let mut broker = Self { socket, asked: 0 };
@@ -78,7 +78,8 @@ impl KafkaBroker {
         (response.error_code == ErrorCode::None.code()).then_some(broker)
     }
 
-    /// Where it serves native clients: Corelog's setting `listen`, or what it is set to tell them. `None` if it does not say.
+    /// Derives the native address from the broker's `listen` and `advertised.*` configs. `None` if
+    /// they cannot be read.
     async fn native_port(&mut self, address: &str) -> Option<NativePort> {
         let no_topics = MetadataRequest {
             topics: Some(Vec::new()),
@@ -118,7 +119,7 @@ impl KafkaBroker {
         Some(native.map_or(NativePort::Unknown, NativePort::At))
     }
 
-    /// Sends a request of a version without tagged fields; `None` if no answer comes that could be one to it.
+    /// Sends a request of a non-flexible version. `None` if no matching response arrives.
     async fn ask<'a>(
         &mut self,
         api: KafkaApi,
@@ -148,7 +149,7 @@ impl KafkaBroker {
     }
 }
 
-/// Puts the address together that the broker at `reached` tells native clients. `None` if it listens on any port.
+/// Builds the native address that the broker at `reached` advertises. `None` for an ephemeral port.
 fn native_address(
     reached: &str,
     listen: &str,

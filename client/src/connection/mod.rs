@@ -1,9 +1,9 @@
-//! One connection to one shard of one broker.
+//! A connection to one shard of a broker.
 //!
-//! Two tasks own the socket: the writer sends queued frames in one vectored write, the reader cuts frames out of what
-//! arrives and hands each to the request whose correlation id it carries. Requests are pipelined; nothing here limits how
-//! many are under way, that is the caller's part. Any error of the socket or of the bytes ends the connection, and every
-//! request under way gets that error: after it nobody can know what the broker did.
+//! Two tasks own the socket. The writer sends queued frames with vectored writes; the reader
+//! decodes frames and dispatches them by correlation id. Requests are pipelined, and the caller
+//! must limit how many are in flight. Any socket or decoding error closes the connection and fails
+//! all in-flight requests, whose outcome is then unknown.
 
 mod dial;
 mod frames;
@@ -31,12 +31,12 @@ pub(crate) use reply::{PendingReply, PendingWrite, name_of};
 
 use crate::error::{ConnectionError, RequestError};
 
-/// A request and the message that answers it.
+/// Associates a request with its response type.
 pub(crate) trait Request: EncodeMessage + Sync {
     type Response: Message + Send;
 }
 
-/// An open connection; clones share it. The last one to go closes it.
+/// A shared handle to a connection. Dropping the last clone closes it.
 #[derive(Clone)]
 pub(crate) struct Connection {
     guard: Arc<CloseOnDrop>,
@@ -55,21 +55,21 @@ impl Drop for CloseOnDrop {
 /// What the two tasks and the handles share.
 struct Shared {
     address: String,
-    /// Who answered the Hello.
+    /// The broker id from the Hello response.
     broker: OnceLock<BrokerId>,
     request_timeout: Duration,
-    /// Knows what the broker accepts, once its Hello came.
+    /// Enforces the broker's frame limits after the handshake.
     encoder: Mutex<Encoder>,
     outgoing: Mutex<VecDeque<OutgoingFrame>>,
     outgoing_ready: Notify,
     waiting: Mutex<Waiting>,
     ended: Notify,
-    /// What the broker said in its Goodbye: the reason given when the socket then ends.
+    /// The reason in the broker's Goodbye, reported when the socket closes.
     goodbye: OnceLock<String>,
     tasks: OnceLock<[AbortHandle; 2]>,
 }
 
-/// Who waits for which correlation id.
+/// Pending requests and subscriptions, by correlation id.
 struct Waiting {
     next_correlation_id: u32,
     replies: HashMap<u32, oneshot::Sender<Result<Frame, ConnectionError>>>,
@@ -77,7 +77,7 @@ struct Waiting {
     closed: Option<ConnectionError>,
 }
 
-/// One frame to write: header and metadata, then its payload in parts that are not copied together.
+/// A frame to write. The payload stays in separate parts to avoid a copy.
 struct OutgoingFrame {
     head: Bytes,
     payload: Vec<Bytes>,
@@ -85,7 +85,7 @@ struct OutgoingFrame {
 }
 
 impl Connection {
-    /// Starts the tasks over a connected socket. Nothing but Hello may be sent before its answer.
+    /// Spawns the reader and writer. Only Hello may be sent until the Hello response arrives.
     fn start(socket: tokio::net::TcpStream, address: String, request_timeout: Duration) -> Self {
         let shared = Arc::new(Shared {
             address,
@@ -111,7 +111,7 @@ impl Connection {
             .tasks
             .set([reader.abort_handle(), writer.abort_handle()])
             .expect("the tasks are started once");
-        // The reader may have met an error before its handle was known.
+        // The reader may have failed before its abort handle was stored.
         if shared.waiting().closed.is_some() {
             shared.abort_tasks();
         }
@@ -154,7 +154,7 @@ impl Connection {
             .await
     }
 
-    /// Like [`call`](Self::call), for a request that the broker may work on for long.
+    /// Like [`call`](Self::call), with an explicit timeout for slow requests.
     pub(crate) async fn call_within<R: Request>(
         &self,
         request: &R,
@@ -166,7 +166,7 @@ impl Connection {
             .map_err(RequestError::from)
     }
 
-    /// Queues a request; its answer is awaited apart, so that others can be sent meanwhile.
+    /// Queues a request. The response is awaited separately, which allows pipelining.
     pub(crate) fn send<M: EncodeMessage>(
         &self,
         message: &M,
@@ -175,7 +175,7 @@ impl Connection {
         self.send_within(message, payload, self.shared().request_timeout)
     }
 
-    /// Like [`send`](Self::send), for a request that the broker may hold back for a while.
+    /// Like [`send`](Self::send), with an explicit timeout for requests that the broker may delay.
     pub(crate) fn send_within<M: EncodeMessage>(
         &self,
         message: &M,
@@ -198,7 +198,7 @@ impl Connection {
         Ok(pending)
     }
 
-    /// Queues a request that the broker never answers.
+    /// Queues a request that has no response.
     pub(crate) fn send_unanswered<M: EncodeMessage>(
         &self,
         message: &M,
@@ -216,7 +216,7 @@ impl Connection {
         })
     }
 
-    /// Reads a message out of a reply; a wrong one ends the connection.
+    /// Decodes a response. Closes the connection if it is malformed.
     pub(crate) fn decode<M: Message>(
         &self,
         what: ApiKey,
@@ -233,7 +233,7 @@ impl Connection {
         })
     }
 
-    /// What the broker accepts in one frame.
+    /// The broker's frame size limits.
     pub(crate) fn send_limits(&self) -> FrameLimits {
         self.shared()
             .encoder
@@ -242,7 +242,6 @@ impl Connection {
             .limits()
     }
 
-    /// Takes what the broker accepts from now on.
     fn set_send_limits(&self, limits: FrameLimits) {
         self.shared()
             .encoder
@@ -251,14 +250,15 @@ impl Connection {
             .set_limits(limits);
     }
 
-    /// Ends the connection for all who wait on it: the other brokers have given this one up.
+    /// Closes the connection and fails its requests, because the broker is no longer listed as
+    /// live.
     pub(crate) fn abandon(&self) {
         let broker = self.broker();
         self.shared()
             .fail(ConnectionError::UnknownBroker { broker });
     }
 
-    /// Gives the connection up: the broker's message does not fit itself.
+    /// Closes the connection because the broker sent an inconsistent message.
     pub(crate) fn malformed(&self, what: ApiKey, reason: impl ToString) -> ConnectionError {
         self.shared().malformed(name_of(what), reason)
     }
@@ -273,14 +273,15 @@ impl Shared {
         self.outgoing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a correlation id, unless the connection has ended.
+    /// Allocates a correlation id. Fails if the connection is closed.
     fn register(&self, insert: impl FnOnce(&mut Waiting, u32)) -> Result<u32, ConnectionError> {
         let mut waiting = self.waiting();
         if let Some(error) = &waiting.closed {
             return Err(error.clone());
         }
         let mut id = waiting.next_correlation_id;
-        // Ids come round after four billion requests; a subscription may still hold its own. 0 is the broker's.
+        // Ids wrap around, and a long-lived subscription may still hold one. 0 is reserved for the
+        // broker.
         while id == 0
             || waiting.subscriptions.contains_key(&id)
             || waiting.replies.contains_key(&id)
@@ -328,7 +329,7 @@ impl Shared {
             payload,
             written,
         });
-        // `fail` empties the queue after it marks the connection: whoever came between would wait for ever.
+        // If `fail` has already cleared the queue, this frame's sender would wait forever.
         if let Some(error) = &self.waiting().closed {
             self.outgoing().clear();
             return Err(error.clone());
@@ -337,13 +338,14 @@ impl Shared {
         Ok(())
     }
 
-    /// Hands a frame to whoever waits for it. An error means that the broker broke the protocol.
+    /// Delivers a frame to its request or subscription. An error is a protocol violation by the
+    /// broker.
     fn dispatch(&self, frame: Frame) -> Result<(), ConnectionError> {
         match frame.header.kind {
             FrameKind::Response | FrameKind::Error => {
                 let reply = self.waiting().replies.remove(&frame.header.correlation_id);
                 match reply {
-                    // The request may have been given up meanwhile.
+                    // The caller may have cancelled the request.
                     Some(reply) => drop(reply.send(Ok(frame))),
                     None => debug!(
                         address = self.address,
@@ -369,7 +371,7 @@ impl Shared {
         }
     }
 
-    /// Ends a connection whose broker took too long over a request.
+    /// Closes the connection after a request timeout.
     fn give_up(&self, request: ApiKey, waited: Duration) -> ConnectionError {
         let error = ConnectionError::RequestTimeout {
             address: self.address.clone(),
@@ -408,7 +410,7 @@ impl Shared {
         self.fail(self.closed(reason));
     }
 
-    /// Ends the connection; the first error is the one that everybody sees.
+    /// Closes the connection. All callers see the first error.
     fn fail(&self, error: ConnectionError) {
         let (replies, subscriptions) = {
             let mut waiting = self.waiting();
@@ -423,7 +425,7 @@ impl Shared {
         };
         self.outgoing().clear();
         for (_, reply) in replies {
-            // Nobody may be waiting any more.
+            // The receiver may have been dropped.
             let _ = reply.send(Err(error.clone()));
         }
         drop(subscriptions);

@@ -1,4 +1,4 @@
-//! Waiting for the answer to a request.
+//! Handles for in-flight requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Shared;
 use crate::error::{ConnectionError, RequestError};
 
-/// A reply under way.
+/// An in-flight request's pending response.
 pub(crate) struct PendingReply {
     pub(super) shared: Arc<Shared>,
     pub(super) reply: oneshot::Receiver<Result<Frame, ConnectionError>>,
@@ -19,7 +19,7 @@ pub(crate) struct PendingReply {
     pub(super) request: ApiKey,
 }
 
-/// A request under way that has no reply.
+/// A queued one-way request.
 pub(crate) struct PendingWrite {
     pub(super) shared: Arc<Shared>,
     pub(super) written: oneshot::Receiver<()>,
@@ -28,7 +28,7 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
-    /// Waits until the request was given to the socket; a broker that takes nothing for too long is given up.
+    /// Waits until the request is written to the socket. Closes the connection on timeout.
     pub(crate) async fn wait(self) -> Result<(), ConnectionError> {
         match tokio::time::timeout_at(self.deadline, self.written).await {
             Ok(Ok(())) => Ok(()),
@@ -42,7 +42,7 @@ impl PendingWrite {
 }
 
 impl PendingReply {
-    /// Waits for the reply, at most for the request's time; a broker that takes longer is given up.
+    /// Waits for the response. Closes the connection on timeout.
     pub(crate) async fn wait(self) -> Result<Frame, RequestError> {
         let frame = match tokio::time::timeout_at(self.deadline, self.reply).await {
             Ok(Ok(reply)) => reply?,

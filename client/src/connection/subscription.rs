@@ -1,4 +1,5 @@
-//! Pushed frames: the broker sends them under the correlation id of the Subscribe, within the credit it was given.
+//! Subscriptions: the broker pushes frames with the Subscribe request's correlation id, under
+//! credit-based flow control.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -17,7 +18,7 @@ pub(super) struct Inlet {
     credit: Arc<AtomicI64>,
 }
 
-/// A subscription on one connection. Frames wait here until taken; the credit bounds how many bytes can.
+/// A subscription on one connection. Its credit bounds the bytes queued here.
 pub(crate) struct Subscription {
     connection: Connection,
     correlation_id: u32,
@@ -111,12 +112,12 @@ impl Shared {
     pub(super) fn dispatch_push(&self, frame: Frame) -> Result<(), ConnectionError> {
         let waiting = self.waiting();
         let Some(inlet) = waiting.subscriptions.get(&frame.header.correlation_id) else {
-            // It was ended while this frame was on its way.
+            // The subscription ended while this frame was in flight.
             return Ok(());
         };
         let bytes = as_signed(frame.payload.len() as u64);
         let before = inlet.credit.fetch_sub(bytes, Ordering::AcqRel);
-        // The last push may exceed what is left by a part: a batch is never split.
+        // Batches are never split, so the last push may overshoot the remaining credit.
         if before <= 0 && bytes > 0 {
             return Err(ConnectionError::Malformed {
                 address: self.address.clone(),

@@ -1,7 +1,7 @@
-//! The partitions of a consumer and where it stands in each: plain state under one lock, changed by the caller, the
-//! coordinator and the fetchers.
+//! The consumer's assigned partitions and their positions, like Kafka's `SubscriptionState`. The
+//! caller, the coordinator task and the fetchers share it under one lock.
 //!
-//! A seek raises the partition's generation; whatever was fetched for an older one is dropped wherever it is met.
+//! A seek bumps the partition's generation. Data fetched for an older generation is discarded.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -13,12 +13,12 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::cluster::{ClusterImage, Node};
 use crate::record::TopicPartition;
 
-/// Where to go on reading.
+/// The target of a seek.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeekTo {
     /// At the log start offset.
     Beginning,
-    /// At the end of what is readable.
+    /// At the high watermark, or the last stable offset with `read_committed`.
     End,
     /// At an offset.
     Offset(Offset),
@@ -27,7 +27,7 @@ pub enum SeekTo {
 }
 
 impl SeekTo {
-    /// What a leader must be asked first.
+    /// The ListOffsets query that resolves this target, if it needs one.
     pub(super) fn query(self) -> Option<OffsetQuery> {
         match self {
             Self::Beginning => Some(OffsetQuery::Earliest),
@@ -42,7 +42,7 @@ impl SeekTo {
 pub(super) struct Assignment {
     partitions: HashMap<TopicPartition, State>,
     next_generation: u64,
-    /// The newest metadata that sent a fetcher to a wrong leader: leaders are looked up in newer metadata only.
+    /// The latest metadata version known to have a wrong leader. Routing requires a newer one.
     distrusted_version: u64,
 }
 
@@ -50,20 +50,22 @@ struct State {
     generation: u64,
     target: Target,
     paused: bool,
-    /// `poll` keeps portions of it from a pause: no more are fetched until these are returned.
+    /// The poller holds data from a pause. Fetching resumes once that has been returned.
     has_backlog: bool,
     /// The leader, once known.
     route: Option<Route>,
     last_fetched_epoch: Option<LeaderEpoch>,
-    /// Who wrote the last record before the position.
+    /// The leader epoch of the last record before the position.
     position_epoch: Option<LeaderEpoch>,
     /// The position before the first poll that moved it.
     first_position: Option<Offset>,
-    /// The offset after the last record that `poll` returned. The position also moves past what is hidden.
+    /// The offset after the last record that `poll` returned. Unlike the position, it does not
+    /// advance past markers and aborted batches.
     returned_until: Option<Offset>,
-    /// The topic meant, where a group's coordinator named it: another one of its name is not read.
+    /// The topic id assigned by the group coordinator. A recreated topic with the same name is not
+    /// read.
     topic_id: Option<TopicId>,
-    /// About to be given up: nothing of it is returned any more.
+    /// The partition is being revoked, so `poll` returns none of its records.
     withheld: bool,
 }
 
@@ -85,17 +87,17 @@ impl State {
     }
 }
 
-/// Where a partition of a group begins.
+/// The initial position of a partition assigned by a group.
 pub(crate) struct Beginning {
-    /// The topic, which may be replaced by another one of the same name.
+    /// Distinguishes the topic from a recreated one with the same name.
     pub(crate) topic_id: TopicId,
-    /// None: somebody has yet to say.
+    /// `None` if there is no position yet.
     pub(crate) at: Option<SeekTo>,
-    /// Who wrote the last record before it.
+    /// The leader epoch of the last record before that position.
     pub(crate) epoch: Option<LeaderEpoch>,
 }
 
-/// How far a partition was polled.
+/// A partition's consumed position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) partition: TopicPartition,
@@ -105,11 +107,11 @@ pub(crate) struct Progress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Target {
-    /// A leader must be asked.
+    /// Waiting for ListOffsets.
     Seeking(SeekTo),
     /// Reading: the next offset that `poll` returns, and the next one to fetch.
     At { position: Offset, fetch: Offset },
-    /// Set aside at this position, if it had one, after an error, until the caller seeks.
+    /// Stopped by an error until the caller seeks.
     Stopped { position: Option<Offset> },
 }
 
@@ -122,13 +124,14 @@ pub(super) struct Route {
     pub(super) node: Node,
     pub(super) topic_id: TopicId,
     pub(super) leader_epoch: Option<LeaderEpoch>,
-    /// Another broker has named this one, and not the metadata.
+    /// The route came from another broker's hint, not from metadata.
     pub(super) is_hearsay: bool,
 }
 
 impl Route {
-    /// Where a hint leads: to another shard, to a replica in the client's rack, or with a refusal to the new leader.
-    /// `None`: brokers that disagree would send the client round in circles, so the metadata has to say.
+    /// Follows a route hint to another shard, to a replica in the client's rack or, with an error,
+    /// to the new leader. Returns `None` for an error on an already hinted route: brokers that
+    /// disagree could redirect forever, so the caller must refresh the metadata.
     pub(super) fn by_hint(self, node: Node, is_refused: bool) -> Option<Self> {
         if node.broker == self.node.broker {
             return Some(Self { node, ..self });
@@ -153,7 +156,8 @@ pub(super) struct FetchTarget {
 }
 
 impl FetchTarget {
-    /// What a running subscription depends on. Offset and epoch move with it, unless another fetcher has moved them.
+    /// Whether a running subscription is still valid. Its offset and epoch advance with the
+    /// assignment's, unless another fetcher has advanced the partition.
     pub(super) fn is_same_stream(&self, other: &Self) -> bool {
         self.partition == other.partition
             && self.generation == other.generation
@@ -168,8 +172,8 @@ impl FetchTarget {
 }
 
 impl Assignment {
-    /// Replaces the assignment. Partitions that stay keep their position; new ones begin at `start`, or nowhere. Returns
-    /// the new ones with their generation.
+    /// Replaces the assignment. Retained partitions keep their position; new ones begin at `start`,
+    /// if given. Returns the new partitions and their generations.
     pub(super) fn assign(
         &mut self,
         partitions: &[TopicPartition],
@@ -193,7 +197,7 @@ impl Assignment {
         new
     }
 
-    /// Adds a partition of a group, or begins anew with it. Returns its generation.
+    /// Adds or resets a partition assigned by a group. Returns its generation.
     pub(super) fn add(&mut self, partition: &TopicPartition, beginning: &Beginning) -> u64 {
         self.next_generation += 1;
         let target = match beginning.at {
@@ -216,20 +220,21 @@ impl Assignment {
         self.partitions.remove(partition);
     }
 
-    /// Returns nothing of a partition any more, without forgetting its position.
+    /// Stops returning a partition's records, but keeps its position.
     pub(super) fn withhold(&mut self, partition: &TopicPartition) {
         if let Some(state) = self.partitions.get_mut(partition) {
             state.withheld = true;
         }
     }
 
-    /// True if a group's coordinator named the partition: then it also tells when that is gone.
+    /// Whether a group coordinator assigned the partition, and will therefore revoke it if it is
+    /// deleted.
     pub(super) fn is_of_a_group(&self, partition: &TopicPartition) -> bool {
         let state = self.partitions.get(partition);
         state.is_some_and(|state| state.topic_id.is_some())
     }
 
-    /// How far every partition that has a position was polled, in order.
+    /// Returns all known positions, sorted by partition.
     pub(super) fn progress(&self) -> Vec<Progress> {
         let positions = self.partitions.iter().filter_map(|(partition, state)| {
             Some(Progress {
@@ -253,7 +258,7 @@ impl Assignment {
         self.partitions.contains_key(partition)
     }
 
-    /// Moves a partition; false if it is not assigned.
+    /// Returns false if the partition is not assigned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, to: SeekTo) -> bool {
         let Some(state) = self.partitions.get_mut(partition) else {
             return false;
@@ -292,14 +297,14 @@ impl Assignment {
             .is_some_and(|state| state.paused || state.withheld)
     }
 
-    /// Notes whether `poll` keeps portions of a partition that was paused.
+    /// Records whether the poller holds data from a pause of this partition.
     pub(super) fn set_backlog(&mut self, partition: &TopicPartition, has_backlog: bool) {
         if let Some(state) = self.partitions.get_mut(partition) {
             state.has_backlog = has_backlog;
         }
     }
 
-    /// True if a portion of this generation is still wanted.
+    /// Whether data fetched in this generation is still valid.
     pub(super) fn is_current(&self, partition: &TopicPartition, generation: u64) -> bool {
         self.partitions
             .get(partition)
@@ -330,7 +335,7 @@ impl Assignment {
         }
     }
 
-    /// Notes how far `poll` has come.
+    /// Advances the consumed position.
     pub(super) fn advance(
         &mut self,
         partition: &TopicPartition,
@@ -351,8 +356,8 @@ impl Assignment {
         }
     }
 
-    /// True if a fetcher stands where its partition goes on. One that waited for a silent broker may have been
-    /// overtaken by that of the next leader.
+    /// Whether `target` is at the partition's fetch offset. A fetcher stuck on an unresponsive
+    /// broker may have been overtaken by the new leader's fetcher.
     pub(super) fn is_due(&self, target: &FetchTarget) -> bool {
         self.partitions.get(&target.partition).is_some_and(|state| {
             state.generation == target.generation
@@ -360,8 +365,8 @@ impl Assignment {
         })
     }
 
-    /// Moves a fetcher on, and its partition with it. False if it was not [due](Self::is_due): what it has fetched
-    /// is to be dropped.
+    /// Advances the fetch offset of both `target` and its partition. Returns false if `target` is
+    /// stale; the caller must then discard the data.
     pub(super) fn fetched(
         &mut self,
         target: &mut FetchTarget,
@@ -382,8 +387,9 @@ impl Assignment {
         true
     }
 
-    /// The leader has no record of the epoch by which a position was told, and reaches the position all the same: that
-    /// epoch wrote nothing there. From now on the position goes by an earlier one that the leader named, if it did.
+    /// Handles a diverging epoch that needs no truncation: the last fetched epoch wrote no records
+    /// before the position. Continues with the leader's `epoch` if that is lower, otherwise without
+    /// an epoch.
     pub(super) fn known_by(
         &mut self,
         partition: &TopicPartition,
@@ -392,13 +398,13 @@ impl Assignment {
     ) {
         if let Some(state) = self.current(partition, generation) {
             state.last_fetched_epoch = state.last_fetched_epoch.and_then(|known| {
-                // Anything else would be asked for ever.
+                // An epoch that does not decrease would repeat this exchange forever.
                 (epoch < known).then_some(epoch)
             });
         }
     }
 
-    /// Sets a partition aside; what was fetched before can still be polled.
+    /// Stops fetching a partition. Buffered data can still be polled.
     pub(super) fn stop(&mut self, partition: &TopicPartition, generation: u64) {
         if let Some(state) = self.current(partition, generation) {
             let position = match state.target {
@@ -410,8 +416,8 @@ impl Assignment {
         }
     }
 
-    /// Sets a partition aside with all that was fetched of it: polling that would skip what could not be read.
-    /// Returns its new generation.
+    /// Stops a partition and invalidates its buffered data, which would otherwise skip the
+    /// unreadable batch. Returns the new generation.
     pub(super) fn stop_at_position(&mut self, partition: &TopicPartition, generation: u64) -> u64 {
         self.stop(partition, generation);
         self.next_generation += 1;
@@ -423,7 +429,7 @@ impl Assignment {
         next
     }
 
-    /// The partitions whose position must be asked for.
+    /// The partitions that need ListOffsets.
     pub(super) fn seeking(&self) -> Vec<(TopicPartition, u64, OffsetQuery)> {
         self.partitions
             .iter()
@@ -450,7 +456,7 @@ impl Assignment {
         }
     }
 
-    /// Sets a position that a leader of this epoch told.
+    /// Sets the position from a ListOffsets response in leader epoch `epoch`.
     pub(super) fn found(
         &mut self,
         partition: &TopicPartition,
@@ -467,7 +473,8 @@ impl Assignment {
         }
     }
 
-    /// Points every partition at its leader of today; true if all that are read have one.
+    /// Routes every partition to its current leader. Returns whether each active partition has a
+    /// route or is known to be leaderless.
     pub(super) fn route(&mut self, image: &ClusterImage) -> bool {
         let mut complete = true;
         for (partition, state) in &mut self.partitions {
@@ -490,7 +497,7 @@ impl Assignment {
         complete
     }
 
-    /// Forgets a leader that turned out not to be one by the metadata of `version`.
+    /// Clears a wrong route, and marks metadata `version` as stale.
     pub(super) fn forget_route(&mut self, partition: &TopicPartition, route: &Route, version: u64) {
         if let Some(state) = self.partitions.get_mut(partition)
             && state.route.as_ref() == Some(route)
@@ -523,7 +530,7 @@ impl Assignment {
         })
     }
 
-    /// The partitions whose brokers are away.
+    /// The assigned partitions that have no leader.
     pub(super) fn leaderless(&self, image: &ClusterImage) -> Vec<TopicPartition> {
         let all = self.partitions.keys();
         all.filter(|it| image.is_leaderless(it)).cloned().collect()
@@ -591,8 +598,8 @@ mod tests {
 
     use super::*;
 
-    /// The story: a paused leader woke up, and answered a fetcher that had waited for it. The reader got records a
-    /// second time that the next leader had given it meanwhile.
+    /// Scenario: a paused leader resumes and responds to an old fetch. The consumer has already
+    /// received those records from the new leader, and must not return them twice.
     #[test]
     fn of_two_fetchers_at_one_offset_only_the_first_to_come_back_counts() {
         let (partition, start) = (

@@ -1,4 +1,4 @@
-//! Batches as they came, for callers that do not want every record.
+//! Undecoded record batches, and lazy decoding of their records.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,10 +10,11 @@ use corelog_protocol::{Offset, PartitionIndex};
 use crate::error::ConsumeError;
 use crate::record::{ConsumerRecord, RecordHeader, TopicPartition};
 
-/// Most bytes that one compressed batch may become: a bound on what a small batch can make this process allocate.
+/// Limits the decompressed size of a batch, to guard against decompression bombs.
 pub(super) const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
-/// A whole record batch, as it lies in the log. Its header was checked, and its CRC with `check.crcs`.
+/// A whole record batch, as stored in the log. Its header has been validated, and so has its CRC if
+/// `check.crcs` is on.
 #[derive(Clone)]
 pub struct ConsumerBatch {
     /// The topic's name.
@@ -22,8 +23,8 @@ pub struct ConsumerBatch {
     pub partition: PartitionIndex,
     /// The batch in Kafka's format, version 2.
     pub bytes: Bytes,
-    /// Where the position was: records before it belong to the batch but were not asked for, or were returned by
-    /// [`Consumer::poll`](crate::Consumer::poll) before.
+    /// The consumer's position. Records below it precede the fetch offset, or were already returned
+    /// by [`Consumer::poll`](crate::Consumer::poll).
     pub position: Offset,
 }
 
@@ -45,7 +46,7 @@ impl ConsumerBatch {
         view
     }
 
-    /// Decodes the records that were asked for.
+    /// Decodes the records from `position` on.
     ///
     /// # Errors
     /// [`ConsumeError::Corrupt`].
@@ -57,16 +58,16 @@ impl ConsumerBatch {
         Ok(records)
     }
 
-    /// Gives the records that were asked for to `look`, borrowed from the batch. Where they are many and small, this is the
-    /// cheapest way to read them: nothing is allocated for a record, nor counted. What is to be kept has to be copied, or
-    /// read with [`records`](Self::records).
+    /// Calls `look` with each record from `position` on, borrowed from the batch. This is the
+    /// cheapest way to read many small records: there is no allocation or reference counting per
+    /// record. To keep records, copy them or use [`records`](Self::records).
     ///
     /// # Errors
-    /// [`ConsumeError::Corrupt`], after the records before the damage.
+    /// [`ConsumeError::Corrupt`], after visiting the records before the corruption.
     pub fn for_each_record(&self, mut look: impl FnMut(&Record<'_>)) -> Result<(), ConsumeError> {
         let partition = TopicPartition::new(Arc::clone(&self.topic), self.partition);
         let corrupt = |reason| corrupt(&partition, self.position, reason);
-        // Only what is compressed takes memory.
+        // Allocates only for compressed batches.
         let mut decompressed = Vec::new();
         let view = self.view();
         if view.is_control() {
@@ -96,7 +97,7 @@ pub(super) struct BatchReader {
     bytes: Bytes,
     decoded: DecodedBatch,
     next: RecordPlace,
-    /// The least offset that is wanted.
+    /// Records below this offset are skipped.
     position: Offset,
 }
 
@@ -117,7 +118,7 @@ impl BatchReader {
         })
     }
 
-    /// The least offset that is wanted of what is left.
+    /// The next offset to return.
     pub(super) fn position(&self) -> Offset {
         self.position
     }

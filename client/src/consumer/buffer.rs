@@ -1,5 +1,5 @@
-//! What was fetched and not yet polled, in the order of its coming. It is bounded by what the fetchers allow themselves:
-//! every portion carries a [`Hold`] on its fetcher's window, given back when the portion was polled or dropped.
+//! The queue of completed fetches that `poll` has not consumed. Each holds a `WindowPermit` from
+//! its fetcher's window until it is polled or dropped, which bounds the memory.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use tokio::sync::Notify;
 use crate::error::ConsumeError;
 use crate::record::TopicPartition;
 
-/// Something for `poll`, of one partition.
+/// The fetched data or error of one partition.
 pub(super) struct Portion {
     pub(super) partition: TopicPartition,
-    /// That of the partition's position when this was asked for: after a seek it is worth nothing.
+    /// The partition's generation at fetch time. A seek makes it stale.
     pub(super) generation: u64,
     pub(super) content: Content,
 }
@@ -30,9 +30,9 @@ pub(super) enum Content {
     },
     /// The position is outside the log.
     OutOfRange(Offset),
-    /// The log was cut back to this offset by a new leader.
+    /// A new leader truncated the log to this offset.
     Truncated(Offset),
-    /// The partition cannot be read on.
+    /// A fatal error for the partition.
     Failed(ConsumeError),
 }
 
@@ -52,7 +52,6 @@ impl FetchBuffer {
         self.portions().pop_front()
     }
 
-    /// Drops what is not wanted any more.
     pub(super) fn retain(&self, wanted: impl Fn(&Portion) -> bool) {
         self.portions().retain(wanted);
     }
@@ -67,7 +66,7 @@ impl FetchBuffer {
     }
 }
 
-/// The bytes that one fetcher has in the buffer, whatever it was fetching when they came.
+/// Counts the bytes that one fetcher has buffered, across assignment changes.
 pub(super) struct Window {
     held: AtomicU64,
     changed: Notify,
@@ -94,13 +93,13 @@ impl Window {
         self.held.load(Ordering::Acquire)
     }
 
-    /// Resolves once bytes may have been given back since the last time.
+    /// Resolves when bytes may have been released since the last call.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
 }
 
-/// Bytes of a window in use.
+/// Bytes held in a fetch window, released on drop.
 pub(super) struct Hold {
     window: Arc<Window>,
     bytes: u64,

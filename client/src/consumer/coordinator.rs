@@ -1,7 +1,8 @@
-//! Keeps the assignment workable: looks up positions and leaders, and starts a fetcher per node that leads a partition.
+//! The consumer's background task: resolves positions and leaders, and starts a fetcher per node.
+//! It is unrelated to the group coordinator.
 //!
-//! Partitions that are known to have no leader stand aside, so that they hold up no others: until they have one, the
-//! metadata only grows old sooner.
+//! Leaderless partitions are skipped so that they do not block others. While there are any,
+//! metadata is refreshed more often.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::offsets::positions_each;
 use crate::record::TopicPartition;
 use crate::troubles::NO_LEADER;
 
-/// How long one round of looking up positions may take before seeks that came meanwhile have their turn.
+/// Limits one round of ListOffsets, so that newer seeks are not starved.
 const LOOK_UP_ROUND: Duration = Duration::from_secs(1);
 
 /// Runs until the consumer is closed.
@@ -32,7 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut refreshed: Option<Instant> = None;
     loop {
         let found = look_up_positions(&shared).await;
-        // A leader that gave no position may have been given up by the other brokers.
+        // A leader that returned no offset may have been fenced.
         let is_old = !found || Instant::now() >= refreshed.unwrap_or(started) + max_age(&shared);
         let routed = find_leaders(&shared, is_old, &mut refreshed).await;
         let nodes = shared.assignment().nodes();
@@ -52,7 +53,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// How long metadata is good.
+/// The metadata refresh interval.
 fn max_age(shared: &Shared) -> Duration {
     let settings = &shared.settings.connection;
     let image = shared.cluster.image();
@@ -62,7 +63,7 @@ fn max_age(shared: &Shared) -> Duration {
     }
 }
 
-/// Asks the leaders for positions that are given by place or time. True if none is left to ask for.
+/// Resolves pending seeks with ListOffsets. Returns whether all are resolved.
 async fn look_up_positions(shared: &Arc<Shared>) -> bool {
     let mut seeking = shared.assignment().seeking();
     let image = shared.cluster.image();
@@ -83,7 +84,7 @@ async fn look_up_positions(shared: &Arc<Shared>) -> bool {
                 let mut assignment = shared.assignment();
                 assignment.found(&partition, generation, listed.offset, epoch);
             }
-            // No record is that young: go on with the next one to come.
+            // No record is at or after the timestamp, so seek to the end.
             Some(Ok(None)) if query != OffsetQuery::Latest => {
                 shared.assignment().seek_end(&partition, generation);
                 complete = false;
@@ -103,8 +104,8 @@ async fn look_up_positions(shared: &Arc<Shared>) -> bool {
     complete
 }
 
-/// Points the partitions at their leaders, with new metadata where the present one is old or has proved wrong. True if
-/// every partition that is read has one, or is known to have none.
+/// Routes partitions to their leaders, refreshing expired or stale metadata. Returns whether each
+/// active partition has a route or is known to be leaderless.
 async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option<Instant>) -> bool {
     let settings = &shared.settings.connection;
     let image = shared.cluster.image();
@@ -122,7 +123,7 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
         }
     }
     if let Some(refreshed) = *refreshed {
-        // Leaders that keep being wrong must not make this a storm of requests.
+        // Rate-limit refreshes while the metadata keeps naming wrong leaders.
         tokio::time::sleep_until(refreshed + settings.retry_backoff.first).await;
     }
     match shared.cluster.refresh(image.version).await {
@@ -144,7 +145,8 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
     }
 }
 
-/// Tells the caller of partitions that the cluster does not have. Of those of a group the group's coordinator will know.
+/// Fails partitions that do not exist. Group-assigned partitions are left for the group coordinator
+/// to revoke.
 fn report_missing(shared: &Arc<Shared>, image: &ClusterImage) {
     let reading = shared.assignment().reading();
     for (partition, generation) in reading {
@@ -156,7 +158,7 @@ fn report_missing(shared: &Arc<Shared>, image: &ClusterImage) {
     }
 }
 
-/// Sets a partition aside and lets `poll` say why.
+/// Stops a partition and queues its error for `poll`.
 pub(super) fn fail(
     shared: &Shared,
     partition: TopicPartition,

@@ -1,7 +1,7 @@
-//! Brings batches of one node's partitions into the buffer: one task per (broker, shard), by asking or by subscribing.
+//! Fetcher tasks, one per (broker, shard), which fill the buffer using Fetch or Subscribe.
 //!
-//! A fetcher works on a list of targets taken from the assignment. When the assignment changes it compares, and starts
-//! anew if the list is another one. A connection or a leader that is lost sends its partitions back to the coordinator.
+//! A fetcher takes its targets from the assignment, and restarts when they change. If it loses the
+//! connection or a leader, it clears the routes so that the coordinator task looks them up again.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ use crate::config::FetchMode;
 use crate::connection::Connection;
 use crate::error::{ConsumeError, RequestError, words};
 
-/// Most bytes of one node that wait in the buffer: enough for the next portion to be under way while one is polled,
-/// little enough to stay near the core.
+/// The maximum bytes buffered per node: enough to overlap fetching with polling, yet small enough
+/// to stay in the CPU cache.
 const WINDOW_BYTES: u32 = 8 << 20;
 
 /// Why a fetcher stops what it is doing.
@@ -39,7 +39,7 @@ enum Stop {
 /// Runs until the consumer is closed.
 pub(super) async fn run(node: Node, shared: Arc<Shared>) {
     let mut changes = shared.watch_changes();
-    // One for all that this task ever fetches: what came before a change is still in memory after it.
+    // The window outlives assignment changes, because previously fetched data still takes memory.
     let window = Window::new();
     loop {
         changes.borrow_and_update();
@@ -89,7 +89,7 @@ impl Work<'_> {
         u64::from(WINDOW_BYTES.min(self.shared.settings.fetch_max_bytes))
     }
 
-    /// A leader that falls silent is replaced long before a request times out.
+    /// Fails once the broker is fenced, which happens long before the request times out.
     async fn while_live<T>(
         &self,
         answer: impl Future<Output = Result<T, RequestError>>,
@@ -98,7 +98,7 @@ impl Work<'_> {
         cluster.while_live(self.node.broker, answer).await
     }
 
-    /// True if the assignment still wants exactly this.
+    /// Whether the targets still match the assignment.
     fn is_wanted(&self) -> bool {
         let now = self.shared.assignment().targets(self.node);
         now.len() == self.targets.len()
@@ -130,7 +130,7 @@ impl Work<'_> {
             .collect()
     }
 
-    /// Asks for one portion after the other, as long as there is room for it.
+    /// Sends one Fetch at a time while the window has capacity.
     async fn fetch(&mut self, connection: &Connection, changes: &mut watch::Receiver<u64>) -> Stop {
         let settings = &self.shared.settings;
         loop {
@@ -169,8 +169,8 @@ impl Work<'_> {
         }
     }
 
-    /// Lets the broker push, and grants it credit as portions are polled: what it may still push and what waits in the
-    /// buffer are together the window.
+    /// Subscribes, and grants credit as data is polled. Outstanding credit and buffered bytes
+    /// together make up the window.
     async fn subscribe(
         &mut self,
         connection: &Connection,
@@ -228,12 +228,12 @@ impl Work<'_> {
             };
             let result = match pushed {
                 Ok(Ok(frame)) => {
-                    // The last push may exceed the credit by a part: a batch is never split.
+                    // Batches are never split, so the last push may overshoot the credit.
                     credit -= as_signed(frame.payload.len() as u64);
                     self.take(connection, ApiKey::Subscribe, &frame)
                 }
                 Ok(Err(error)) => Err(error.into()),
-                // Silence may be an idle partition or a broker that is gone without a word: ask.
+                // The partitions may be idle or the broker dead. Probe it to find out.
                 Err(_elapsed) => {
                     let answer = connection.call(&ApiVersionsRequest {});
                     self.while_live(answer).await.map(drop)
@@ -303,7 +303,8 @@ impl Work<'_> {
         }
         let checked = check_batches(&bytes, target.offset, shared.settings.check_crcs);
         if checked.bytes > 0 {
-            // Held until the portion is in the buffer, or another fetcher's next one could get there first.
+            // Hold the lock until the data is buffered, or another fetcher could buffer later
+            // offsets first.
             let mut assignment = shared.assignment();
             if !assignment.fetched(target, checked.next_offset, checked.epoch) {
                 drop(assignment);
@@ -335,7 +336,7 @@ fn as_signed(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-/// How far a portion is sound.
+/// The valid prefix of a partition's fetched bytes.
 struct Checked {
     bytes: usize,
     next_offset: Offset,
@@ -343,7 +344,7 @@ struct Checked {
     damage: Option<String>,
 }
 
-/// Reads the headers of a portion's batches: they must follow each other and pass their CRC.
+/// Validates batch headers, offset order and, optionally, CRCs.
 fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
     let mut checked = Checked {
         bytes: 0,
@@ -365,7 +366,8 @@ fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
                 break;
             }
         };
-        // The first batch may begin before the offset asked for, and compaction leaves gaps; nothing goes back.
+        // The first batch may start before the fetch offset, and compaction leaves gaps, but
+        // offsets must increase.
         let goes_back = checked.bytes > 0 && batch.base_offset() < checked.next_offset;
         if goes_back || batch.next_offset() <= checked.next_offset {
             checked.damage = Some(format!(
@@ -383,7 +385,7 @@ fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> Checked {
     checked
 }
 
-/// Acts on a partition's error: look for the leader again, or let `poll` decide.
+/// Clears the route on a retriable error. Passes other errors to `poll`.
 fn refuse(shared: &Shared, target: &FetchTarget, answer: &FetchPartitionResponse) {
     let code = answer.error;
     if code == ErrorCode::OffsetOutOfRange {
@@ -408,7 +410,7 @@ fn refuse(shared: &Shared, target: &FetchTarget, answer: &FetchPartitionResponse
     }
 }
 
-/// Sets a partition aside until `poll` has come to this point.
+/// Stops fetching a partition, and queues `content` behind its buffered records.
 fn stop_with(shared: &Shared, target: &FetchTarget, content: Content) {
     shared
         .assignment()

@@ -1,4 +1,4 @@
-//! The batches of a portion that no caller sees: markers, and those of aborted transactions (KIP-98).
+//! Filters out control batches and batches of aborted transactions (KIP-98).
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -7,10 +7,10 @@ use corelog_protocol::ProducerId;
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::BatchView;
 
-/// Is shown the batches of one answer in their order. Each answer lists all aborted transactions that reach into it, so
-/// nothing is carried from one to the next.
+/// Must see the batches of one fetch response in order. Each response lists all aborted
+/// transactions that overlap it, so no state carries over.
 pub(super) struct Hidden {
-    /// The aborted transactions that begin behind the batches seen so far, the earliest last.
+    /// Aborted transactions that start after the batches seen so far, earliest last.
     ahead: Vec<AbortedTransaction>,
     /// The producers whose aborted transaction has begun, and whose marker is still to come.
     aborted: BTreeSet<ProducerId>,
@@ -25,7 +25,7 @@ impl Hidden {
         }
     }
 
-    /// Whether the next batch is hidden. Asking twice about one batch changes nothing.
+    /// Whether to skip the next batch. Idempotent for the same batch.
     pub(super) fn hides(&mut self, batch: &BatchView<'_>) -> bool {
         let producer = batch.producer_id().filter(|_| batch.is_transactional());
         let Some(producer) = producer else {
@@ -36,7 +36,8 @@ impl Hidden {
             self.aborted.insert(begun.producer_id);
         }
         if batch.is_control() {
-            // Its record is not read: a producer has one transaction at a time, and compaction may have emptied it.
+            // Do not parse the marker: a producer has one transaction at a time, and compaction may
+            // have emptied the batch.
             self.aborted.remove(&producer);
             return true;
         }

@@ -1,8 +1,8 @@
-//! Reads records.
+//! The consumer for manually assigned partitions.
 //!
-//! A coordinator task looks up positions and leaders; one fetcher task per (broker, shard) fills a bounded buffer, by
-//! asking or by subscribing; `poll` takes from the buffer, decodes, and moves the positions. All of them work on one
-//! [`Assignment`](assignment::Assignment).
+//! A coordinator task resolves positions and leaders. One fetcher task per (broker, shard) fills a
+//! bounded buffer using Fetch or Subscribe. `poll` drains the buffer, decodes records and advances
+//! the positions. All share one [`Assignment`](assignment::Assignment).
 
 mod assignment;
 mod batch;
@@ -35,7 +35,7 @@ use crate::record::{ConsumerRecord, TopicPartition};
 use poll::Poller;
 use shared::Shared;
 
-/// Reads records of the partitions that it is given.
+/// Consumes manually assigned partitions, without a group.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -57,24 +57,24 @@ use shared::Shared;
 ///
 /// # Settings
 ///
-/// Those of connections, in [`ClientConfig`], and:
+/// The connection settings of [`ClientConfig`], and:
 ///
 /// | setting | default | meaning |
 /// |---|---|---|
-/// | `auto.offset.reset` | `latest` | where a partition begins that has no position, or one that its log does not hold: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which is an error of `poll` |
-/// | `fetch.mode` | `subscribe` | how records come: `subscribe`, the broker sends them as they are written; `fetch`, they are asked for |
-/// | `client.rack` | none | where the consumer is: a replica in sync whose broker has this `broker.rack` serves it |
-/// | `fetch.max.bytes` | 52428800 | bytes fetched ahead from one core of a broker |
-/// | `max.partition.fetch.bytes` | 1048576 | bytes of one partition in an answer |
-/// | `fetch.min.bytes` | 1 | an answer waits for so many |
-/// | `fetch.max.wait.ms` | 500 | but no longer than this |
-/// | `max.poll.records` | 500 | most records of one `poll` |
-/// | `isolation.level` | `read_uncommitted` | `read_committed` leaves out the records of aborted transactions, and reads no further than to the first record of one that is open |
-/// | `check.crcs` | `true` | whether the checksum of each batch is compared |
-/// | `default.api.timeout.ms` | 60000 | how long offsets are asked for |
+/// | `auto.offset.reset` | `latest` | where to start if the position is missing or out of range: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which makes `poll` fail |
+/// | `fetch.mode` | `subscribe` | `subscribe`: the broker pushes records as they are written; `fetch`: the consumer requests them |
+/// | `client.rack` | none | fetch from an in-sync replica with this `broker.rack` |
+/// | `fetch.max.bytes` | 52428800 | maximum bytes prefetched from one shard |
+/// | `max.partition.fetch.bytes` | 1048576 | maximum bytes per partition in a response |
+/// | `fetch.min.bytes` | 1 | bytes that a fetch waits for |
+/// | `fetch.max.wait.ms` | 500 | maximum wait for `fetch.min.bytes` |
+/// | `max.poll.records` | 500 | maximum records per `poll` |
+/// | `isolation.level` | `read_uncommitted` | `read_committed` skips aborted records and stops at the last stable offset |
+/// | `check.crcs` | `true` | whether to verify batch CRCs |
+/// | `default.api.timeout.ms` | 60000 | timeout of offset lookups |
 ///
-/// The marker that ends a transaction takes an offset and is never returned. Offsets have gaps there, and the position
-/// moves past it.
+/// A transaction marker takes an offset but is never returned. The position advances past it,
+/// leaving a gap in the returned offsets.
 pub struct Consumer {
     shared: Arc<Shared>,
     poller: Poller,
@@ -85,11 +85,11 @@ pub struct Consumer {
 pub type ConsumerRecords = Vec<ConsumerRecord>;
 
 impl Consumer {
-    /// Reads the settings and connects to the cluster, trying for up to `default.api.timeout.ms`. The consumer's tasks
-    /// run on the tokio runtime of this call.
+    /// Validates the config and connects to the cluster, retrying for up to
+    /// `default.api.timeout.ms`. Background tasks run on the current tokio runtime.
     ///
     /// # Errors
-    /// A setting that is unknown or out of range; no bootstrap server that answers.
+    /// A setting is unknown or out of range, or no bootstrap server responds.
     pub async fn new(config: &ClientConfig) -> Result<Self, ConnectError> {
         let settings = ConsumerSettings::read(config)?;
         let cluster = Cluster::connect(settings.connection.clone(), settings.api_timeout).await?;
@@ -107,8 +107,8 @@ impl Consumer {
         }
     }
 
-    /// Replaces the partitions to read. Those that stay keep their position; new ones begin where `auto.offset.reset`
-    /// says, until a [`seek`](Self::seek).
+    /// Replaces the assignment. Retained partitions keep their position. New ones start according
+    /// to `auto.offset.reset`, unless the caller [`seek`](Self::seek)s.
     ///
     /// # Errors
     /// [`ConsumeError::NoSuchPartition`], or no metadata within `default.api.timeout.ms`.
@@ -153,7 +153,7 @@ impl Consumer {
                 }
                 Ok(Err(error)) if error.is_retriable() => error.to_string(),
                 Ok(Err(error)) => return Err(error.into()),
-                // What was heard before says more than that the time is over.
+                // The previous error is more informative than the timeout.
                 Err(_elapsed) => reason,
             };
             let wait = backoff.next_wait();
@@ -177,7 +177,8 @@ impl Consumer {
         self.shared.assignment().partitions()
     }
 
-    /// Moves a partition. A place that must be asked for is looked up while `poll` waits.
+    /// Sets a partition's position. Targets other than an explicit offset are resolved in the
+    /// background.
     ///
     /// # Errors
     /// [`ConsumeError::NotAssigned`].
@@ -201,7 +202,7 @@ impl Consumer {
         })
     }
 
-    /// Goes on with a partition that was paused.
+    /// Resumes a paused partition.
     ///
     /// # Errors
     /// [`ConsumeError::NotAssigned`].
@@ -240,10 +241,12 @@ impl Consumer {
         }
     }
 
-    /// Returns up to `max.poll.records` records, as soon as there are any; none if `timeout` passes first.
+    /// Returns up to `max.poll.records` records as soon as any are available, or none after
+    /// `timeout`.
     ///
     /// # Errors
-    /// A partition that cannot be read on: it is set aside until a seek, and the others go on with the next call.
+    /// A partition cannot be read. It stays stopped until a seek; the next call continues with the
+    /// other partitions.
     pub async fn poll(&mut self, timeout: Duration) -> Result<ConsumerRecords, ConsumeError> {
         let limit = self.shared.settings.max_poll_records;
         self.poll_records(timeout, limit).await
@@ -265,12 +268,12 @@ impl Consumer {
         Ok(records)
     }
 
-    /// Like [`poll`](Self::poll), with whole batches that are not decoded: up to `limit` of them. The two may be mixed: a
-    /// batch of which `poll` has returned some records comes with its [`position`](ConsumerBatch::position) at the first
-    /// of the others, where [`ConsumerBatch::records`] begins.
+    /// Like [`poll`](Self::poll), but returns up to `limit` undecoded batches. The two may be
+    /// mixed: a partly polled batch is returned with its [`position`](ConsumerBatch::position) at
+    /// the first unreturned record, where [`ConsumerBatch::records`] starts.
     ///
     /// # Errors
-    /// As [`poll`](Self::poll).
+    /// See [`poll`](Self::poll).
     pub async fn poll_batches(
         &mut self,
         timeout: Duration,
@@ -287,8 +290,8 @@ impl Consumer {
         Ok(batches)
     }
 
-    /// The records as a stream without end. After an error the stream goes on with the other partitions. What the stream has
-    /// not returned when it is dropped comes with the next `poll`.
+    /// Returns an endless stream of records. After an error it continues with the other partitions.
+    /// Dropping the stream loses no records.
     pub fn stream(
         &mut self,
     ) -> impl Stream<Item = Result<ConsumerRecord, ConsumeError>> + Send + '_ {
@@ -317,10 +320,10 @@ impl Consumer {
         }
     }
 
-    /// Where the log of each partition starts.
+    /// Returns the log start offset of each partition.
     ///
     /// # Errors
-    /// A partition that does not exist, or no answer within `default.api.timeout.ms`.
+    /// A partition does not exist, or `default.api.timeout.ms` expires.
     pub async fn beginning_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -328,10 +331,11 @@ impl Consumer {
         self.offsets(partitions, OffsetQuery::Earliest).await
     }
 
-    /// Where what is readable of each partition ends: the offset that the next record will have.
+    /// Returns the high watermark of each partition, or the last stable offset with
+    /// `read_committed`.
     ///
     /// # Errors
-    /// A partition that does not exist, or no answer within `default.api.timeout.ms`.
+    /// A partition does not exist, or `default.api.timeout.ms` expires.
     pub async fn end_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -358,7 +362,8 @@ impl Consumer {
             .collect())
     }
 
-    /// Adds partitions of a group, each where the group left off or where `auto.offset.reset` says.
+    /// Adds partitions assigned by a group, at the committed offset or according to
+    /// `auto.offset.reset`.
     pub(crate) fn take_in(&mut self, partitions: Vec<(TopicPartition, Beginning)>) {
         let start = poll::start_of(self.shared.settings.auto_offset_reset);
         for (partition, mut beginning) in partitions {
@@ -373,7 +378,7 @@ impl Consumer {
         self.shared.changed();
     }
 
-    /// Returns nothing of these partitions any more.
+    /// Stops returning records of these partitions.
     pub(crate) fn withhold(&self, partitions: &[TopicPartition]) {
         let mut assignment = self.shared.assignment();
         for partition in partitions {
@@ -383,7 +388,7 @@ impl Consumer {
         self.shared.changed();
     }
 
-    /// Forgets partitions.
+    /// Removes partitions from the assignment.
     pub(crate) fn give_up(&mut self, partitions: &[TopicPartition]) {
         let mut assignment = self.shared.assignment();
         for partition in partitions {
@@ -394,27 +399,27 @@ impl Consumer {
         self.shared.changed();
     }
 
-    /// How far every partition that has a position was polled.
+    /// Returns all known positions.
     pub(crate) fn progress(&self) -> Vec<Progress> {
         self.shared.assignment().progress()
     }
 
-    /// Where a partition stood before anything of it was polled; none while that is being looked up.
+    /// The position before the first poll; `None` while it is being resolved.
     pub(crate) fn first_position(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.assignment().first_position(partition)
     }
 
-    /// The offset after the last record that was polled, or where a seek has gone back to since.
+    /// The offset after the last polled record, lowered by any later backward seek.
     pub(crate) fn returned_until(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.assignment().returned_until(partition)
     }
 
-    /// What was polled so far does not count.
+    /// Resets `returned_until` for all partitions.
     pub(crate) fn forget_returned(&self) {
         self.shared.assignment().forget_returned();
     }
 
-    /// What there is now, up to `limit` records.
+    /// Takes up to `limit` buffered records without waiting.
     pub(crate) fn take_records(
         &mut self,
         limit: usize,
@@ -423,7 +428,7 @@ impl Consumer {
         self.poller.take_records(&self.shared, limit, records)
     }
 
-    /// What there is now, up to `limit` batches.
+    /// Takes up to `limit` buffered batches without waiting.
     pub(crate) fn take_batches(
         &mut self,
         limit: usize,
@@ -448,7 +453,7 @@ impl Drop for Consumer {
     }
 }
 
-/// Calls `look` now and whenever something arrived, until it finds something or the time is over.
+/// Calls `look` now and whenever data arrives, until it returns true or `timeout` expires.
 async fn wait_for(
     shared: &Shared,
     timeout: Duration,

@@ -1,4 +1,4 @@
-//! Takes portions out of the buffer, decodes their batches and moves the positions.
+//! Drains completed fetches from the buffer, decodes their batches and advances the positions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::config::AutoOffsetReset;
 use crate::error::ConsumeError;
 use crate::record::{ConsumerRecord, TopicPartition};
 
-/// Where polling stands between two calls.
+/// State kept between polls.
 #[derive(Default)]
 pub(super) struct Poller {
     open: Option<Box<OpenPortion>>,
-    /// What came of partitions that are paused, in order within each. It gives its memory back to its fetcher's window, so
-    /// that the other partitions go on; the assignment keeps the fetchers from adding to it before it is returned.
+    /// Fetched data of paused partitions, in order per partition. Its window permits are released
+    /// so that other partitions can proceed; `has_backlog` stops it from growing.
     aside: VecDeque<Next>,
-    /// Met after records that had to be returned first.
+    /// An error deferred to the next poll, because earlier records had to be returned first.
     held: Option<Failure>,
 }
 
@@ -35,31 +35,31 @@ struct Failure {
     error: ConsumeError,
 }
 
-/// What is to be polled next of one partition.
+/// The next fetch to poll.
 enum Next {
-    /// A portion of which something was returned.
+    /// A partly consumed fetch.
     Begun(Box<OpenPortion>),
     Fresh(Portion),
 }
 
-/// A portion being polled.
+/// A completed fetch that is being consumed.
 struct OpenPortion {
     partition: TopicPartition,
     generation: u64,
-    /// The batches not yet looked at.
+    /// The remaining batches.
     rest: Bytes,
     hidden: Hidden,
-    /// The batch looked at last, while records of it are left.
+    /// The current batch, while it has records left.
     batch: Option<BatchReader>,
-    /// Where the partition stands after what was returned.
+    /// The position after the records returned so far.
     position: Option<Offset>,
     /// The offset after the last record that was returned of it.
     returned_until: Option<Offset>,
-    /// Who wrote the batch looked at last.
+    /// The leader epoch of the current batch.
     epoch: Option<LeaderEpoch>,
-    /// Where it stands once `batch` is over.
+    /// The offset after `batch`.
     batch_end: Option<Offset>,
-    /// None if it was set aside.
+    /// `None` once the fetch has been in the paused backlog.
     hold: Option<Hold>,
 }
 
@@ -144,7 +144,7 @@ impl Poller {
         Ok(())
     }
 
-    /// Makes sure that a portion which may be polled is open; false if there is none.
+    /// Opens the next pollable fetch. Returns false if there is none.
     fn open_next(&mut self, shared: &Shared) -> Result<bool, Failure> {
         while let Some(next) = self.next(shared) {
             let portion = match next {
@@ -198,9 +198,9 @@ impl Poller {
         Ok(false)
     }
 
-    /// The next of the partitions that are not paused: the portion being polled, then what was set aside, then what is in
-    /// the buffer. Of those that are paused it sets everything aside on the way, errors and resets too: acting on them
-    /// would overtake the records before them.
+    /// Returns the next fetch of an unpaused partition: the open one, then the backlog, then the
+    /// buffer. Moves entries of paused partitions to the backlog, including errors and resets,
+    /// which must not overtake earlier records.
     fn next(&mut self, shared: &Shared) -> Option<Next> {
         if let Some(portion) = self.open.take() {
             let next = Next::Begun(portion);
@@ -210,7 +210,7 @@ impl Poller {
                     return Some(next);
                 }
                 assignment.set_backlog(next.partition(), true);
-                // It came before whatever else was set aside of its partition.
+                // It precedes all other backlog entries of its partition.
                 self.aside.push_front(next.without_hold());
             }
         }
@@ -319,7 +319,7 @@ impl OpenPortion {
         }
     }
 
-    /// Sets the partition aside at the batch that cannot be read.
+    /// Stops the partition at the unreadable batch.
     fn fail(&self, shared: &Shared, error: ConsumeError) -> Failure {
         debug_assert!(!error.is_retriable(), "damage does not mend itself");
         let generation = shared
@@ -333,8 +333,8 @@ impl OpenPortion {
         }
     }
 
-    /// Moves the position past hidden batches that come next, so that a reader which has all records stands at the end.
-    /// Returns the size of the batch behind them, its leader epoch, and the offset after it.
+    /// Advances the position past markers and aborted batches, so that a caught-up consumer reaches
+    /// the end offset. Returns the size, leader epoch and end offset of the next visible batch.
     fn pass_hidden(&mut self) -> Option<(usize, Option<LeaderEpoch>, Offset)> {
         while self.batch.is_none() && !self.rest.is_empty() {
             let (view, _) =
@@ -349,7 +349,7 @@ impl OpenPortion {
         None
     }
 
-    /// Splits the next batch off that is not hidden, with the offset after it.
+    /// Splits off the next visible batch, and returns it with its end offset.
     fn next_batch(&mut self) -> Option<(Bytes, Offset)> {
         let (size, epoch, next_offset) = self.pass_hidden()?;
         self.epoch = epoch;
@@ -389,8 +389,8 @@ impl OpenPortion {
         Ok(())
     }
 
-    /// What an earlier [`take_records`](Self::take_records) has left of a batch goes first: the whole batch once more, with
-    /// the position at its first record that was not returned.
+    /// A batch partly consumed by [`take_records`](Self::take_records) is returned first, whole,
+    /// with its position at the first unreturned record.
     fn take_batches(&mut self, room: usize, taken: &mut Vec<ConsumerBatch>) {
         for _ in 0..room {
             let (bytes, next_offset) = if let Some(begun) = self.batch.take() {
@@ -414,7 +414,8 @@ impl OpenPortion {
     }
 }
 
-/// The position is not in the log: goes where `auto.offset.reset` says (or to `end`, where the log was cut), or fails.
+/// Resets an invalid position to `end` after a truncation, otherwise according to
+/// `auto.offset.reset`. Fails if that is `none`.
 fn reset(
     shared: &Shared,
     partition: &TopicPartition,
@@ -432,7 +433,7 @@ fn reset(
     Ok(())
 }
 
-/// Where a new partition begins, or the error that `poll` returns because nobody said where.
+/// Maps `auto.offset.reset` to a seek target.
 pub(super) fn start_of(settings: AutoOffsetReset) -> Option<SeekTo> {
     match settings {
         AutoOffsetReset::Earliest => Some(SeekTo::Beginning),
@@ -447,7 +448,7 @@ pub(super) fn start_of(settings: AutoOffsetReset) -> Option<SeekTo> {
     }
 }
 
-/// Lets the next `poll` say that a partition has no position, unless it is given one before.
+/// Makes the next `poll` fail with `NoPosition`, unless the caller seeks first.
 pub(super) fn report_no_position(shared: &Shared, partition: TopicPartition, generation: u64) {
     let error = ConsumeError::NoPosition {
         partition: partition.clone(),

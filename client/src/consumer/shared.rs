@@ -1,4 +1,4 @@
-//! What a consumer and its tasks share.
+//! State shared by a consumer and its background tasks.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,9 +16,8 @@ pub(super) struct Shared {
     pub(super) cluster: Arc<Cluster>,
     pub(super) buffer: FetchBuffer,
     assignment: Mutex<Assignment>,
-    /// Counts changes of the assignment; every fetcher compares its work with it.
+    /// Notifies the fetchers of assignment changes.
     changes: watch::Sender<u64>,
-    /// Wakes the coordinator.
     pub(super) attention: Notify,
     fetchers: Mutex<HashMap<Node, AbortHandle>>,
 }

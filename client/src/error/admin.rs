@@ -1,4 +1,4 @@
-//! Managing topics and groups.
+//! Admin client errors.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use thiserror::Error;
 use super::RequestError;
 use crate::record::TopicPartition;
 
-/// An admin call that failed, as a whole or for one of the things that it names.
+/// The failure of an admin call, or of one resource in it.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum AdminError {
@@ -84,19 +84,20 @@ pub enum AdminError {
         /// What the last attempt met.
         reason: String,
     },
-    /// The request was sent and no answer came: it may have been carried out, wholly, in part or not at all. It is not
-    /// sent again by itself, since a second time could fail over the first, or undo what somebody did in between.
+    /// The request was sent but no response arrived, so it may have been executed fully, partly or
+    /// not at all. It is not retried automatically: a retry could fail because the first attempt
+    /// succeeded, or undo a concurrent change.
     #[error("{action}: the answer was lost, look at what was done before trying again: {reason}")]
     OutcomeUnknown {
         /// What was being done.
         action: &'static str,
-        /// What came in place of the answer.
+        /// Why no response arrived.
         reason: String,
     },
     /// The request as a whole failed.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The broker's answer does not fit the question.
+    /// The response omits part of what was requested.
     #[error("the broker's answer to {action} misses {what}")]
     IncompleteAnswer {
         /// What was being done.

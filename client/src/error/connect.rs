@@ -1,4 +1,4 @@
-//! Building a client.
+//! Errors from building a client.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub enum ConfigError {
     },
 }
 
-/// A question after the setting that was meant, if there is one like it.
+/// Returns a "did you mean" suffix, if a known key is similar.
 fn meant(name: &str, known: &str) -> String {
     let nearest = nearest_name(name, known.split(", "));
     nearest.map_or_else(String::new, |nearest| {
@@ -48,7 +48,7 @@ fn meant(name: &str, known: &str) -> String {
 }
 
 impl ConfigError {
-    /// Never: settings do not mend themselves.
+    /// Always false.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         false
@@ -62,7 +62,7 @@ pub enum ConnectError {
     /// A setting is wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// No bootstrap server gave an answer in time, or one refused this client for good.
+    /// No bootstrap server responded in time, or one returned a fatal error.
     #[error("no broker of {servers} {}: {last}", outcome(.last, .waited))]
     Unreachable {
         /// `bootstrap.servers`.
@@ -72,7 +72,7 @@ pub enum ConnectError {
         /// What the last attempt met.
         last: RequestError,
     },
-    /// The producer could not take its `transactional.id` over.
+    /// The producer could not initialize transactions for its `transactional.id`.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
 }
@@ -85,7 +85,7 @@ fn outcome(last: &RequestError, waited: &Duration) -> String {
 }
 
 impl ConnectError {
-    /// True if no server could be reached, false if a setting is wrong or a server refuses this client for good.
+    /// True if no server was reachable; false for an invalid config or a fatal error from a server.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {

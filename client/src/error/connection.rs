@@ -1,4 +1,4 @@
-//! Connections and requests.
+//! Connection and request errors.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub enum ConnectionError {
         /// The resolver's error.
         source: Arc<io::Error>,
     },
-    /// The operating system refused to connect, read or write.
+    /// A connect, read or write failed.
     #[error("{address}: {action}: {source}")]
     Socket {
         /// The `host:port` of the broker.
@@ -47,14 +47,14 @@ pub enum ConnectionError {
         /// The broker's words.
         message: String,
     },
-    /// Another broker, or another cluster, answers at this address.
+    /// The address belongs to a different broker or cluster.
     #[error("{address}: expected {expected} but {found} answered")]
     WrongPeer {
         /// The `host:port` of the broker.
         address: String,
-        /// Who was expected.
+        /// The expected peer.
         expected: String,
-        /// Who answered.
+        /// The actual peer.
         found: String,
     },
     /// The address is that of Kafka's protocol, which this client does not speak.
@@ -62,10 +62,10 @@ pub enum ConnectionError {
     KafkaPort {
         /// The `host:port` that was tried.
         address: String,
-        /// Where the broker serves native clients, if it is one that does and could say.
+        /// The broker's native address, if it could be determined.
         native: Option<String>,
     },
-    /// A broker of Kafka's protocol that is none of Corelog's answers at this address.
+    /// The address belongs to a Kafka protocol broker other than Corelog.
     #[error(
         "{address} is a broker of Kafka's protocol other than Corelog, which native clients cannot use"
     )]
@@ -73,7 +73,7 @@ pub enum ConnectionError {
         /// The `host:port` that was tried.
         address: String,
     },
-    /// The broker sent bytes that are no valid frame or message.
+    /// The broker sent an invalid frame or message.
     #[error("{address}: the broker sent {what}: {reason}")]
     Malformed {
         /// The `host:port` of the broker.
@@ -83,7 +83,7 @@ pub enum ConnectionError {
         /// The decoder's words.
         reason: String,
     },
-    /// The connection ended while a reply was due.
+    /// The connection closed with a request in flight.
     #[error("{address}: the connection was closed ({reason})")]
     Closed {
         /// The `host:port` of the broker.
@@ -91,7 +91,7 @@ pub enum ConnectionError {
         /// Why, as far as this side knows.
         reason: String,
     },
-    /// A reply took longer than `request.timeout.ms`; the connection was given up.
+    /// No response arrived within `request.timeout.ms`, so the connection was closed.
     #[error("{address}: no reply to {request} within {} ms", .waited.as_millis())]
     RequestTimeout {
         /// The `host:port` of the broker.
@@ -101,7 +101,7 @@ pub enum ConnectionError {
         /// How long it was waited for.
         waited: Duration,
     },
-    /// The request does not fit what the broker accepts.
+    /// The request exceeds the broker's frame limits.
     #[error("{address}: {request} cannot be sent: {reason}")]
     Unsendable {
         /// The `host:port` of the broker.
@@ -126,7 +126,7 @@ fn native_port(native: &Option<String>) -> &str {
 }
 
 impl ConnectionError {
-    /// True unless the address answers but is the wrong one, or refuses this client for good.
+    /// False for a wrong peer, a fatal handshake error or an oversized request.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -140,7 +140,7 @@ impl ConnectionError {
     }
 }
 
-/// A request that got no reply, or an error for a reply.
+/// A request that got no response, or an error response.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum RequestError {

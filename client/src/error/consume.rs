@@ -1,4 +1,4 @@
-//! Consuming.
+//! Consumer errors.
 
 use std::time::Duration;
 
@@ -38,29 +38,29 @@ pub enum ConsumeError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Records that this consumer had read are no longer in the log: a leader without them took over.
+    /// Records that this consumer had read were truncated after a leader change.
     #[error(
         "{partition}: the log was cut back to {end_offset} while this consumer was at {position}"
     )]
     LogTruncated {
         /// The partition.
         partition: TopicPartition,
-        /// Where this consumer was.
+        /// The consumer's position.
         position: Offset,
-        /// Where the log that both sides share ends.
+        /// The offset at which the logs diverge.
         end_offset: Offset,
     },
-    /// A batch fails its checks. The position stays before it: seek past it to go on.
+    /// A batch failed validation. The position stays before it; seek past it to continue.
     #[error("{partition}: the batch at offset {offset} is damaged: {reason}")]
     Corrupt {
         /// The partition.
         partition: TopicPartition,
-        /// Where the batch stands.
+        /// The batch's offset.
         offset: Offset,
         /// The check that failed.
         reason: String,
     },
-    /// The broker refused the partition for good.
+    /// The broker returned a fatal error for the partition.
     #[error("{partition}: {code}: {message}")]
     Broker {
         /// The partition.

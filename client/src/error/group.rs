@@ -1,4 +1,4 @@
-//! Consuming in a group.
+//! Group consumer errors.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use thiserror::Error;
 use super::{ConsumeError, RequestError};
 use crate::record::TopicPartition;
 
-/// What a consumer in a group could not do.
+/// An error of a group consumer.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// A subscription to nothing.
+    /// The subscription is empty.
     #[error("a subscription names at least one topic, or a pattern that is not empty")]
     EmptySubscription,
     /// Polled without a subscription.
@@ -21,17 +21,17 @@ pub enum GroupError {
         /// The group.
         group: String,
     },
-    /// A commit of a partition that this member does not have, or no longer has: its offset is another member's matter.
+    /// A commit included a partition that this member does not own, or no longer owns.
     #[error("group {group}: {partition} is not this member's: {reason}")]
     NotOwned {
         /// The group.
         group: String,
         /// The partition.
         partition: TopicPartition,
-        /// How that came about, as far as this member knows.
+        /// Why the member does not own it.
         reason: String,
     },
-    /// The coordinator has put this member out of the group. `poll` joins again.
+    /// The coordinator fenced this member. `poll` rejoins the group.
     #[error("group {group}: this member was put out: {code}: {message}")]
     Fenced {
         /// The group.
@@ -41,7 +41,7 @@ pub enum GroupError {
         /// The coordinator's words.
         message: String,
     },
-    /// The coordinator refused for good.
+    /// The coordinator returned a fatal error.
     #[error("group {group}: {action}: {code}: {message}")]
     Refused {
         /// The group.
@@ -53,7 +53,7 @@ pub enum GroupError {
         /// The coordinator's words.
         message: String,
     },
-    /// One partition's offset was refused for good.
+    /// The coordinator returned a fatal error for one partition.
     #[error("group {group}: {action} of {partition}: {code}: {message}")]
     Partition {
         /// The group.
@@ -79,7 +79,7 @@ pub enum GroupError {
         /// What the last attempt met.
         reason: String,
     },
-    /// Commits come faster than the coordinator answers.
+    /// The queue of pending commits is full.
     #[error("group {group}: {waiting} commits are waiting already")]
     TooManyCommits {
         /// The group.

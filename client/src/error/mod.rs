@@ -1,5 +1,5 @@
-//! One error type per operation. Each says what was asked, of whom, and what came back; `is_retriable` says whether the
-//! same call can succeed later without a change by the caller.
+//! One error type per operation. Each names the operation, its target and the cause. `is_retriable`
+//! tells whether the same call may succeed later unchanged.
 
 mod admin;
 mod connect;
@@ -21,7 +21,7 @@ pub use group::GroupError;
 pub use produce::ProduceError;
 pub use transaction::{Remedy, TransactionError, TransformError};
 
-/// Joins the broker's words with the code's own sentence where the broker said nothing.
+/// Returns the broker's error message, or the code's default message if there is none.
 pub(crate) fn words(code: ErrorCode, message: Option<impl fmt::Display>) -> String {
     match message {
         Some(message) => message.to_string(),

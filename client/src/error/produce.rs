@@ -1,4 +1,4 @@
-//! Producing.
+//! Producer errors.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ pub enum ProduceError {
         /// What the last attempt met.
         reason: String,
     },
-    /// The cluster gave this producer no id within `max.block.ms`. Without one it cannot tell a retry from a new record;
-    /// `enable.idempotence=false` does without.
+    /// InitProducerId did not succeed within `max.block.ms`. A producer with
+    /// `enable.idempotence=false` needs no id.
     #[error("no producer id within {} ms: {reason}", .waited.as_millis())]
     NoProducerId {
         /// How long it was waited for.
@@ -57,7 +57,8 @@ pub enum ProduceError {
         /// The encoder's words.
         reason: String,
     },
-    /// No room in `buffer.memory` within `max.block.ms`: records come faster than they are acknowledged.
+    /// `buffer.memory` stayed full for `max.block.ms`: records are sent faster than they are
+    /// acknowledged.
     #[error("no room in buffer.memory ({limit} bytes) within {} ms", .waited.as_millis())]
     BufferFull {
         /// `buffer.memory`.
@@ -77,7 +78,7 @@ pub enum ProduceError {
         /// What the last attempt met.
         reason: String,
     },
-    /// The broker refused the batch for good.
+    /// The broker rejected the batch, and it will not be retried.
     #[error("{partition}: {code}: {message}")]
     Broker {
         /// Where the record was going.
@@ -87,7 +88,7 @@ pub enum ProduceError {
         /// The broker's words.
         message: String,
     },
-    /// The batch is more than the broker accepts in one request, and holds a single record.
+    /// A single-record batch exceeds the broker's request size limit.
     #[error("{partition}: the batch cannot be sent: {reason}")]
     Unsendable {
         /// Where the record was going.
@@ -95,7 +96,7 @@ pub enum ProduceError {
         /// The limit that it exceeds.
         reason: String,
     },
-    /// The producer has a `transactional.id`, and no transaction that takes records.
+    /// The producer is transactional, but has no open transaction that accepts records.
     #[error(transparent)]
     Transaction(Box<TransactionError>),
     /// The record's transaction failed or was aborted before the record was acknowledged.
@@ -104,10 +105,10 @@ pub enum ProduceError {
     /// The producer was closed before the record was acknowledged. It may have been written.
     #[error("the producer is closed")]
     Closed,
-    /// `close` or `flush` was given less time than the records needed.
+    /// `close` or `flush` timed out with records still unacknowledged.
     #[error("{batches} batches were not acknowledged within {} ms", .waited.as_millis())]
     FlushTimeout {
-        /// How many batches were still under way.
+        /// The number of incomplete batches.
         batches: usize,
         /// How long it was waited for.
         waited: Duration,
@@ -115,8 +116,8 @@ pub enum ProduceError {
 }
 
 impl ProduceError {
-    /// Whether the same record may be accepted later. A record of which this is an answer may still have been written,
-    /// so that sending it again may write it twice.
+    /// Whether the same record may be accepted later. The failed record may still have been
+    /// written, so resending it can create a duplicate.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -136,7 +137,7 @@ impl ProduceError {
         }
     }
 
-    /// Whether the same record would meet this error in every transaction.
+    /// Whether the record itself is at fault, and would fail in any transaction.
     pub(crate) fn lies_with_the_record(&self) -> bool {
         match self {
             Self::NoSuchPartition { .. }

@@ -1,4 +1,4 @@
-//! Transactions.
+//! Transaction and transform errors.
 
 use std::error::Error as StdError;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -10,18 +10,19 @@ use thiserror::Error;
 use super::{GroupError, ProduceError, RequestError};
 use crate::record::TopicPartition;
 
-/// A transaction that could not begin, go on or end. [`remedy`](Self::remedy) says what the program does next.
+/// A failed transactional operation. [`remedy`](Self::remedy) tells the caller how to recover.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum TransactionError {
     /// A record of the transaction was not written, so none of it can be committed.
     #[error("the transaction must be aborted, since a record of it was not written: {0}")]
     NotWritten(Box<ProduceError>),
-    /// The group did not take the transaction's offsets: mostly, their partitions are another member's by now.
+    /// The group coordinator rejected the transaction's offsets, usually because the partitions
+    /// were reassigned.
     #[error("the transaction must be aborted, since its offsets were not taken: {0}")]
     OffsetsRefused(Box<GroupError>),
-    /// The coordinator has aborted the transaction: it was open for longer than `transaction.timeout.ms`, or an operator
-    /// wanted that.
+    /// The coordinator aborted the transaction, after `transaction.timeout.ms` or at an operator's
+    /// request.
     #[error(
         "{transactional_id}: the coordinator has ended the transaction; abort it, and raise transaction.timeout.ms if it \
          needs longer: {code}: {message}"
@@ -34,7 +35,8 @@ pub enum TransactionError {
         /// The coordinator's words.
         message: String,
     },
-    /// The coordinator has not answered in time. A commit may have happened: calling `commit` again tells.
+    /// The coordinator did not respond in time. A commit may have succeeded; call `commit` again to
+    /// find out.
     #[error("{transactional_id}: {action} took longer than {} ms; try it again: {reason}", .waited.as_millis())]
     Timeout {
         /// `transactional.id`.
@@ -46,7 +48,8 @@ pub enum TransactionError {
         /// What the last attempt met.
         reason: String,
     },
-    /// Another producer has taken the transactional id over, or the id has expired. This producer writes nothing any more.
+    /// Another producer has taken over the transactional id, or the id has expired. This producer
+    /// can no longer write.
     #[error(
         "{transactional_id}: this producer no longer has its transactional.id; unless another one runs with it, build a \
          new one: {code}: {message}"
@@ -54,27 +57,28 @@ pub enum TransactionError {
     Fenced {
         /// `transactional.id`.
         transactional_id: String,
-        /// An earlier attempt to commit got no answer. The transaction is whole either way.
+        /// An earlier commit attempt got no response. The transaction is atomic either way.
         may_be_committed: bool,
         /// Kafka's error code.
         code: ErrorCode,
         /// The coordinator's words.
         message: String,
     },
-    /// The coordinator refused for good, or cannot be talked to. After `commit`, nobody knows the outcome.
+    /// The request to the coordinator failed with a fatal error. After `commit`, the outcome is
+    /// unknown.
     #[error("{transactional_id}: {action}: {source}")]
     Refused {
         /// `transactional.id`.
         transactional_id: String,
         /// What was being done.
         action: &'static str,
-        /// What the request met.
+        /// The request's error.
         source: Box<RequestError>,
     },
     /// The producer has no `transactional.id`.
     #[error("this producer has no transactions: set transactional.id")]
     NotTransactional,
-    /// The offsets are of a consumer whose settings would let records be processed twice.
+    /// The offsets come from a consumer whose config would allow duplicate processing.
     #[error("offsets in a transaction need a consumer with {wanted}")]
     UnfitConsumer {
         /// The setting and the value that it must have.
@@ -86,13 +90,13 @@ pub enum TransactionError {
     /// `begin` was called within a transaction.
     #[error("a transaction is open already: commit or abort it first")]
     AlreadyBegun,
-    /// A call of `commit` or `abort` is under way, was dropped, or has timed out.
+    /// A `commit` or `abort` is in progress, was cancelled, or timed out.
     #[error("the transaction is ending: wait for {call}, or call it again")]
     Ending {
         /// `commit` or `abort`.
         call: &'static str,
     },
-    /// `abort` came after a `commit` that was dropped or had timed out, and that one has succeeded.
+    /// `abort` followed a cancelled or timed-out `commit`, which turned out to have succeeded.
     #[error("the transaction cannot be aborted: an earlier call of commit has committed it")]
     AlreadyCommitted,
     /// The producer was closed.
@@ -100,19 +104,18 @@ pub enum TransactionError {
     Closed,
 }
 
-// Nothing changes an error once it is made. Only the `io::Error` deep within does not say so, and would take these traits
-// from `ProduceError` and `Delivery`.
+// The error is immutable. Without these impls, the nested `io::Error` would make `ProduceError` and
+// `Delivery` lose the auto traits.
 impl UnwindSafe for TransactionError {}
 impl RefUnwindSafe for TransactionError {}
 
-/// What a program does after a [`TransactionError`].
+/// How to recover from a [`TransactionError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Remedy {
     /// Nothing is decided yet: make the same call again.
     Retry,
-    /// Nothing of the transaction counts: call [`Producer::abort`](crate::Producer::abort), and do its work again in the next
-    /// one.
+    /// Call [`Producer::abort`](crate::Producer::abort), and redo the work in a new transaction.
     Abort,
     /// A record can never be written as it is: call [`Producer::abort`](crate::Producer::abort), and do not send that record
     /// again. The producer can go on with other work.
@@ -121,12 +124,12 @@ pub enum Remedy {
     Commit,
     /// The transaction is committed: do not do its work again, and begin the next one.
     GoOn,
-    /// The producer cannot go on, or the program has used it wrongly.
+    /// The producer has failed permanently, or the API was misused.
     GiveUp,
 }
 
 impl TransactionError {
-    /// What the program does next.
+    /// How to recover from this error.
     #[must_use]
     pub fn remedy(&self) -> Remedy {
         match self {
@@ -154,7 +157,6 @@ impl TransactionError {
         self.remedy() == Remedy::Retry
     }
 
-    /// Whether the transaction failed for a reason that passes by itself.
     fn has_passing_cause(&self) -> bool {
         match self {
             Self::NotWritten(cause) => cause.is_retriable(),
@@ -175,13 +177,13 @@ impl From<ProduceError> for TransactionError {
     }
 }
 
-/// Why a [`Transform`](crate::Transform) has stopped. What it has committed is whole, and it can be run again unless its
-/// producer has to [give up](Remedy::GiveUp).
+/// Why a [`Transform`](crate::Transform) stopped. Its committed transactions are intact, and it can
+/// be run again unless the remedy is [`GiveUp`](Remedy::GiveUp).
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TransformError {
-    /// The program's function failed, or made a record that can never be sent. The transaction was aborted: the next run
-    /// comes to the same record.
+    /// The user function failed, or produced a record that can never be sent. The transaction was
+    /// aborted, so the next run reaches the same record again.
     #[error("{partition}: the record at offset {offset} was not processed: {source}")]
     Function {
         /// Where the record is.
@@ -191,7 +193,7 @@ pub enum TransformError {
         /// What the function returned, or else why its record was refused.
         source: Box<dyn StdError + Send + Sync>,
     },
-    /// One transaction after the other had to be aborted.
+    /// Too many consecutive transactions were aborted.
     #[error("{aborts} transactions in a row failed; the last one: {last}")]
     NoProgress {
         /// How many.
@@ -199,7 +201,8 @@ pub enum TransformError {
         /// Why the last one failed.
         last: TransactionError,
     },
-    /// The producer has to give up, its coordinator does not answer, or a broker refuses a record for good.
+    /// The producer failed permanently, its coordinator timed out, or a broker rejected a record
+    /// with a fatal error.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
     /// The input cannot be read.

@@ -1,5 +1,5 @@
-//! Commits: one task sends them, in the order in which they were asked for. What waits while one is under way goes as one
-//! request, of which the latest offset of each partition counts; so no commit overtakes a later one.
+//! The offset commit task. It sends one OffsetCommit at a time, so commits are never reordered.
+//! Commits queued meanwhile are merged into one request with the latest offset of each partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ use super::shared::Shared;
 use crate::backoff::Backoff;
 use crate::error::{GroupError, words};
 
-/// Most commits that wait. Whoever commits without waiting must not fill the memory.
+/// Bounds the memory of queued asynchronous commits.
 const MAX_WAITING: usize = 1_000;
 
 const ACTION: &str = "committing offsets";
@@ -27,7 +27,7 @@ const ACTION: &str = "committing offsets";
 #[derive(Default)]
 pub(super) struct CommitQueue {
     waiting: Mutex<VecDeque<Commit>>,
-    /// Pushed and not yet done.
+    /// The number of queued and in-flight commits.
     open: AtomicUsize,
     arrived: Notify,
 }
@@ -38,12 +38,12 @@ struct Commit {
     done: oneshot::Sender<Result<(), GroupError>>,
 }
 
-/// The outcome of a commit under way.
+/// The result of a pending commit.
 pub(super) type Outcome = oneshot::Receiver<Result<(), GroupError>>;
 
 impl CommitQueue {
-    /// Queues a commit, which takes at most `default.api.timeout.ms` from now. One of nothing is done when all before it
-    /// are.
+    /// Queues a commit with a deadline of `default.api.timeout.ms`. An empty commit completes when
+    /// all earlier ones have.
     pub(super) fn push(
         &self,
         shared: &Shared,
@@ -68,7 +68,7 @@ impl CommitQueue {
         Ok(outcome)
     }
 
-    /// True if nothing that was asked for is still to be done.
+    /// Whether no commit is queued or in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.open.load(Ordering::Acquire) == 0
     }
@@ -106,7 +106,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 .offsets
                 .iter()
                 .find_map(|(partition, _)| attempt.failed.get(&partition.id));
-            // Nobody may be waiting any more.
+            // The receiver may have been dropped.
             let _ = commit.done.send(failure.cloned().map_or(Ok(()), Err));
         }
         shared.commits.open.fetch_sub(count, Ordering::AcqRel);
@@ -114,7 +114,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// What is to be committed, over all tries.
+/// The state of a merged commit across retries.
 struct Attempt<'a> {
     shared: &'a Shared,
     begun: Instant,
@@ -123,11 +123,11 @@ struct Attempt<'a> {
     failed: BTreeMap<IdPartition, GroupError>,
 }
 
-/// How one try ended.
+/// How to treat the partitions that remain after an attempt.
 enum Tried {
-    /// Some partitions may be left, for this reason.
+    /// Retry them, if there are any.
     Again(String),
-    /// The rest fails, for this reason.
+    /// Fail them.
     Never(GroupError),
 }
 
@@ -171,12 +171,13 @@ impl Attempt<'_> {
         }
     }
 
-    /// Partitions that went to another member since are that one's to commit.
+    /// Fails the partitions that the member no longer owns. Returns its id and epoch.
     fn keep_what_is_owned(&mut self) -> Option<MemberEpoch> {
         let membership = self.shared.membership();
         let failed = &mut self.failed;
         self.left.retain(|id, (partition, _)| {
-            // Where it came back, it begins where another member has come to.
+            // A partition that was revoked and reassigned fails too: another member may have
+            // advanced its offset.
             let owns = membership.holdings.still_owns(partition);
             if !owns {
                 let error = GroupError::NotOwned {
@@ -268,12 +269,13 @@ impl Attempt<'_> {
         Tried::Again(reason)
     }
 
-    /// The request as a whole was refused.
+    /// Classifies a top-level error code.
     fn refused(&self, code: ErrorCode, message: Option<String>) -> Tried {
         let message = words(code, message);
         let group = self.shared.settings.group_id.clone();
         match code {
-            // A heartbeat's answer with the new epoch is on its way, or was lost: ask for another.
+            // The heartbeat response with the new epoch is in flight or lost. Request another
+            // heartbeat.
             ErrorCode::StaleMemberEpoch => {
                 self.shared
                     .change(|membership| membership.hurry(Instant::now()));
@@ -299,7 +301,8 @@ impl Attempt<'_> {
     }
 }
 
-/// A topic that is gone stays gone, whatever its code says of retries: another one of its name has another id.
+/// Unknown-topic errors are nominally retriable, but a deleted topic never returns: a recreated one
+/// has a new id.
 pub(super) fn is_worth_another_try(code: ErrorCode) -> bool {
     code.is_retriable()
         && !matches!(

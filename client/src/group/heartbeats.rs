@@ -1,5 +1,5 @@
-//! Sends the member's heartbeats: one at a time, whatever the membership says. Where there is nothing to say, one waits at
-//! the coordinator, so that a rebalance reaches the member as soon as it is decided.
+//! The heartbeat task, which sends one ConsumerGroupHeartbeat at a time. A heartbeat without
+//! changes long-polls at the coordinator, so the member learns of a rebalance immediately.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 () = shared.attention.notified() => {}
             },
             Step::Wait => {
-                // A caller that polls no more may have lost its partitions by the look at the time alone.
+                // `next` may have marked the partitions lost because the poll deadline passed.
                 shared.changed();
                 shared.attention.notified().await;
             }
@@ -72,7 +72,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// A member that is refused for a while waits without partitions, and without a word to its program.
+/// Reports retriable heartbeat errors, which would otherwise leave the member silently waiting
+/// without partitions.
 fn tell_refusal(
     shared: &Shared,
     group: &str,
@@ -94,7 +95,8 @@ fn tell_refusal(
     }
 }
 
-/// The coordinator's answer; none if there is something to say before it has come.
+/// Sends a heartbeat. Returns `None` if its long poll is cancelled because the member has changes
+/// to send.
 async fn answer(
     shared: &Shared,
     request: &ConsumerGroupHeartbeatRequest,

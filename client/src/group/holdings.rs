@@ -1,8 +1,8 @@
-//! The partitions of a member.
+//! A group member's target, owned and lost partitions.
 //!
-//! The coordinator tells the *target*: all that this member may have. What it has it *owns*: `poll` gives up what the
-//! target lacks, and takes what the target adds, once it is known where to begin. What it owned when it was put out of the
-//! group is *lost*, until the caller was told.
+//! The coordinator sends the *target* assignment. `poll` reconciles the *owned* partitions with it:
+//! it revokes those outside the target, and adds new ones once their start offsets are known.
+//! Partitions owned when the member is fenced are *lost*, until the listener has been notified.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use super::CommittedOffset;
 use crate::record::TopicPartition;
 
-/// A partition as the coordinator names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct IdPartition {
     pub(super) topic_id: TopicId,
@@ -25,18 +24,17 @@ pub(super) struct IdPartition {
 pub(super) struct Owned {
     pub(super) id: IdPartition,
     pub(super) name: TopicPartition,
-    /// Tells it from the same partition owned before, or later.
+    /// Distinguishes successive assignments of the same partition.
     pub(super) round: u64,
 }
 
-/// What is known of a partition that is owned.
 #[derive(Clone, Debug)]
 struct Held {
     topic: Arc<str>,
     round: u64,
 }
 
-/// Where to begin with a partition.
+/// The topic name and committed offset of a newly assigned partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Start {
     pub(super) topic: Arc<str>,
@@ -46,19 +44,19 @@ pub(super) struct Start {
 /// A partition of the target that is not owned yet.
 #[derive(Debug)]
 struct Incoming {
-    /// Tells it from the same partition given before, and taken away in between.
+    /// Distinguishes this assignment from an earlier, revoked one.
     round: u64,
     start: Option<Start>,
 }
 
-/// What `poll` is to do before it returns records.
+/// The reconciliation step that `poll` must perform before it returns records.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Pending {
-    /// Tell the caller that these are gone.
+    /// Report these partitions as lost.
     Lost(Vec<Owned>),
-    /// Give these up.
+    /// Revoke these partitions.
     Revoke(Vec<Owned>),
-    /// Take what is ready to be taken.
+    /// Add the partitions whose start offsets are known.
     Take,
     Nothing,
 }
@@ -69,17 +67,17 @@ pub(super) struct Holdings {
     owned: BTreeMap<IdPartition, Held>,
     incoming: BTreeMap<IdPartition, Incoming>,
     lost: BTreeMap<IdPartition, Held>,
-    /// The offsets that the coordinator is known to hold of what is owned.
+    /// The last known committed offsets of owned partitions.
     committed: BTreeMap<IdPartition, Offset>,
-    /// Those that it held of what is lost.
+    /// The same for lost partitions.
     committed_of_lost: BTreeMap<IdPartition, Offset>,
-    /// Why partitions went last, for whoever still wants to commit them; empty while none went.
+    /// Why partitions were last revoked or lost, for commit errors. Empty if none were.
     loss: String,
     next_round: u64,
 }
 
 impl Holdings {
-    /// Takes what the coordinator wants the member to have. What it takes back before the member has taken it is free.
+    /// Sets the target assignment. Incoming partitions that it omits are released immediately.
     pub(super) fn set_target(&mut self, assignment: &[TopicPartitions]) {
         self.target = assignment
             .iter()
@@ -108,7 +106,7 @@ impl Holdings {
         self.incoming.insert(id, incoming);
     }
 
-    /// The member is put out: the caller has to hear of it.
+    /// Marks all owned partitions as lost.
     pub(super) fn lose(&mut self, why: String) {
         self.loss = why;
         self.committed_of_lost.append(&mut self.committed);
@@ -116,7 +114,7 @@ impl Holdings {
         self.lost.append(&mut self.owned);
     }
 
-    /// Everything was given up.
+    /// Clears all state after the partitions have been revoked.
     pub(super) fn forget(&mut self, why: &str) {
         why.clone_into(&mut self.loss);
         self.forget_target();
@@ -130,7 +128,8 @@ impl Holdings {
         self.committed.clear();
     }
 
-    /// Partitions may have gone to another member and come back with other offsets, unheard of.
+    /// Discards fetched start offsets. While a response was lost, the partitions may have moved to
+    /// another member and back.
     pub(super) fn forget_starts(&mut self) {
         let incoming: Vec<IdPartition> = self.incoming.keys().copied().collect();
         for id in incoming {
@@ -142,7 +141,7 @@ impl Holdings {
         !self.lost.is_empty()
     }
 
-    /// What `poll` is to do first.
+    /// The next reconciliation step.
     pub(super) fn pending(&self) -> Pending {
         if !self.lost.is_empty() {
             return Pending::Lost(named(&self.lost));
@@ -162,26 +161,26 @@ impl Holdings {
         Pending::Nothing
     }
 
-    /// The caller knows what it lost.
+    /// Called once the listener has been notified of the loss.
     pub(super) fn loss_was_told(&mut self) {
         self.lost.clear();
         self.committed_of_lost.clear();
     }
 
-    /// Nothing of these is read any more.
+    /// Completes the revocation of these partitions.
     pub(super) fn revoked(&mut self, partitions: &[Owned]) {
         for partition in partitions {
             self.committed.remove(&partition.id);
             let was_owned = self.owned.remove(&partition.id).is_some();
             if was_owned && self.target.contains(&partition.id) {
-                // It was given again meanwhile.
+                // It was reassigned to this member during the revocation.
                 self.await_start(partition.id);
             }
         }
         "it was revoked, for another member".clone_into(&mut self.loss);
     }
 
-    /// Takes what the target adds and has a start.
+    /// Takes ownership of the incoming partitions whose start offsets are known.
     pub(super) fn take(&mut self) -> Vec<(Owned, Start)> {
         let ready: Vec<IdPartition> = self
             .incoming
@@ -210,7 +209,7 @@ impl Holdings {
         taken
     }
 
-    /// The partitions of the target for which it is not known where to begin, each with its round.
+    /// The incoming partitions that still need a start offset, each with its round.
     pub(super) fn without_start(&self) -> Vec<(IdPartition, u64)> {
         self.incoming
             .iter()
@@ -219,7 +218,7 @@ impl Holdings {
             .collect()
     }
 
-    /// Where to begin with a partition, asked for in that round.
+    /// Sets a start offset, unless `round` is stale.
     pub(super) fn found_start(&mut self, id: IdPartition, round: u64, start: Start) {
         if let Some(incoming) = self.incoming.get_mut(&id)
             && incoming.round == round
@@ -228,7 +227,7 @@ impl Holdings {
         }
     }
 
-    /// True if it has been owned ever since.
+    /// Whether the partition has been owned without interruption.
     pub(super) fn still_owns(&self, partition: &Owned) -> bool {
         let held = self.owned.get(&partition.id);
         held.is_some_and(|held| held.round == partition.round)
@@ -245,7 +244,7 @@ impl Holdings {
         self.committed.get(&id) == Some(&offset)
     }
 
-    /// The offsets last known to be committed of what is owned or lost.
+    /// The last known committed offsets of owned and lost partitions.
     pub(super) fn last_committed(&self) -> HashMap<TopicPartition, Offset> {
         let partitions = self.owned.iter().chain(&self.lost).map(named_one);
         let known = partitions.filter_map(|it| {
@@ -259,8 +258,8 @@ impl Holdings {
         named(&self.owned)
     }
 
-    /// What the coordinator must give to nobody else: what is owned, and what `poll` may take at any moment, also while
-    /// the coordinator is being told.
+    /// The partitions to report as owned in a heartbeat. Includes incoming ones, because `poll` may
+    /// start on them while the heartbeat is in flight.
     pub(super) fn claimed(&self) -> BTreeSet<IdPartition> {
         self.owned
             .keys()
@@ -290,7 +289,7 @@ fn named_one((id, held): (&IdPartition, &Held)) -> Owned {
     }
 }
 
-/// Partitions as messages list them.
+/// Groups partitions by topic, for a request.
 pub(super) fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a IdPartition>,
 ) -> Vec<TopicPartitions> {

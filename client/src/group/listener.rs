@@ -1,4 +1,4 @@
-//! What a program is told about its partitions.
+//! Rebalance callbacks.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,11 +15,13 @@ use crate::record::TopicPartition;
 /// What a [`RebalanceListener`] returns: `Box::pin(async move { … })`.
 pub type Listening<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-/// Hears which partitions come and go. It is called within [`GroupConsumer::poll`](crate::GroupConsumer::poll) and
-/// [`close`](crate::GroupConsumer::close), never besides the program's own work on records. A call that is cut off, because
-/// the poll around it is dropped, is made again by the next poll.
+/// Callbacks for assigned, revoked and lost partitions. They run inside
+/// [`GroupConsumer::poll`](crate::GroupConsumer::poll) and [`close`](crate::GroupConsumer::close),
+/// never concurrently with the caller's record processing. If a poll is cancelled during a
+/// callback, the next poll repeats that callback.
 pub trait RebalanceListener: Send {
-    /// These partitions came. No record of them was returned yet: a seek decides where they begin.
+    /// Called for newly assigned partitions before any of their records is returned. Seek here to
+    /// choose where they start.
     fn assigned<'a>(
         &'a mut self,
         rebalance: Rebalance<'a>,
@@ -29,8 +31,8 @@ pub trait RebalanceListener: Send {
         Box::pin(std::future::ready(()))
     }
 
-    /// These partitions are about to go to another member, once this call is over: the last moment to commit them. With
-    /// `enable.auto.commit` that was done before.
+    /// Called before partitions are revoked. This is the last chance to commit their offsets; with
+    /// `enable.auto.commit` that has already been done.
     fn revoked<'a>(
         &'a mut self,
         rebalance: Rebalance<'a>,
@@ -40,14 +42,15 @@ pub trait RebalanceListener: Send {
         Box::pin(std::future::ready(()))
     }
 
-    /// These partitions are gone, perhaps to another member already: it is too late to commit them.
+    /// Called for lost partitions. Another member may already own them, so it is too late to
+    /// commit.
     fn lost<'a>(&'a mut self, partitions: &'a [TopicPartition]) -> Listening<'a> {
         let _ = partitions;
         Box::pin(std::future::ready(()))
     }
 }
 
-/// What a listener may do with the consumer that calls it.
+/// The consumer operations available to a listener.
 pub struct Rebalance<'a> {
     pub(super) member: &'a mut Member,
 }
@@ -61,7 +64,7 @@ impl Rebalance<'_> {
         self.member.position(partition)
     }
 
-    /// Moves a partition.
+    /// Sets a partition's position.
     ///
     /// # Errors
     /// The partition is not assigned.

@@ -1,4 +1,5 @@
-//! The member's side of `poll`: its reader, its commits, and the partitions that come and go.
+//! The part of a group member that `poll` drives: the inner consumer, commits, and adding and
+//! revoking partitions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,20 +24,21 @@ pub(super) struct Member {
     pub(super) shared: Arc<Shared>,
     pub(super) reader: Consumer,
     pub(super) changes: watch::Receiver<u64>,
-    /// The membership has changed since the partitions were last looked at.
+    /// The membership has changed since the last reconciliation.
     pub(super) is_behind: bool,
     pub(super) revocation: Option<Revocation>,
-    /// Taken, and not yet told to the listener.
+    /// Assigned partitions that the listener has not been notified of.
     pub(super) to_announce: Vec<TopicPartition>,
-    /// The first partition since the last rewind that was given up with records polled and not committed.
+    /// The first partition since the last rewind that was revoked or lost with polled but
+    /// uncommitted records.
     pub(super) abandoned: Option<TopicPartition>,
-    /// When positions are next committed by themselves.
+    /// The time of the next auto-commit.
     next_commit: Instant,
     automatic: Option<Outcome>,
     tasks: [AbortHandle; 3],
 }
 
-/// Partitions on their way out, whose positions are being committed.
+/// Partitions being revoked, and their pending commit.
 pub(super) struct Revocation {
     pub(super) partitions: Vec<Owned>,
     commit: Option<Outcome>,
@@ -58,7 +60,7 @@ impl Member {
         }
     }
 
-    /// True if the membership may have changed since `poll` last saw to it.
+    /// Whether the membership may have changed since the last reconciliation.
     pub(super) fn is_behind(&mut self) -> bool {
         if self.changes.has_changed().unwrap_or(false) {
             self.changes.borrow_and_update();
@@ -67,7 +69,7 @@ impl Member {
         self.is_behind
     }
 
-    /// Takes what is ready to be taken; the listener is to be told.
+    /// Starts consuming the incoming partitions that are ready, and queues their callback.
     pub(super) fn take_in(&mut self) {
         let taken = self.shared.change(|membership| membership.holdings.take());
         let mut beginnings = Vec::with_capacity(taken.len());
@@ -84,8 +86,8 @@ impl Member {
         self.reader.take_in(beginnings);
     }
 
-    /// Stops reading these, and has their positions committed if that goes by itself. What the caller asked to be
-    /// committed comes before.
+    /// Stops returning records of these partitions, and auto-commits their positions if enabled.
+    /// The caller's earlier commits complete first.
     pub(super) fn begin_revocation(&mut self, partitions: Vec<Owned>) {
         self.reader.withhold(&names(&partitions));
         let mut offsets = match self.shared.settings.auto_commit {
@@ -101,7 +103,7 @@ impl Member {
         self.revocation = Some(Revocation { partitions, commit });
     }
 
-    /// The partitions on their way out, once their positions are committed or cannot be.
+    /// Returns the partitions being revoked, once their commit has succeeded or failed.
     pub(super) fn revocable(&mut self) -> Option<Vec<Owned>> {
         let revocation = self.revocation.as_mut()?;
         if let Some(commit) = &mut revocation.commit {
@@ -117,7 +119,7 @@ impl Member {
         Some(revocation.partitions.clone())
     }
 
-    /// Reads nothing of these any more.
+    /// Removes partitions from the inner consumer.
     pub(super) fn give_up(&mut self, partitions: &[TopicPartition]) {
         if self.abandoned.is_none() {
             let committed = self.shared.membership().holdings.last_committed();
@@ -131,7 +133,7 @@ impl Member {
         self.to_announce.retain(|name| !partitions.contains(name));
     }
 
-    /// Commits what earlier polls returned, when it is time.
+    /// Auto-commits the positions of earlier polls, if the interval has elapsed.
     pub(super) fn commit_when_due(&mut self) {
         let Some(interval) = self.shared.settings.auto_commit else {
             return;
@@ -143,7 +145,7 @@ impl Member {
         self.next_commit = now + interval;
         if let Some(automatic) = &mut self.automatic {
             match automatic.try_recv() {
-                // The next time, then, with what is read until then.
+                // The previous auto-commit is still pending. Skip this interval.
                 Err(TryRecvError::Empty) => return,
                 Ok(Err(error)) => warn!(%error, "positions were not committed"),
                 Ok(Ok(())) | Err(TryRecvError::Closed) => {}
@@ -199,12 +201,14 @@ impl Member {
         GroupOffsets::of_member(self, offsets)
     }
 
-    /// The coordinator is asked, since a commit whose answer was lost may have moved the offsets.
+    /// Fetches the offsets from the coordinator, since a commit whose response was lost may have
+    /// changed them.
     pub(super) async fn rewind(&mut self) -> Result<(), GroupError> {
         let owned = self.shared.membership().holdings.owned();
         let names = owned.iter().map(|it| (it.id, it.name.clone())).collect();
         let mut committed = offsets::fetch(&self.shared, &names, UnknownTopic::HasNoOffset).await?;
-        // Never before these: a coordinator that has just started may not know a topic that is there.
+        // Fall back to the cached offsets: a newly started coordinator may not know an existing
+        // topic yet.
         let known = self.shared.membership().holdings.last_committed();
         for partition in owned {
             let committed = committed.remove(&partition.name).flatten();
@@ -246,7 +250,7 @@ impl Member {
         self.shared.commits.push(&self.shared, offsets)
     }
 
-    /// The partitions by which the coordinator knows what the caller names.
+    /// Resolves topic names to owned partitions. Fails if one is not owned.
     pub(super) fn named_offsets(
         &self,
         offsets: &[(TopicPartition, CommittedOffset)],
@@ -276,7 +280,7 @@ impl Member {
         wait_for(self.push(self.named_offsets(offsets)?)?).await
     }
 
-    /// Commits what goes by itself, and waits for all commits asked for before.
+    /// Makes the final auto-commit, if enabled, and waits for all earlier commits.
     pub(super) async fn finish_commits(&self) -> Result<(), GroupError> {
         let last = match self.shared.settings.auto_commit {
             Some(_) => self.uncommitted(),
@@ -326,7 +330,7 @@ impl Member {
             .end_offsets(std::slice::from_ref(partition))
             .await?;
         Ok(ends.get(partition).map(|end| {
-            // A position may lie beyond the end for a moment, after a new leader has cut the log.
+            // The position may briefly exceed the end offset after a truncation.
             u64::try_from(end.distance_from(position)).unwrap_or(0)
         }))
     }
@@ -347,7 +351,7 @@ pub(super) fn names(partitions: &[Owned]) -> Vec<TopicPartition> {
         .collect()
 }
 
-/// The task that answers lives as long as the consumer.
+/// The commit task only drops the sender when the consumer is closed.
 pub(super) async fn wait_for(outcome: Outcome) -> Result<(), GroupError> {
     outcome.await.unwrap_or(Err(GroupError::Closed))
 }

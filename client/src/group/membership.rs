@@ -1,9 +1,10 @@
-//! What a member of a group knows and wants, and what it says when (KIP-848). Plain state: the time is passed in, the
-//! heartbeats' task does the sending, `poll` does what the caller must see.
+//! The group member's state machine (KIP-848). It does no I/O and takes the time as an argument.
+//! The heartbeat task sends its requests, and `poll` performs the steps visible to the caller.
 //!
-//! Of its partitions it knows its [`Holdings`]. A heartbeat says what is owned or may be taken at any moment, which is less
-//! only when `poll` has given something up or the coordinator has taken it back before. Put out of the group, a member has
-//! lost what it owned, and joins again when `poll` has told the caller.
+//! A heartbeat reports both owned and incoming partitions (see `MemberAssignment`). That set
+//! shrinks only when `poll` completes a revocation, or the coordinator withdraws an incoming
+//! partition. A fenced member loses its partitions, and rejoins after `poll` has notified the
+//! listener.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use super::holdings::{Holdings, IdPartition, by_topic};
 use crate::error::{GroupError, words};
 
-/// Who the member is, for as long as it lives.
+/// The member's immutable ids and settings.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) group: String,
@@ -25,9 +26,9 @@ pub(super) struct Identity {
     pub(super) instance_id: Option<String>,
     pub(super) rack: Option<String>,
     pub(super) assignor: Option<String>,
-    /// How long the caller may be away from `poll`, and so how long it may take to give up a partition.
+    /// `max.poll.interval.ms`, which is also the rebalance timeout.
     pub(super) max_poll_interval: Duration,
-    /// How long a heartbeat may wait at the coordinator: its request must not time out.
+    /// Caps a heartbeat's long poll, to keep it below the request timeout.
     pub(super) longest_wait: Duration,
 }
 
@@ -39,43 +40,42 @@ pub(super) struct Subscription {
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Not in the group, and nothing wants it to be.
+    /// Not subscribed.
     Outside,
-    /// The caller has stopped polling; it joins when that goes on.
+    /// Left the group after a poll timeout. The next poll rejoins.
     Idle,
-    /// Wants in. It has tried since then.
+    /// Trying to join.
     Joining {
         since: Instant,
     },
     Member {
         epoch: i32,
     },
-    /// Says that it leaves, to be outside or idle.
+    /// Sending the leave heartbeat, before becoming `Outside` or `Idle`.
     Leaving {
         idle: bool,
     },
-    /// The coordinator refuses it for good, until the caller subscribes again.
+    /// Stopped by a fatal error, until the caller subscribes again.
     Failed(GroupError),
 }
 
-/// What a heartbeat said beside the member's name.
+/// The heartbeat fields that are sent only when they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Said {
     subscription: Subscription,
     claimed: BTreeSet<IdPartition>,
 }
 
-/// The heartbeat under way.
 #[derive(Clone, Debug)]
 struct Sent {
     epoch: i32,
     said: Said,
     at: Instant,
-    /// It says nothing new, and waits for what the coordinator has to say.
+    /// It carries no changes, and long-polls at the coordinator.
     waits: bool,
 }
 
-/// What the heartbeats' task is to do.
+/// The heartbeat task's next action.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     Send(ConsumerGroupHeartbeatRequest),
@@ -90,16 +90,16 @@ pub(super) struct Membership {
     phase: Phase,
     pub(super) holdings: Holdings,
     sent: Option<Sent>,
-    /// What the coordinator knows; none: say everything.
+    /// The fields that the coordinator has acknowledged. `None` forces a full heartbeat.
     said: Option<Said>,
     interval: Duration,
-    /// When the next heartbeat is due, unless there is news.
+    /// When the next heartbeat is due if nothing changes.
     due: Instant,
-    /// Even news waits until then, after an error.
+    /// The end of the backoff after an error. It delays changes too.
     not_before: Instant,
-    /// Since when nobody polls.
+    /// `None` during a poll.
     away_since: Option<Instant>,
-    /// What the last attempt to get in met.
+    /// The last heartbeat error, reported if joining times out.
     trouble: Option<String>,
 }
 
@@ -124,7 +124,7 @@ impl Membership {
         &self.identity.group
     }
 
-    /// Subscribes to something else, or for the first time.
+    /// Sets the subscription, and joins if necessary.
     pub(super) fn subscribe(&mut self, subscription: Subscription, now: Instant) {
         self.subscription = subscription;
         if !matches!(self.phase, Phase::Member { .. } | Phase::Joining { .. }) {
@@ -141,7 +141,8 @@ impl Membership {
         self.trouble = None;
     }
 
-    /// Leaves the group for good, or for now as a static member. What it had was given up before.
+    /// Leaves the group; a static member leaves temporarily. The partitions must already be
+    /// revoked.
     pub(super) fn leave(&mut self, now: Instant) {
         self.holdings.forget("this consumer has left the group");
         self.depart(false, now);
@@ -166,7 +167,8 @@ impl Membership {
         matches!(self.phase, Phase::Leaving { .. })
     }
 
-    /// The caller polls; until that ends it is not away. True if that makes a difference to the heartbeats.
+    /// Suspends the poll timeout. Returns true if the member rejoins, so the heartbeat task must be
+    /// woken.
     pub(super) fn poll_began(&mut self, now: Instant) -> bool {
         self.away_since = None;
         let was_away = matches!(self.phase, Phase::Idle | Phase::Leaving { idle: true });
@@ -180,12 +182,12 @@ impl Membership {
         self.away_since = Some(now);
     }
 
-    /// What to do now.
+    /// Returns the heartbeat task's next action.
     pub(super) fn next(&mut self, now: Instant) -> Step {
         self.give_up_polling_when_away(now);
         let away_until = self.away_until(now);
         let epoch = match self.phase {
-            // The caller must hear what it lost before it can be given anything.
+            // The listener must see the lost partitions before any new assignment.
             Phase::Joining { .. } if self.holdings.is_loss_untold() => {
                 return Step::WaitUntil(away_until);
             }
@@ -212,14 +214,13 @@ impl Membership {
         Step::Send(self.heartbeat(epoch, now))
     }
 
-    /// Until when the caller may stay away from `poll`. A poll under way may end at once, and the next one stay away from
-    /// then on.
+    /// When `max.poll.interval.ms` expires. During a poll, assumes that the poll ends now.
     pub(super) fn away_until(&self, now: Instant) -> Instant {
         self.away_since.unwrap_or(now) + self.identity.max_poll_interval
     }
 
-    /// True if the heartbeat under way only waits, and there is something to say meanwhile. It is given up then: whatever
-    /// its answer would have told, the next heartbeat asks for again.
+    /// Abandons the in-flight heartbeat if it is a long poll and there are changes to send. Returns
+    /// whether it did. The next heartbeat is a full one, which recovers the discarded response.
     pub(super) fn breaks_off(&mut self, now: Instant) -> bool {
         self.give_up_polling_when_away(now);
         let speaks = self.has_news() || !matches!(self.phase, Phase::Member { .. });
@@ -232,7 +233,7 @@ impl Membership {
         true
     }
 
-    /// Where the caller is away for too long, another member shall have the partitions.
+    /// Leaves the group if the poll deadline has passed, so that the partitions are reassigned.
     fn give_up_polling_when_away(&mut self, now: Instant) {
         let is_in = matches!(self.phase, Phase::Joining { .. } | Phase::Member { .. });
         if is_in && now >= self.away_until(now) {
@@ -255,7 +256,8 @@ impl Membership {
         self.depart(true, now);
     }
 
-    /// True if the coordinator should hear something now. After an error everything is said again, in due time.
+    /// Whether there are changes to send immediately. False after an error, when a full heartbeat
+    /// follows the backoff.
     fn has_news(&self) -> bool {
         match (&self.phase, &self.said) {
             (Phase::Member { .. }, Some(said)) => {
@@ -310,8 +312,8 @@ impl Membership {
         request
     }
 
-    /// Takes the coordinator's answer to the heartbeat under way. False if the next attempt must wait: see
-    /// [`retry_at`](Self::retry_at).
+    /// Handles the response to the in-flight heartbeat. Returns false if the caller must back off
+    /// with [`retry_at`](Self::retry_at).
     pub(super) fn answered(
         &mut self,
         response: &ConsumerGroupHeartbeatResponse,
@@ -321,7 +323,8 @@ impl Membership {
             return true;
         };
         if !self.still_means(&sent) {
-            // The caller has changed its mind meanwhile. Whatever the answer, the next heartbeat says everything.
+            // The phase changed while the request was in flight. Ignore the response and send a
+            // full heartbeat.
             self.said = None;
             return true;
         }
@@ -329,7 +332,7 @@ impl Membership {
         let message = words(code, response.error_message.as_ref());
         match code {
             ErrorCode::None => self.accepted(sent, response, now),
-            // Out it is, by whose decision does not matter.
+            // The member is out of the group either way.
             _ if self.is_leaving() && !code.is_retriable() => self.departed(),
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => {
                 self.holdings.lose(format!(
@@ -337,7 +340,8 @@ impl Membership {
                 ));
                 self.join(now);
             }
-            // The last incarnation of a static member has yet to leave, or to be taken for dead.
+            // With `UNRELEASED_INSTANCE_ID`, the previous static member has yet to leave or time
+            // out.
             _ if code.is_retriable() || code == ErrorCode::UnreleasedInstanceId => {
                 self.trouble = Some(format!("{code}: {message}"));
                 return false;
@@ -374,11 +378,12 @@ impl Membership {
         };
         self.said = Some(sent.said);
         self.trouble = None;
-        // A coordinator that says 0 must not be stormed.
+        // An interval of 0 must not cause a busy loop.
         let interval_ms = response.heartbeat_interval_ms.max(1);
         self.interval = Duration::from_millis(u64::from(interval_ms));
-        // The next one waits at the coordinator. Where this one should have waited and did not, the coordinator keeps
-        // none waiting, and is to be asked again when it says.
+        // Send the next heartbeat immediately, as a long poll. If this one was a long poll and
+        // returned early without an update, the coordinator does not hold heartbeats, so use its
+        // interval.
         let is_told = response.assignment.is_some() || response.member_epoch != sent.epoch;
         self.due = match sent.waits && !is_told {
             true => now.max(sent.at + self.interval),
@@ -395,14 +400,14 @@ impl Membership {
         self.phase = if idle { Phase::Idle } else { Phase::Outside };
     }
 
-    /// The heartbeat under way came to nothing, or may have: nobody knows what the coordinator heard and said.
+    /// Handles a heartbeat without a response. The coordinator may or may not have processed it.
     pub(super) fn unanswered(&mut self, reason: String) {
         self.sent = None;
         self.trouble = Some(reason);
         self.holdings.forget_starts();
     }
 
-    /// Says everything again, not before then.
+    /// Schedules a full heartbeat for `at`.
     pub(super) fn retry_at(&mut self, at: Instant) {
         self.said = None;
         self.due = at;
@@ -416,12 +421,13 @@ impl Membership {
         self.phase = Phase::Failed(error);
     }
 
-    /// Has the next heartbeat sent at once: somebody has seen that the coordinator thinks otherwise.
+    /// Makes the next heartbeat due now, subject to backoff. Called when another request reveals a
+    /// stale member epoch.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.due = self.due.min(now).max(self.not_before);
     }
 
-    /// The member as it names itself to the coordinator; none while it is not in the group.
+    /// The member id and epoch; `None` while not in the group.
     pub(super) fn member(&self) -> Option<MemberEpoch> {
         match self.phase {
             Phase::Member { epoch } => Some(MemberEpoch {
@@ -436,8 +442,8 @@ impl Membership {
         &self.identity.member_id
     }
 
-    /// What keeps this consumer from being a member, if the caller should hear of it: a refusal for good, or trouble that
-    /// has lasted for `within`.
+    /// Returns the error for `poll`, if any: a fatal error, no subscription, or a join that has
+    /// taken longer than `within`.
     pub(super) fn error(&mut self, now: Instant, within: Duration) -> Option<GroupError> {
         match &mut self.phase {
             Phase::Failed(error) => Some(error.clone()),
@@ -446,7 +452,7 @@ impl Membership {
             }),
             Phase::Joining { since } if now.duration_since(*since) >= within => {
                 let waited = now.duration_since(*since);
-                // Once in such a time is often enough.
+                // Report at most once per `within`.
                 *since = now;
                 Some(GroupError::Timeout {
                     group: self.identity.group.clone(),

@@ -31,7 +31,7 @@ fn numbers(partitions: &[Owned]) -> Vec<i32> {
     partitions.iter().map(|it| it.id.partition.get()).collect()
 }
 
-/// A membership, a clock, and a coordinator that says what the test says.
+/// A membership with a manual clock and scripted coordinator responses.
 struct Rig {
     membership: Membership,
     now: Instant,
@@ -165,7 +165,7 @@ fn a_heartbeat_that_waited_is_followed_by_the_next_at_once() {
     rig.now += INTERVAL;
     rig.accept(1, None);
     assert_eq!(rig.send().wait_ms, 3_000);
-    // News are no reason for a pause either.
+    // A response with an update causes no delay either.
     rig.now += PAUSE;
     rig.accept(2, None);
     rig.send();
@@ -191,7 +191,7 @@ fn a_heartbeat_that_waits_is_given_up_where_there_is_something_to_say() {
     assert!(!rig.membership.breaks_off(rig.now));
     rig.subscribe(&["invoices"]);
     assert!(rig.membership.breaks_off(rig.now));
-    // Nobody knows what it was told, and so it says everything.
+    // The response was discarded, so the next heartbeat is a full one.
     let all = rig.send();
     assert_eq!(all.topic_names, Some(vec!["invoices".to_owned()]));
     assert_eq!(all.owned, Some(assignment(&[0])));
@@ -246,7 +246,8 @@ fn what_is_assigned_is_taken_when_it_is_known_where_to_begin() {
     assert!(!rig.membership.holdings.is_committed(id(1), Offset::new(42)));
 }
 
-/// The coordinator gives to others at once what a member does not claim, also while the member's heartbeat is on its way.
+/// The coordinator immediately reassigns partitions that a member does not report as owned, even if
+/// `poll` starts on them while the heartbeat is in flight.
 #[test]
 fn what_may_be_taken_while_the_coordinator_is_told_is_claimed_before() {
     let mut rig = Rig::subscribed();
@@ -270,7 +271,7 @@ fn a_start_found_for_an_earlier_assignment_is_worth_nothing() {
     rig.accept(2, Some(&[]));
     rig.now += INTERVAL;
     rig.send();
-    // Somebody else had it in between, and committed.
+    // Another member owned it in between, and committed.
     rig.accept(3, Some(&[0]));
     rig.membership
         .holdings
@@ -319,7 +320,7 @@ fn a_partition_is_owned_until_poll_has_given_it_up_and_then_said_to_be_free_at_o
     assert_eq!(rig.send().owned, Some(assignment(&[0])));
 }
 
-/// The coordinator waits to hear that it is free.
+/// The coordinator waits for the revocation to be acknowledged.
 #[test]
 fn what_is_taken_back_before_it_was_taken_is_said_to_be_free_at_once() {
     let mut rig = Rig::with(&[0]);
@@ -348,7 +349,8 @@ fn what_is_given_again_while_it_is_being_given_up_is_taken_anew() {
     rig.membership.holdings.revoked(&leaving);
     assert_eq!(rig.owned(), [] as [i32; 0]);
     assert_eq!(rig.take_all(), [0]);
-    // Another member may have committed in between: what was to be committed before is not any more.
+    // Another member may have committed in between, so commits for the earlier ownership are
+    // invalid.
     assert!(!rig.membership.holdings.still_owns(&leaving[0]));
 }
 
@@ -458,7 +460,7 @@ fn a_member_leaves_for_good_and_a_static_one_for_now() {
         assert_eq!(farewell.member_epoch, epoch);
         assert_eq!(farewell.instance_id.as_deref(), instance);
         assert_eq!(farewell.owned, None);
-        // Whether it was known at all does not matter any more.
+        // `UNKNOWN_MEMBER_ID` also completes the leave.
         assert!(rig.refuse(ErrorCode::UnknownMemberId));
         assert!(!rig.membership.is_leaving());
         assert_eq!(rig.next(), Step::Wait);

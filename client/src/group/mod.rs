@@ -1,9 +1,9 @@
-//! Reads records together with other members of a group (KIP-848): the group's coordinator, a core of a broker, shares the
-//! partitions out, and keeps how far the group has come.
+//! The group consumer (KIP-848). The group coordinator, a broker shard, assigns partitions and
+//! stores committed offsets.
 //!
-//! What the member knows is one plain state, its [`Membership`](membership::Membership). Three tasks work for it: one sends
-//! heartbeats, one finds out where to begin with new partitions, one commits. What the caller must see happens in `poll`:
-//! giving partitions up, taking them, telling the listener.
+//! The member's state is in [`Membership`](membership::Membership). Three background tasks send
+//! heartbeats, fetch the start offsets of new partitions, and commit offsets. Everything visible to
+//! the caller happens in `poll`: revoking and adding partitions, and calling the listener.
 
 mod commits;
 mod heartbeats;
@@ -43,8 +43,8 @@ use member::{Member, names};
 use membership::Subscription;
 use shared::Shared;
 
-/// Reads records as a member of a group: each partition of the topics subscribed to goes to one member, and a partition
-/// whose member leaves, or dies, goes on with another one from the offset committed last.
+/// Consumes as a member of a group. Each partition of the subscribed topics is assigned to one
+/// member. If that member leaves or dies, another resumes from the last committed offset.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -65,45 +65,46 @@ use shared::Shared;
 /// # }
 /// ```
 ///
-/// # What is processed at least once, and what is lost
+/// # At-least-once processing
 ///
-/// A partition goes on from the offset that was committed last. With `enable.auto.commit` each `poll` commits, every
-/// `auto.commit.interval.ms`, what the polls before it returned, and so does the one that gives a partition up, and
-/// [`close`](Self::close): a program that has processed every record when it polls again loses none, and may see some
-/// again after a crash. Without it, [`commit`](Self::commit) and its like decide.
+/// With `enable.auto.commit`, `poll` commits the records returned by earlier polls every
+/// `auto.commit.interval.ms` and before it revokes a partition. [`close`](Self::close) commits too.
+/// An application that processes all records before it polls again loses none, but may see
+/// duplicates after a crash. Without auto-commit, call [`commit`](Self::commit) or one of its
+/// variants.
 ///
-/// # What counts exactly once
+/// # Exactly-once processing
 ///
-/// A program whose results are records commits them and the offsets in one transaction: see [`Transform`](crate::Transform),
-/// or [`offsets`](Self::offsets) for a loop of its own.
+/// If the results are records, commit them with the offsets in one transaction. Use
+/// [`Transform`](crate::Transform), or [`offsets`](Self::offsets) in a custom loop.
 ///
-/// A program that keeps its results in a store of its own keeps the offsets there as well, and writes both in one step: then
-/// they agree, whatever crashes. Its listener's [`assigned`](RebalanceListener::assigned) seeks each partition to the offset
-/// that is stored, and the store refuses what does not begin there: a member that lost a partition and does not know it yet may
-/// still bring records of it.
+/// If the results go to an external store, write the offsets there atomically with them, and seek
+/// to the stored offsets in the listener's [`assigned`](RebalanceListener::assigned). The store
+/// must reject writes that do not start at the stored offset, because a member may still deliver
+/// records of a partition that it has unknowingly lost.
 ///
 /// # Settings
 ///
-/// Those of a [`Consumer`], and:
+/// The settings of a [`Consumer`], and:
 ///
 /// | setting | default | meaning |
 /// |---|---|---|
 /// | `group.id` | required | the group's name |
-/// | `group.instance.id` | none | makes a static member: it leaves for now only, and its next incarnation of the same name goes on with its partitions as long as the broker's session time-out is not over |
-/// | `group.remote.assignor` | the group's | who shares the partitions out: `uniform` or `range` |
-/// | `group.protocol` | `consumer` | nothing else is spoken |
-/// | `enable.auto.commit` | `true` | whether positions are committed by themselves |
-/// | `auto.commit.interval.ms` | 5000 | how often |
-/// | `auto.offset.reset` | `latest` | where a partition begins of which nothing is committed: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which is an error of `poll` |
-/// | `max.poll.interval.ms` | 300000 | a member that does not poll for so long leaves the group, and joins with its next poll; also how long the coordinator waits for a partition to be given up |
-/// | `max.poll.records` | 500 | most records of one `poll` |
-/// | `default.api.timeout.ms` | 60000 | how long commits and the like are tried, and after which `poll` says that it cannot join |
+/// | `group.instance.id` | none | enables static membership: an instance that restarts within the broker's session timeout keeps its partitions |
+/// | `group.remote.assignor` | the group's | the broker-side assignor: `uniform` or `range` |
+/// | `group.protocol` | `consumer` | the only supported protocol |
+/// | `enable.auto.commit` | `true` | whether to commit positions automatically |
+/// | `auto.commit.interval.ms` | 5000 | the auto-commit interval |
+/// | `auto.offset.reset` | `latest` | where to start without a committed offset: `earliest`, `latest`, `by_duration:PT1H`, or `none`, which makes `poll` fail |
+/// | `max.poll.interval.ms` | 300000 | a member that does not poll for this long leaves the group, and rejoins at its next poll; also the rebalance timeout |
+/// | `max.poll.records` | 500 | maximum records per `poll` |
+/// | `default.api.timeout.ms` | 60000 | timeout of commits and similar calls, and of joining in `poll` |
 pub struct GroupConsumer {
     member: Member,
     listener: Option<Box<dyn RebalanceListener>>,
 }
 
-/// A commit under way. It goes on when this is dropped.
+/// A pending commit. Dropping it does not cancel the commit.
 #[must_use = "nobody hears of a commit that failed; drop it if that is meant"]
 pub struct PendingCommit {
     outcome: Outcome,
@@ -120,11 +121,11 @@ impl Future for PendingCommit {
 }
 
 impl GroupConsumer {
-    /// Reads the settings and connects to the cluster, trying for up to `default.api.timeout.ms`. The consumer's tasks
-    /// run on the tokio runtime of this call.
+    /// Validates the config and connects to the cluster, retrying for up to
+    /// `default.api.timeout.ms`. Background tasks run on the current tokio runtime.
     ///
     /// # Errors
-    /// A setting that is unknown, missing or out of range; no bootstrap server that answers.
+    /// A setting is unknown, missing or out of range, or no bootstrap server responds.
     pub async fn new(config: &ClientConfig) -> Result<Self, ConnectError> {
         Self::start(GroupSettings::read(config)?).await
     }
@@ -145,8 +146,8 @@ impl GroupConsumer {
         })
     }
 
-    /// Subscribes to these topics and to nothing else. The member joins its group at once, and must be polled from now on.
-    /// A topic that does not exist comes in when it does.
+    /// Replaces the subscription with these topics. The member joins immediately, and must be
+    /// polled from then on. A nonexistent topic is assigned once it is created.
     ///
     /// # Errors
     /// [`GroupError::EmptySubscription`].
@@ -169,8 +170,8 @@ impl GroupConsumer {
         })
     }
 
-    /// Subscribes to the topics whose whole name matches a regular expression, those to come too, and to nothing else. The
-    /// coordinator reads the expression: one that it cannot read is an error of the next `poll`.
+    /// Replaces the subscription with all current and future topics whose whole name matches a
+    /// regex. The coordinator evaluates it, so an invalid regex fails the next `poll`.
     ///
     /// # Errors
     /// [`GroupError::EmptySubscription`].
@@ -191,16 +192,17 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Has a listener hear of partitions that come and go from now on, in place of one given before.
+    /// Sets the rebalance listener, replacing any previous one.
     pub fn set_rebalance_listener(&mut self, listener: impl RebalanceListener + 'static) {
         self.listener = Some(Box::new(listener));
     }
 
-    /// Returns up to `max.poll.records` records, as soon as there are any; none if `timeout` passes first. Before that it
-    /// gives up partitions that are another member's, takes those that are given, and commits what is due.
+    /// Returns up to `max.poll.records` records as soon as any are available, or none after
+    /// `timeout`. First applies assignment changes, and auto-commits if due.
     ///
     /// # Errors
-    /// A partition that cannot be read on, which is set aside until a seek; a group that cannot be joined; no subscription.
+    /// A partition cannot be read (it stays stopped until a seek), the group cannot be joined, or
+    /// there is no subscription.
     pub async fn poll(&mut self, timeout: Duration) -> Result<ConsumerRecords, GroupError> {
         let limit = self.member.shared.settings.consumer.max_poll_records;
         self.poll_records(timeout, limit).await
@@ -238,7 +240,8 @@ impl GroupConsumer {
         Ok(batches)
     }
 
-    /// As [`poll`](Self::poll), but gives no partition up: `None` says that [`rebalance`](Self::rebalance) is due.
+    /// Like [`poll`](Self::poll), but never revokes partitions. `None` means that the caller must
+    /// call [`rebalance`](Self::rebalance).
     pub(crate) async fn poll_until_rebalance(
         &mut self,
         timeout: Duration,
@@ -258,12 +261,12 @@ impl GroupConsumer {
         Ok(!polled.await?)
     }
 
-    /// Gives up the partitions that are lost or another member's.
+    /// Releases lost and revoked partitions.
     pub(crate) async fn rebalance(&mut self) {
         self.reconcile(Parting::Now).await;
     }
 
-    /// False if it has not polled, because partitions are to be given up first.
+    /// Returns false, without polling, if a deferred revocation is pending.
     async fn poll_with(
         &mut self,
         timeout: Duration,
@@ -274,7 +277,7 @@ impl GroupConsumer {
         let _polling = Polling::begin(&self.member.shared);
         let within = self.member.shared.settings.consumer.api_timeout;
         loop {
-            // Whatever earlier polls returned is processed.
+            // Records returned by earlier polls count as processed.
             self.member.commit_when_due();
             if self.member.is_behind() && !self.reconcile(parting).await {
                 return Ok(false);
@@ -306,8 +309,8 @@ impl GroupConsumer {
         }
     }
 
-    /// Does what the coordinator wants done with the partitions, as far as nothing is to be waited for. False if
-    /// partitions are to be given up, and `parting` does not allow it.
+    /// Reconciles with the target assignment, without waiting for the coordinator. Returns false if
+    /// partitions must be released but `revoke_when` defers that.
     async fn reconcile(&mut self, parting: Parting) -> bool {
         let Self { member, listener } = self;
         loop {
@@ -333,10 +336,11 @@ impl GroupConsumer {
                         .shared
                         .change(|membership| membership.holdings.loss_was_told());
                 }
-                // One that was begun is brought to its end, also if the partitions were given again meanwhile.
+                // Finish a revocation in progress, even if the partitions were reassigned to this
+                // member.
                 _ if member.revocation.is_some() => {
                     let Some(leaving) = member.revocable() else {
-                        // The commit's end is a change too.
+                        // The commit task signals a change when it completes.
                         member.is_behind = false;
                         return true;
                     };
@@ -361,8 +365,8 @@ impl GroupConsumer {
         }
     }
 
-    /// The records as a stream without end. A record counts as processed when the next one is asked for. After an error the
-    /// stream goes on.
+    /// Returns an endless stream of records, which continues after errors. A record counts as
+    /// processed when the next one is requested.
     pub fn stream(&mut self) -> impl Stream<Item = Result<ConsumerRecord, GroupError>> + Send + '_ {
         stream::unfold(self, |consumer| async move {
             loop {
@@ -378,13 +382,13 @@ impl GroupConsumer {
         })
     }
 
-    /// The partitions that this member has, in order.
+    /// The assigned partitions, sorted.
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.member.reader.assignment()
     }
 
-    /// The id that this member has drawn, by which the coordinator knows it.
+    /// The client-generated member id.
     #[must_use]
     pub fn member_id(&self) -> String {
         self.member.shared.membership().member_id().to_owned()
@@ -398,7 +402,7 @@ impl GroupConsumer {
         Ok(self.member.reader.pause(partition)?)
     }
 
-    /// Goes on with a partition that was paused.
+    /// Resumes a paused partition.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -406,7 +410,8 @@ impl GroupConsumer {
         Ok(self.member.reader.resume(partition)?)
     }
 
-    /// Moves a partition. A place that must be asked for is looked up while `poll` waits.
+    /// Sets a partition's position. Targets other than an explicit offset are resolved in the
+    /// background.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -422,11 +427,11 @@ impl GroupConsumer {
         self.member.position(partition)
     }
 
-    /// How many offsets lie between the position and the end of what is readable, of which the leader is asked; `None`
-    /// while the position is being looked up.
+    /// Queries the leader for the end offset, and returns its distance from the position. `None`
+    /// while the position is being resolved.
     ///
     /// # Errors
-    /// The partition is not assigned, or no answer within `default.api.timeout.ms`.
+    /// The partition is not assigned, or `default.api.timeout.ms` expires.
     pub fn lag(
         &self,
         partition: &TopicPartition,
@@ -434,10 +439,11 @@ impl GroupConsumer {
         self.member.lag(partition)
     }
 
-    /// What the group has committed of these partitions, whoever has them; `None` where that is nothing.
+    /// Returns the group's committed offsets for these partitions, which need not be assigned to
+    /// this member. `None` if there is no commit.
     ///
     /// # Errors
-    /// A partition that does not exist, or no answer within `default.api.timeout.ms`.
+    /// A partition does not exist, or `default.api.timeout.ms` expires.
     pub fn committed(
         &self,
         partitions: &[TopicPartition],
@@ -446,20 +452,22 @@ impl GroupConsumer {
         self.member.committed(partitions)
     }
 
-    /// Commits the position of every partition: everything that was polled counts as processed. Returns when that is
-    /// durable. A commit that a rebalance overtakes is sent again as long as the partitions are this member's.
+    /// Commits the position of every partition, marking all polled records as processed. Returns
+    /// once the commit is durable. A commit that races with a rebalance is retried while the member
+    /// still owns the partitions.
     ///
     /// # Errors
-    /// [`GroupError::NotOwned`] and [`GroupError::Fenced`] for partitions that went to another member meanwhile; no answer
-    /// within `default.api.timeout.ms`; a refusal.
+    /// [`GroupError::NotOwned`] or [`GroupError::Fenced`] if partitions were reassigned. Also fails
+    /// if the commit is rejected, or `default.api.timeout.ms` expires.
     pub fn commit(&self) -> impl Future<Output = Result<(), GroupError>> + Send {
         self.member.commit()
     }
 
-    /// Commits these offsets: each is where the group goes on, one more than the last record processed.
+    /// Commits these offsets. Each is the next offset to consume: the last processed offset plus
+    /// one.
     ///
     /// # Errors
-    /// As [`commit`](Self::commit). When one partition fails, others may be committed.
+    /// See [`commit`](Self::commit). If one partition fails, others may still be committed.
     pub fn commit_offsets(
         &self,
         offsets: &[(TopicPartition, CommittedOffset)],
@@ -467,10 +475,11 @@ impl GroupConsumer {
         self.member.commit_offsets(offsets)
     }
 
-    /// Like [`commit`](Self::commit), without waiting. Commits are sent in the order of these calls.
+    /// Like [`commit`](Self::commit), without waiting. Commits are sent in call order.
     ///
     /// # Errors
-    /// [`GroupError::TooManyCommits`]; what becomes of the commit is what [`PendingCommit`] resolves to.
+    /// [`GroupError::TooManyCommits`]. [`PendingCommit`] resolves to the result of the commit
+    /// itself.
     pub fn commit_async(&self) -> Result<PendingCommit, GroupError> {
         let outcome = self.member.push(self.member.positions())?;
         Ok(PendingCommit { outcome })
@@ -489,19 +498,20 @@ impl GroupConsumer {
         Ok(PendingCommit { outcome })
     }
 
-    /// The position of every partition, for [`Producer::commit_offsets`](crate::Producer::commit_offsets): everything that
-    /// was polled counts as processed once that transaction commits. The consumer needs `enable.auto.commit=false` and
-    /// `isolation.level=read_committed`; with the latter it also waits, before it begins with a partition, until no open
-    /// transaction has an offset of it.
+    /// Returns all positions, for [`Producer::commit_offsets`](crate::Producer::commit_offsets).
+    /// All polled records count as processed once that transaction commits. Requires
+    /// `enable.auto.commit=false` and `isolation.level=read_committed`. The latter also makes the
+    /// consumer wait for stable offsets before it starts on a partition.
     ///
-    /// Once a partition was given up with records polled and not committed, these offsets fail every transaction until
-    /// [`rewind`](Self::rewind): its next owner processes those records again.
+    /// If a partition was revoked or lost with polled but uncommitted records, these offsets fail
+    /// every transaction until [`rewind`](Self::rewind), because its next owner reprocesses those
+    /// records.
     #[must_use]
     pub fn offsets(&self) -> GroupOffsets {
         self.member.offsets()
     }
 
-    /// As [`offsets`](Self::offsets), but some partitions are processed only up to these.
+    /// Like [`offsets`](Self::offsets), with `instead` overriding some positions.
     pub(crate) fn offsets_but(
         &self,
         instead: BTreeMap<TopicPartition, CommittedOffset>,
@@ -509,37 +519,39 @@ impl GroupConsumer {
         self.member.offsets_but(instead)
     }
 
-    /// As [`offsets`](Self::offsets), with those that the program names.
+    /// Like [`offsets`](Self::offsets), with explicit offsets.
     #[must_use]
     pub fn offsets_at(&self, offsets: &[(TopicPartition, CommittedOffset)]) -> GroupOffsets {
         GroupOffsets::of_member(&self.member, offsets.iter().cloned())
     }
 
-    /// Moves every partition back to the group's committed offset, or to where this member began with it if there is none:
-    /// after [`Producer::abort`](crate::Producer::abort), `poll` returns the aborted transaction's records again.
+    /// Seeks every partition to its committed offset or, if there is none, to this member's initial
+    /// position. Call it after [`Producer::abort`](crate::Producer::abort) to reprocess the aborted
+    /// transaction's input.
     ///
     /// # Errors
-    /// No answer within `default.api.timeout.ms`; no partition has moved then.
+    /// `default.api.timeout.ms` expires. No position has changed in that case.
     pub async fn rewind(&mut self) -> Result<(), GroupError> {
         self.member.rewind().await
     }
 
-    /// Commits what goes by itself, waits for commits under way, gives all partitions up and leaves the group, so that its
-    /// other members need not wait for a time-out. A static member leaves for now only.
+    /// Auto-commits if enabled, waits for pending commits, revokes all partitions and leaves the
+    /// group, so that other members need not wait for the session timeout. A static member leaves
+    /// temporarily.
     ///
     /// # Errors
-    /// What became of the last commit, or of the farewell; the consumer is gone all the same.
+    /// The final commit or the leave request failed. The consumer is closed regardless.
     pub async fn close(mut self) -> Result<(), GroupError> {
         self.unsubscribe().await
     }
 
-    /// As [`close`](Self::close), to [`subscribe`](Self::subscribe) again later.
+    /// Like [`close`](Self::close), but the consumer can [`subscribe`](Self::subscribe) again.
     ///
     /// # Errors
-    /// As [`close`](Self::close); the partitions are given up all the same.
+    /// See [`close`](Self::close). The partitions are revoked regardless.
     pub async fn unsubscribe(&mut self) -> Result<(), GroupError> {
         let start = Instant::now();
-        // Whatever was lost before is not committed.
+        // Release lost partitions first, so that they are not committed.
         self.reconcile(Parting::Now).await;
         let committed = self.member.finish_commits().await;
         let Self { member, listener } = self;
@@ -583,7 +595,7 @@ impl GroupConsumer {
     }
 }
 
-/// When a poll gives up partitions that are no longer the member's.
+/// When a poll releases revoked and lost partitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Parting {
     Now,
@@ -591,7 +603,7 @@ enum Parting {
     Later,
 }
 
-/// While it lives, the caller is in `poll`.
+/// Suspends the poll timeout while the caller is in `poll`.
 struct Polling {
     shared: Arc<Shared>,
 }

@@ -1,4 +1,4 @@
-//! Committed offsets: what they are, and asking for them.
+//! Committed offsets, and OffsetFetch.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,14 +14,14 @@ use crate::backoff::Backoff;
 use crate::error::{GroupError, RequestError, words};
 use crate::record::{ConsumerRecord, TopicPartition};
 
-/// How far a group has come with a partition.
+/// A group's committed offset for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Where the group goes on: the offset after that of the last record processed.
+    /// The next offset to consume: the last processed offset plus one.
     pub offset: Offset,
-    /// The leader epoch of the last record processed, by which a log that was cut since is noticed.
+    /// The leader epoch of the last processed record, used to detect log truncation.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Whatever the committer wants to find there again.
+    /// Application-defined metadata.
     pub metadata: String,
 }
 
@@ -49,15 +49,15 @@ impl From<Offset> for CommittedOffset {
     }
 }
 
-/// What one request for committed offsets came to.
+/// The result of one OffsetFetch.
 pub(super) struct Fetched {
-    /// The partitions that were looked up; none: nothing is committed there.
+    /// `None` means that the partition has no committed offset.
     pub(super) found: BTreeMap<IdPartition, Option<CommittedOffset>>,
-    /// Why others were not.
+    /// Per-partition errors.
     pub(super) refused: BTreeMap<IdPartition, (ErrorCode, String)>,
 }
 
-/// Why a request as a whole came to nothing.
+/// The failure of a whole request.
 pub(super) enum Unfetched {
     Again(String),
     Never(GroupError),
@@ -65,7 +65,7 @@ pub(super) enum Unfetched {
 
 const ACTION: &str = "asking for committed offsets";
 
-/// Asks the coordinator once.
+/// Sends one OffsetFetch.
 pub(super) async fn fetch_once(
     shared: &Shared,
     member: Option<MemberEpoch>,
@@ -85,7 +85,7 @@ pub(super) async fn fetch_once(
     if response.error != ErrorCode::None {
         let code = response.error;
         let message = words(code, response.error_message);
-        // The next heartbeat's answer brings the member's epoch, or puts it out.
+        // The next heartbeat either updates the member epoch or fences the member.
         let may_change = matches!(
             code,
             ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId
@@ -127,7 +127,8 @@ pub(super) async fn fetch_once(
     Ok(fetched)
 }
 
-/// A reader of committed records must not begin at an offset that an open transaction is about to move (KIP-447).
+/// With `read_committed`, requires stable offsets, which no open transaction is about to change
+/// (KIP-447).
 async fn ask(
     shared: &Shared,
     request: OffsetFetchRequest,
@@ -146,16 +147,16 @@ async fn ask(
     }
 }
 
-/// What becomes of a partition whose topic the coordinator does not know.
+/// How to handle `UNKNOWN_TOPIC_ID`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum UnknownTopic {
-    /// It may be new.
+    /// Retry: the topic may be new.
     AskAgain,
-    /// It was known before, so it is deleted.
+    /// Report no offset: the topic existed before, so it has been deleted.
     HasNoOffset,
 }
 
-/// Asks again and again while the coordinator is not to be had, for at most `default.api.timeout.ms`.
+/// Fetches committed offsets, retrying for up to `default.api.timeout.ms`.
 pub(super) async fn fetch(
     shared: &Shared,
     partitions: &HashMap<IdPartition, TopicPartition>,

@@ -1,4 +1,4 @@
-//! What a consumer in a group and its tasks share.
+//! State shared by a group consumer and its background tasks.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -17,9 +17,8 @@ pub(super) struct Shared {
     pub(super) coordinator: Coordinator,
     pub(super) commits: CommitQueue,
     membership: Mutex<Membership>,
-    /// Counts what `poll` and the tasks may want to look at.
+    /// Notifies `poll` and the tasks of state changes.
     changes: watch::Sender<u64>,
-    /// Wakes the heartbeats' task.
     pub(super) attention: Notify,
 }
 
@@ -45,14 +44,14 @@ impl Shared {
         }
     }
 
-    /// Looks at the membership, or changes what nobody waits for.
+    /// Locks the membership without notifying anyone.
     pub(super) fn membership(&self) -> MutexGuard<'_, Membership> {
         self.membership
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the membership, and lets everybody look again.
+    /// Updates the membership, and wakes `poll` and the tasks.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Membership) -> T) -> T {
         let result = change(&mut self.membership());
         self.changed();
@@ -60,7 +59,7 @@ impl Shared {
         result
     }
 
-    /// Lets `poll` and the tasks look again, except for that of the heartbeats.
+    /// Wakes `poll` and the tasks, except the heartbeat task.
     pub(super) fn changed(&self) {
         self.changes.send_modify(|count| *count += 1);
     }

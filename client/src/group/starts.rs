@@ -1,5 +1,5 @@
-//! Finds out where to begin with partitions that the coordinator gave this member: the topic's name, and the offset that
-//! the group has committed. Apart from `poll`, so that one with a short time-out finds it done.
+//! Resolves the topic names and committed offsets of newly assigned partitions. It runs in the
+//! background, so it makes progress even if `poll` has a short timeout.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// What can be found out now.
+/// Makes one attempt, and returns the partitions that it resolved.
 async fn find_some(
     shared: &Shared,
     member: Option<corelog_protocol::native::MemberEpoch>,
@@ -60,7 +60,7 @@ async fn find_some(
             return Vec::new();
         }
     };
-    // A topic without a name has been deleted: the coordinator will take it back.
+    // An unresolved topic has been deleted, and the coordinator will revoke it.
     let known: Vec<IdPartition> = wanted
         .iter()
         .map(|(id, _)| *id)

@@ -1,8 +1,8 @@
-//! Offsets that are committed as a part of a transaction (KIP-447).
+//! Transactional offset commits (KIP-447).
 //!
-//! They are sent when the transaction commits, in the name of the member that has read up to them, with the epoch that it
-//! has then. A rebalance that leaves the member its partitions only makes it ask again; one that takes a partition away, even
-//! for a moment, fails the transaction.
+//! Offsets are sent when the transaction commits, with the consumer's member id and current epoch.
+//! A rebalance that leaves the member its partitions only causes a retry. One that revokes a
+//! partition, even briefly, fails the transaction.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,39 +27,39 @@ use crate::record::TopicPartition;
 
 const ACTION: &str = "committing offsets in a transaction";
 
-/// How far a group has come, for [`Producer::commit_offsets`](crate::Producer::commit_offsets). A member's come from
-/// [`GroupConsumer::offsets`](crate::GroupConsumer::offsets).
+/// Offsets and group metadata for [`Producer::commit_offsets`](crate::Producer::commit_offsets). A
+/// group member gets them from [`GroupConsumer::offsets`](crate::GroupConsumer::offsets).
 #[derive(Clone)]
 pub struct GroupOffsets {
     group: String,
-    /// Who has read; none: nobody of the group.
+    /// The consuming member; `None` for a standalone consumer.
     member: Option<Arc<Shared>>,
     entries: BTreeMap<TopicPartition, Entry>,
-    /// The member has given it up with records polled and not committed: the transaction may hold their output.
+    /// A partition released with polled but uncommitted records, whose output may be in the
+    /// transaction.
     abandoned: Option<TopicPartition>,
 }
 
 #[derive(Clone, Debug)]
 struct Entry {
     offset: CommittedOffset,
-    /// As the member had the partition; none if it did not, or there is no member.
+    /// The ownership when the offset was taken. `None` if not owned, or if there is no member.
     owned: Option<Owned>,
     /// The group has this offset already.
     is_committed: bool,
 }
 
-/// Why offsets are not in a transaction yet.
 pub(crate) enum NotTaken {
     Again(String),
     Never(GroupError),
 }
 
 impl GroupOffsets {
-    /// Offsets of a program that reads with a [`Consumer`](crate::Consumer) and only keeps them under a group's name. No
-    /// membership is checked: the `transactional.id` alone keeps two such programs apart.
+    /// Creates offsets for a standalone [`Consumer`](crate::Consumer) that only stores them under a
+    /// group id. Membership is not checked, so only the `transactional.id` fences other instances.
     ///
-    /// After it has built its producer, and after an abort, the program seeks to what
-    /// [`Admin::stable_group_offsets`](crate::Admin::stable_group_offsets) returns.
+    /// After creating the producer, and after each abort, seek to the result of
+    /// [`Admin::stable_group_offsets`](crate::Admin::stable_group_offsets).
     pub fn without_member(
         group: impl Into<String>,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
@@ -80,7 +80,7 @@ impl GroupOffsets {
         }
     }
 
-    /// A partition that the member has lost stays among them, and fails the transaction.
+    /// Lost partitions are kept, so that they fail the transaction.
     pub(super) fn of_member(
         member: &Member,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
@@ -104,12 +104,12 @@ impl GroupOffsets {
         &self.group
     }
 
-    /// The partitions in order, and where the group goes on in each.
+    /// Iterates over the partitions and their offsets, sorted by partition.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &CommittedOffset)> {
         self.entries.iter().map(|(name, it)| (name, &it.offset))
     }
 
-    /// The setting without which the member would process records twice.
+    /// Returns a setting that exactly-once processing requires and the consumer lacks.
     pub(crate) fn lacking_setting(&self) -> Option<&'static str> {
         let settings = &self.member.as_ref()?.settings;
         if settings.auto_commit.is_some() {
@@ -119,14 +119,14 @@ impl GroupOffsets {
             .then_some("isolation.level=read_committed")
     }
 
-    /// True if both are of one reader.
     pub(crate) fn goes_with(&self, other: &Self) -> bool {
         let member = |it: &Self| it.member.as_ref().map(Arc::as_ptr);
         self.group == other.group && member(self) == member(other)
     }
 
-    /// Takes later offsets of the same reader. What was read of a partition before it went and came back stays, to fail
-    /// the transaction: another member may have processed it too.
+    /// Merges later offsets from the same consumer. An uncommitted entry from an earlier ownership
+    /// is kept so that it fails the transaction: another member may have processed the same
+    /// records.
     pub(crate) fn update(&mut self, later: Self) {
         self.abandoned = self.abandoned.take().or(later.abandoned);
         for (partition, entry) in later.entries {
@@ -146,7 +146,7 @@ impl GroupOffsets {
         self.entries.iter().filter(|(_, entry)| !entry.is_committed)
     }
 
-    /// Their transaction has committed.
+    /// Updates the member's cached offsets after the transaction commits.
     pub(crate) fn note_committed(&self) {
         let Some(member) = &self.member else {
             return;
@@ -159,7 +159,7 @@ impl GroupOffsets {
         }
     }
 
-    /// Asks the group's coordinator once to take them into a producer's transaction.
+    /// Sends one TransactionOffsetCommit to the group coordinator.
     pub(crate) async fn send(
         &self,
         cluster: &Arc<Cluster>,
@@ -185,13 +185,14 @@ impl GroupOffsets {
         };
         let taken = self.check(answer.map_err(not_taken)?.0, &named);
         if self.member.is_none() && matches!(taken, Err(NotTaken::Never(_))) {
-            // A topic may have been made again: the next transaction shall know its id.
+            // A topic may have been recreated. Refresh its id for the next transaction.
             drop(cluster.refresh(cluster.image().version).await);
         }
         taken
     }
 
-    /// The member's present epoch, if it has had every partition ever since it read them.
+    /// Returns the current member epoch, if the member has owned every partition continuously since
+    /// reading it.
     fn member_that_owns(&self) -> Result<Option<MemberEpoch>, GroupError> {
         let Some(member) = &self.member else {
             return Ok(None);
@@ -224,7 +225,8 @@ impl GroupOffsets {
             for (partition, _) in self.news() {
                 cluster.track_topic(&partition.topic);
             }
-            // The second look has begun after the topics were named, which the first may not have.
+            // Refresh twice: the first may join a refresh that started before the topics were
+            // tracked.
             for _ in 0..2 {
                 image = cluster.refresh(image.version).await.map_err(not_taken)?;
             }
@@ -283,7 +285,7 @@ impl GroupOffsets {
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch
         );
         if let Some(member) = self.member.as_ref().filter(|_| is_behind || is_out) {
-            // The next heartbeat's answer brings the member's epoch, or puts it out.
+            // The next heartbeat either updates the member epoch or fences the member.
             member.change(|membership| membership.hurry(Instant::now()));
             return match is_behind {
                 true => NotTaken::Again(format!("{code}: {message}")),
@@ -314,7 +316,7 @@ impl GroupOffsets {
         })
     }
 
-    /// What is said when the group's coordinator has not taken them in time.
+    /// The error for an offset commit that timed out.
     pub(crate) fn timeout(&self, waited: std::time::Duration, reason: String) -> GroupError {
         GroupError::Timeout {
             group: self.group.clone(),

@@ -1,4 +1,4 @@
-//! A batch: open while it fills, sealed from then on, and split where it turns out too large.
+//! Producer batches: open while they fill, then sealed, and split if they turn out too large.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ pub(super) struct OpenBatch {
     pub(super) completion: Completion,
     pub(super) opened: Instant,
     reservation: Reservation,
-    /// Its time to linger is over: it leaves as soon as it can, with whatever joins until then.
+    /// `linger.ms` has elapsed. The batch is ready to send, but accepts records until it is
+    /// drained.
     pub(super) due: bool,
 }
 
-/// Why no batch was opened.
 pub(super) enum NotOpened {
     WantsMemory(usize),
     Refused(ProduceError),
@@ -35,14 +35,15 @@ pub(super) enum NotOpened {
 /// Where a new batch takes its memory from.
 pub(super) struct Room<'a> {
     pub(super) memory: &'a Memory,
-    /// What was waited for.
+    /// A reservation that the caller has already waited for.
     pub(super) granted: &'a mut Option<Reservation>,
-    /// The size of the partition's last batch: the next one tends to become as large, and is then never copied.
+    /// The size of the partition's previous batch. Preallocating this much usually avoids
+    /// reallocation.
     pub(super) usual_bytes: usize,
 }
 
 impl Room<'_> {
-    /// Memory for a batch that begins with `size` bytes, or how much is wanted.
+    /// Reserves memory for a new batch of `size` bytes. `Err` has the bytes to wait for.
     fn take(self, size: usize, settings: &ProducerSettings) -> Result<Reservation, usize> {
         let Self {
             memory,
@@ -59,7 +60,7 @@ impl Room<'_> {
     }
 }
 
-/// What a batch of `size` bytes allocates: what it has reserved, but no more than it can fill.
+/// The capacity to allocate: the reservation, capped at the batch's maximum size.
 fn allocated(reservation: &Reservation, size: usize, settings: &ProducerSettings) -> usize {
     reservation.bytes().min(settings.batch_bytes.max(size))
 }
@@ -69,18 +70,18 @@ pub(super) struct SealedBatch {
     number: u64,
     /// The index of its first record in the batch that it was split from; 0 for a whole one.
     first: u32,
-    /// None while someone makes them, outside the lane's lock.
+    /// `None` while the batch is being finished outside the accumulator's lock.
     pub(super) bytes: Option<Bytes>,
     pub(super) records: u32,
     pub(super) completion: Completion,
     pub(super) opened: Instant,
     /// How often it was sent.
     pub(super) attempts: u32,
-    /// Its numbers, where the producer is idempotent.
+    /// The producer id, epoch and base sequence, if idempotent.
     pub(super) stamp: Option<ProducerStamp>,
-    /// An attempt brought no clear answer: the batch may be in the log.
+    /// An attempt had an unknown outcome, so the batch may be in the log.
     pub(super) is_unknown: bool,
-    /// It was refused together with others, and one of them may be why.
+    /// It was rejected together with other batches, any of which may have caused the error.
     pub(super) is_suspect: bool,
     /// What the last attempt met.
     pub(super) last_failure: Option<String>,
@@ -88,7 +89,8 @@ pub(super) struct SealedBatch {
     reservation: Arc<Reservation>,
 }
 
-/// A full batch whose bytes are still to be made: compression and CRC happen outside the lane's lock.
+/// A sealed batch that still needs compression and its CRC. Both happen outside the accumulator's
+/// lock.
 pub(super) struct Unfinished {
     number: u64,
     builder: Box<BatchBuilder>,
@@ -130,8 +132,8 @@ impl OpenBatch {
         size_after(&self.builder, timestamp, record)
     }
 
-    /// Reserves memory for a batch that grows to `size`, or says how much is wanted. It doubles where it can, so that
-    /// little is copied on the way to `batch.size`.
+    /// Grows the reservation to at least `size`, doubling where possible to amortize copies. `Err`
+    /// has the bytes to wait for.
     pub(super) fn make_room(
         &mut self,
         size: usize,
@@ -172,8 +174,8 @@ impl OpenBatch {
         Ok(self.delivery(index, timestamp))
     }
 
-    /// Appends a record if `fits` agrees to the size that the batch would then have, and if the memory that it holds
-    /// suffices, and returns its index. Whatever hinders it is left to [`append`](Self::append) to say.
+    /// Appends a record if `fits` accepts the new size and the reservation covers it. Returns the
+    /// record's index. Leaves error reporting to [`append`](Self::append).
     #[inline]
     pub(super) fn append_if(
         &mut self,
@@ -239,17 +241,18 @@ impl SealedBatch {
         self.number == number
     }
 
-    /// What batches and their parts are ordered by.
+    /// The sort key of batches and their split parts.
     pub(super) fn place(&self) -> (u64, u32) {
         (self.number, self.first)
     }
 
-    /// An answer speaks of a partition's batches together: of one whose fate is in question it must speak alone.
+    /// A response has one result per partition, so a batch with an uncertain outcome must be its
+    /// partition's only batch in the request.
     pub(super) fn goes_alone(&self) -> bool {
         self.is_unknown || self.is_suspect
     }
 
-    /// Takes the finished bytes. A codec can have added to them: the larger of both is what counts.
+    /// Stores the finished bytes. Tries to grow the reservation if compression enlarged them.
     pub(super) fn set_bytes(&mut self, bytes: Bytes) {
         if let Some(reservation) = Arc::get_mut(&mut self.reservation) {
             reservation.cover(bytes.len());
@@ -257,7 +260,8 @@ impl SealedBatch {
         self.bytes = Some(bytes);
     }
 
-    /// Gives the batch other numbers. It must be finished, and not in the log under its old ones.
+    /// Rewrites the producer id, epoch and sequence. The batch must be finished, and not in the log
+    /// with its old stamp.
     pub(super) fn renumber(&mut self, stamp: ProducerStamp) {
         let mut bytes = BytesMut::from(&self.bytes.take().expect("the batch is finished")[..]);
         patch_producer(&mut bytes, stamp);
@@ -266,18 +270,18 @@ impl SealedBatch {
         self.is_unknown = false;
     }
 
-    /// Gives the memory back and tells every record's sender what became of it.
+    /// Releases the memory and completes the records' deliveries.
     pub(super) fn settle(self, result: Result<Written, ProduceError>) {
         drop(self.reservation);
         self.completion.settle(result);
     }
 
-    /// What is sent of it. It must be finished.
+    /// The encoded batch. It must be finished.
     pub(super) fn finished(&self) -> &Bytes {
         self.bytes.as_ref().expect("only finished batches leave")
     }
 
-    /// Makes two batches of one that has several records. The records' deliveries follow their part.
+    /// Splits a multi-record batch in half. Each delivery follows its record.
     pub(super) fn split(self) -> Vec<Self> {
         let bytes = self.finished();
         let (batch, _) = BatchView::parse(bytes).expect("this producer built it");
@@ -299,7 +303,7 @@ impl SealedBatch {
                 .expect("half a batch is smaller than the batch");
         }
         let partition = self.completion.partition();
-        // Together the parts have the numbers that the whole had: it is not in the log.
+        // The original is not in the log, so the halves reuse its sequence range.
         let stamps = [0, half].map(|first| {
             self.stamp.map(|stamp| ProducerStamp {
                 base_sequence: after(stamp.base_sequence, first),

@@ -1,4 +1,4 @@
-//! What happens to batches by time alone: lingering ends, and deliveries time out.
+//! The timer task, which enforces `linger.ms` and `delivery.timeout.ms`.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -12,11 +12,11 @@ use super::lane::Lane;
 use super::settle::{fail, timeout};
 use super::shared::Shared;
 
-/// How often undelivered batches are looked over for those whose time is up.
+/// How often to check for expired batches.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Open batches in the order in which their lingering ends; each batch is noted once, when it is opened. One that was
-/// full before its time stays here until then, and is passed over.
+/// Open batches, ordered by linger deadline. A batch is added when opened. If it fills early, its
+/// entry stays until the deadline and is then ignored.
 pub(super) struct Lingering {
     linger: Duration,
     batches: Mutex<VecDeque<Entry>>,
@@ -64,7 +64,8 @@ impl Lingering {
         batches.drain(..ended).collect()
     }
 
-    /// Lets every open batch leave at once: memory is short, and only acknowledged batches give it back.
+    /// Makes every open batch ready now. Used when memory is exhausted, since only completed
+    /// batches release it.
     pub(super) fn end_all(&self, shared: &Shared) {
         let all: Vec<Entry> = self.batches().drain(..).collect();
         release(all, shared);
@@ -83,7 +84,7 @@ fn release(entries: Vec<Entry>, shared: &Shared) {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
     loop {
-        // Whoever shares a thread with the producer's tasks has let them run.
+        // This task is running, so a sender on the same thread has yielded.
         shared.yield_due.store(false, Ordering::Relaxed);
         let now = Instant::now();
         release(shared.lingering.take_ended(now), &shared);
@@ -100,8 +101,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Gives up batches that wait longer than `delivery.timeout.ms`. Those under way are looked at when their answer comes,
-/// at most `request.timeout.ms` after they were sent.
+/// Fails queued batches older than `delivery.timeout.ms`. In-flight batches are checked when their
+/// request completes, within `request.timeout.ms`.
 fn sweep(shared: &Arc<Shared>, now: Instant) {
     if shared.memory.in_use() == 0 {
         return;

@@ -1,4 +1,4 @@
-//! The acknowledgements of many records, kept by the run instead of by the record.
+//! Tracks acknowledgements per run of consecutive records instead of per record.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,11 +12,10 @@ use super::delivery::{BatchOutcome, Delivery, Fate, Part};
 use crate::error::ProduceError;
 use crate::record::TopicPartition;
 
-/// The acknowledgements of many records, taken in the order of sending.
+/// The acknowledgements of many records, returned in send order.
 ///
-/// Records that follow each other in one batch take one place here, and are acknowledged together: a program that sends
-/// millions of records a second looks at as many batches as there are, instead of at as many [`Delivery`]s as there are
-/// records.
+/// Consecutive records of one batch share an entry and complete together. At millions of records
+/// per second, this is much cheaper than awaiting a [`Delivery`] for each.
 ///
 /// ```no_run
 /// # async fn example(producer: &corelog_client::Producer) -> Result<(), Box<dyn std::error::Error>> {
@@ -43,7 +42,7 @@ pub struct Deliveries {
     records: usize,
 }
 
-/// Records that follow each other in one batch.
+/// Consecutive records of one batch.
 struct Run {
     outcome: Arc<BatchOutcome>,
     place: Option<usize>,
@@ -52,26 +51,25 @@ struct Run {
     records: u32,
 }
 
-/// What became of records that were sent one after the other into one partition: all of them were written, or none.
+/// The result for consecutive records of one partition. Either all were written, or none.
 #[derive(Clone, Debug)]
 pub struct SettledRecords {
     /// The partition they were put into.
     pub partition: TopicPartition,
-    /// How many they are.
+    /// The number of records.
     pub records: usize,
-    /// The offset of the first one; those of the others follow it without a gap. `None` with `acks=0`, where the broker says
-    /// nothing.
+    /// The offset of the first record; the others follow contiguously. `None` with `acks=0`.
     pub result: Result<Option<Offset>, ProduceError>,
 }
 
 impl Deliveries {
-    /// None yet.
+    /// Creates an empty queue.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds the acknowledgement of the record that was sent after all others here.
+    /// Adds the delivery of the most recently sent record.
     #[inline]
     pub fn push(&mut self, delivery: Delivery) {
         if !self.prolong(&delivery.outcome, delivery.index, 1) {
@@ -96,7 +94,7 @@ impl Deliveries {
         }
     }
 
-    /// Counts the records, and adds them to the last run if they go on where it ends.
+    /// Counts the records, and merges them into the last run if they are contiguous with it.
     #[inline]
     fn prolong(&mut self, outcome: &Arc<BatchOutcome>, first: u32, records: u32) -> bool {
         self.records += records as usize;
@@ -121,8 +119,7 @@ impl Deliveries {
         self.records == 0
     }
 
-    /// Waits for the acknowledgement of the oldest records; `None` if there are none. A call that is cancelled has taken
-    /// nothing.
+    /// Waits for the result of the oldest records; `None` if the queue is empty. Cancel safe.
     pub async fn next(&mut self) -> Option<SettledRecords> {
         poll_fn(|context| self.poll_next(context)).await
     }
@@ -137,7 +134,7 @@ impl Deliveries {
         Poll::Ready(None)
     }
 
-    /// What became of the oldest records, if that is known by now.
+    /// Returns the result of the oldest records if it is available, without waiting.
     pub fn take_settled(&mut self) -> Option<SettledRecords> {
         loop {
             self.runs.front()?.outcome.fate()?;
@@ -168,7 +165,7 @@ impl Run {
         self.first + self.records
     }
 
-    /// The same records in the parts that their batch was split into.
+    /// Maps this run onto the parts of its split batch.
     fn in_parts(&self, parts: &[Part]) -> Vec<Self> {
         let ends = parts.iter().skip(1).map(|next| next.first);
         let parts = parts.iter().zip(ends.chain([u32::MAX]));

@@ -1,4 +1,4 @@
-//! What becomes of a batch, shared by the records in it.
+//! Delivery futures, and the batch result that they share.
 
 use std::fmt;
 use std::future::Future;
@@ -16,23 +16,22 @@ use crate::record::{RecordMetadata, TopicPartition};
 pub(super) struct Written {
     /// None with `acks=0`.
     pub(super) base_offset: Option<Offset>,
-    /// Set where the topic's records carry the broker's time.
+    /// Set if the topic uses `LogAppendTime`.
     pub(super) log_append_time: Option<Timestamp>,
 }
 
 impl Written {
-    /// That of one record of the batch.
+    /// The offset of the record at `index`.
     pub(super) fn offset(&self, index: u32) -> Option<Offset> {
         self.base_offset
             .and_then(|base| base.checked_add(i64::from(index)))
     }
 }
 
-/// What became of a batch.
 pub(super) enum Fate {
     Written(Written),
     Failed(ProduceError),
-    /// It was too large and goes on as several, in order.
+    /// The batch was too large, and was split into these parts, in order.
     Split(Vec<Part>),
 }
 
@@ -42,7 +41,7 @@ pub(super) struct Part {
     pub(super) outcome: Arc<BatchOutcome>,
 }
 
-/// The fate of one batch: set once, then every waiting [`Delivery`] is woken.
+/// A batch's result. It is set once, which wakes every waiting [`Delivery`].
 pub(super) struct BatchOutcome {
     pub(super) partition: TopicPartition,
     fate: OnceLock<Fate>,
@@ -86,18 +85,17 @@ impl BatchOutcome {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What became of the batch, if that is known.
     pub(super) fn fate(&self) -> Option<&Fate> {
         self.fate.get()
     }
 
-    /// Ready once the fate is known. A waiter keeps one place in the list, however often it is polled.
+    /// Ready once the result is set. `place` is the caller's waker slot, reused across polls.
     pub(super) fn poll(&self, place: &mut Option<usize>, context: &mut Context<'_>) -> Poll<&Fate> {
         if let Some(fate) = self.fate.get() {
             return Poll::Ready(fate);
         }
         let mut wakers = self.wakers();
-        // Between the look above and the lock it may have been set, and the list taken.
+        // Check again under the lock: the result may have been set and the wakers taken.
         if let Some(fate) = self.fate.get() {
             return Poll::Ready(fate);
         }
@@ -112,8 +110,8 @@ impl BatchOutcome {
     }
 }
 
-/// The right and duty to settle a batch. Dropped unsettled, as when the producer goes away, the batch fails as closed:
-/// nobody waits for ever.
+/// The sending half of a batch's result. Dropping it unsettled fails the batch with `Closed`, so no
+/// delivery hangs.
 pub(super) struct Completion {
     outcome: Arc<BatchOutcome>,
 }
@@ -136,7 +134,7 @@ impl Completion {
         });
     }
 
-    /// Lets the records wait for the parts that they are in now: each part's completion, and which record it begins with.
+    /// Redirects the deliveries to the split parts, each given with the index of its first record.
     pub(super) fn split<'a>(self, parts: impl Iterator<Item = (u32, &'a Self)>) {
         let parts = parts.map(|(first, completion)| Part {
             first,
@@ -160,7 +158,7 @@ impl Drop for Completion {
     }
 }
 
-/// Resolves when the fate of a batch, and of all parts it was split into, is known, whatever it is.
+/// Resolves when a batch and all its split parts have succeeded or failed.
 pub(super) struct Settled {
     outcomes: Vec<(Arc<BatchOutcome>, Option<usize>)>,
 }
@@ -196,8 +194,8 @@ impl Future for Settled {
     }
 }
 
-/// The acknowledgement of one record, to be awaited. Dropping it does not take the record back. Those of many records are
-/// kept in [`Deliveries`](crate::Deliveries) with less memory and time.
+/// A future for one record's acknowledgement. Dropping it does not cancel the send.
+/// [`Deliveries`](crate::Deliveries) tracks many records more cheaply.
 #[must_use = "a record is delivered whether or not this is awaited, but only this tells whether it was"]
 pub struct Delivery {
     pub(super) outcome: Arc<BatchOutcome>,

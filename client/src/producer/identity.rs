@@ -1,4 +1,4 @@
-//! The producer's id and epoch: obtained before its first batch, raised where a partition needs it.
+//! Obtains the producer id before the first batch, and bumps the epoch after a sequence gap.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,14 +13,14 @@ use super::shared::Shared;
 use crate::backoff::Backoff;
 use crate::error::{ProduceError, RequestError, words};
 
-/// What a broker refuses when it refuses one.
+/// Names InitProducerId failures in stall warnings.
 const WHAT: &str = "the producer's id";
 
-/// What the lanes share of it.
+/// The producer id and epoch, shared by all partitions.
 #[derive(Default)]
 pub(super) struct IdentitySource {
     current: Mutex<Option<Identity>>,
-    /// One asks for all.
+    /// Lets concurrent callers share one InitProducerId request.
     asking: tokio::sync::Mutex<()>,
     is_raising: AtomicBool,
 }
@@ -30,7 +30,7 @@ impl IdentitySource {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// That of the transaction that is open, or of the next one.
+    /// The id and epoch of the open or next transaction.
     pub(super) fn of_transaction(&self) -> Identity {
         self.current()
             .expect("a producer with transactions is built with an identity")
@@ -42,7 +42,7 @@ impl IdentitySource {
 }
 
 impl Shared {
-    /// Has the producer named, if it is idempotent, within `max.block.ms`.
+    /// Obtains a producer id within `max.block.ms`, if the producer is idempotent.
     pub(super) async fn ensure_identity(&self) -> Result<(), ProduceError> {
         if !self.settings.idempotent || self.identity.current().is_some() {
             return Ok(());
@@ -73,7 +73,7 @@ impl Shared {
                     }
                     !error.is_retriable()
                 }
-                // What was heard before says more than that the time is over.
+                // The previous error is more informative than the timeout.
                 Err(_elapsed) => true,
             };
             let wait = backoff.next_wait();
@@ -88,8 +88,8 @@ impl Shared {
         }
     }
 
-    /// Begins to ask for an epoch above `old`, unless somebody asks already. Every lane is listed when it is there. False
-    /// if there is one.
+    /// Starts an epoch bump, unless one is in progress. All partitions are rescheduled when it
+    /// completes. Returns false if `old` has already been replaced.
     pub(super) fn raise_epoch(self: &Arc<Self>, old: Identity) -> bool {
         if self.identity.current() != Some(old) {
             return false;
@@ -98,7 +98,7 @@ impl Shared {
             return true;
         }
         if self.identity.current() != Some(old) {
-            // Whoever asked was done in between.
+            // A concurrent bump completed between the two checks.
             self.identity.is_raising.store(false, Ordering::Release);
             return false;
         }
@@ -123,7 +123,7 @@ impl Shared {
                     }
                     Err(error) => {
                         warn!(%error, "no new epoch for the producer yet");
-                        // Another id serves as well where this one cannot go on.
+                        // If the epoch cannot be bumped, request a new producer id.
                         if !error.is_retriable() {
                             current = None;
                         }

@@ -1,9 +1,11 @@
-//! One partition's records on their way out: the batch being filled, full batches in order, and what is under way.
+//! One partition's record accumulator: its open, sealed and in-flight batches.
 //!
-//! Everything here is decided under one short lock and without I/O. Invariants: `sealed` is ordered by batch number and
-//! holds what is not under way; a batch is in exactly one of `open`, `sealed` and a node's request; after a batch comes
-//! back for another attempt, nothing newer leaves until all that is under way has come back, so that a retry never
-//! overtakes or is overtaken on this side.
+//! All state is under one briefly held lock, and there is no I/O. Invariants:
+//!
+//! - `sealed` is ordered by batch number, and has no in-flight batches.
+//! - A batch is in exactly one of `open`, `sealed` and an in-flight request.
+//! - After a batch is requeued, nothing is sent until all in-flight requests complete, so the
+//!   client never reorders a retry.
 
 mod routing;
 mod transactional;
@@ -37,47 +39,46 @@ pub(super) struct Lane {
 struct LaneState {
     open: Option<OpenBatch>,
     sealed: VecDeque<SealedBatch>,
-    /// The batches of each request that is under way, the oldest first.
+    /// The batches of each in-flight request, oldest first.
     under_way: Vec<Vec<Arc<BatchOutcome>>>,
     next_number: u64,
     /// The size of the last batch, uncompressed.
     usual_bytes: usize,
-    /// No batch of this size was refused as too large yet.
+    /// The batch size limit learned from oversized batches.
     accepted_bytes: usize,
-    /// The batches' numbers, where the producer is idempotent.
+    /// Sequence state, if the producer is idempotent.
     sequences: Option<Sequences>,
     standing: Standing,
     route: Option<Route>,
-    /// Of the route, or of the one before.
+    /// The topic id of the current or most recent route.
     topic_id: Option<TopicId>,
-    /// Where what is under way went, while there is something.
+    /// The node that the in-flight requests were sent to.
     under_way_at: Weak<NodeQueue>,
-    /// Stands in the ready list of its node, or among those without a leader.
+    /// Whether the partition is on its node's ready list or on the leaderless list.
     listed: bool,
-    /// A batch came back: wait for the rest before anything leaves.
+    /// A batch was requeued. Send nothing until all in-flight requests complete.
     recovering: bool,
     not_before: Option<Instant>,
     closed: bool,
-    /// The partition is no more: its topic was made again with so many.
+    /// The new partition count, if the topic was recreated without this partition.
     gone: Option<usize>,
 }
 
-/// What became of an attempt to append.
 pub(super) enum Appended {
-    /// It is in a batch; with `opened`, it is the first of that batch.
+    /// The record was appended. `opened` is the batch number if it started a new open batch.
     Done {
         delivery: Delivery,
         opened: Option<u64>,
     },
     /// A new batch would have to be opened, which the caller did not allow.
     WantsNewBatch,
-    /// So many bytes of memory are needed first.
+    /// The caller must first reserve this many bytes.
     WantsMemory(usize),
-    /// The lane has to enter a transaction first.
+    /// The partition must first be added to the transaction.
     WantsTransaction,
 }
 
-/// Batches of a partition that is no more or of a transaction that is aborted, and what their records are to be told.
+/// Batches of a deleted partition or an aborted transaction, and the error to fail them with.
 pub(super) struct Gone {
     batches: Vec<SealedBatch>,
     error: ProduceError,
@@ -92,25 +93,26 @@ impl Gone {
     }
 }
 
-/// What a node gets when it asks a lane for batches.
+/// The result of draining a partition for a request.
 pub(super) enum Taken {
-    /// Batches that follow each other, finished; there is one at least.
+    /// One or more consecutive, finished batches.
     Batches {
         batches: Vec<SealedBatch>,
         route: Route,
         more: bool,
     },
-    /// Make these bytes, give them back, and ask again.
+    /// The caller must finish this batch and try again.
     Unfinished(Unfinished),
     /// The next batch does not fit the request.
     TooLarge,
-    /// Nothing may leave now.
+    /// Nothing can be sent now.
     Nothing,
-    /// The lane has moved to another node, or to none.
+    /// The partition is no longer routed to this node.
     Elsewhere,
-    /// Nothing may leave before the producer has a higher epoch than this one.
+    /// Nothing can be sent until this epoch is bumped.
     NeedsEpochAbove(Identity),
-    /// These may be in the log already and cannot be told from new ones any more: give them up, and ask again.
+    /// These batches may be in the log and can no longer be deduplicated. The caller must fail them
+    /// and try again.
     Uncertain(Vec<SealedBatch>),
 }
 
@@ -147,9 +149,8 @@ impl Lane {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Copies a record into the open batch if that is all there is to do, as it is for nearly every record: the batch
-    /// holds the memory, and has room for another one after it. Whatever else there is to do or to say is
-    /// [`append`](Self::append)'s.
+    /// The fast path: appends to the open batch if it has the memory, and would still fit another
+    /// such record. Otherwise the caller falls back to [`append`](Self::append).
     #[inline]
     pub(super) fn append_to_open(
         &self,
@@ -159,7 +160,7 @@ impl Lane {
     ) -> Option<Delivery> {
         let mut state = self.state();
         let batch_bytes = state.batch_bytes(settings);
-        // There is none where the lane is closed or gone.
+        // A closed or deleted partition has no open batch.
         let open = state.open.as_mut()?;
         let before = open.size();
         let index = open.append_if(record, timestamp, |after| {
@@ -168,7 +169,8 @@ impl Lane {
         Some(open.delivery(index, timestamp))
     }
 
-    /// As [`append_to_open`](Self::append_to_open), for the first of several records, and returns how many they are.
+    /// Like [`append_to_open`](Self::append_to_open), for a prefix of `records`. Returns its
+    /// length.
     pub(super) fn append_all_to_open(
         &self,
         records: &[ProducerRecord<'_>],
@@ -196,8 +198,8 @@ impl Lane {
         appended as usize
     }
 
-    /// Copies a record into the open batch, or into a new one if `may_open`. Batches that are full by then come back to be
-    /// finished, whatever became of the record.
+    /// Appends a record to the open batch, or to a new one if `may_open`. Also returns any batches
+    /// that it sealed, which the caller must finish even on error.
     pub(super) fn append(
         &self,
         record: &ProducerRecord<'_>,
@@ -226,7 +228,7 @@ impl Lane {
             if after > batch_bytes {
                 full = state.seal();
             } else if let Err(wanted) = open.make_room(after, settings, memory, granted) {
-                // What is there can leave, which is what frees memory.
+                // Seal the batch: sending it frees memory.
                 return (Ok(Appended::WantsMemory(wanted)), [state.seal(), None]);
             } else {
                 let delivery = open.append(record, timestamp);
@@ -254,11 +256,11 @@ impl Lane {
         (appended, [full, full_at_once])
     }
 
-    /// Makes the bytes of a batch that was full, outside the lock.
+    /// Compresses and checksums a sealed batch outside the lock.
     pub(super) fn finish(&self, unfinished: Unfinished) {
         let (number, bytes) = unfinished.finish();
         let mut state = self.state();
-        // It may have been given up meanwhile, with the producer.
+        // The batch may have been failed meanwhile, for example by a close.
         if let Some(batch) = state.sealed.iter_mut().rfind(|batch| batch.is(number)) {
             batch.set_bytes(bytes);
         }
@@ -276,8 +278,9 @@ impl Lane {
         }
     }
 
-    /// Hands the next batches to a node for one request, as far as they may leave: one that fits into `room` bytes, and
-    /// others behind it up to a `share` of them together. The first one may be larger if the request `is_empty`. The lane counts as unlisted after it, unless there is `more`.
+    /// Drains sendable batches for one request. The first must fit in `room` bytes, unless the
+    /// request `is_empty`. Further batches are added up to `share` bytes in total. Clears `listed`
+    /// unless there is `more`.
     pub(super) fn take(
         &self,
         by: &Arc<NodeQueue>,
@@ -296,7 +299,7 @@ impl Lane {
             return Taken::Elsewhere;
         };
         state.listed = false;
-        // A batch that goes another way must not overtake those before it.
+        // After a route change, new batches must not overtake those in flight to the old node.
         let has_moved = !std::ptr::eq(state.under_way_at.as_ptr(), Arc::as_ptr(by));
         if (state.recovering || has_moved) && !state.under_way.is_empty() {
             return Taken::Nothing;
@@ -338,7 +341,7 @@ impl Lane {
         }
     }
 
-    /// Notes that a batch was acknowledged, by the partition of this topic, and is no longer under way.
+    /// Completes an in-flight batch that was acknowledged for `topic_id`.
     pub(super) fn acknowledged(&self, batch: &SealedBatch, topic_id: TopicId) {
         let mut guard = self.state();
         let state = &mut *guard;
@@ -350,13 +353,13 @@ impl Lane {
         }
     }
 
-    /// A batch of so many bytes is too large: no more are made that are as large.
+    /// Limits future batches to half the size of an oversized one.
     pub(super) fn refused_as_too_large(&self, bytes: usize) {
         let mut state = self.state();
         state.accepted_bytes = state.accepted_bytes.min(bytes / 2);
     }
 
-    /// Notes that a batch was given up and no longer under way.
+    /// Removes an in-flight batch that has failed permanently.
     pub(super) fn given_up(&self, batch: &SealedBatch) {
         let mut state = self.state();
         state.forget(batch.completion.outcome());
@@ -365,8 +368,8 @@ impl Lane {
         }
     }
 
-    /// The broker misses what comes before this batch. Unless something does and has yet to come back, the numbers lead
-    /// nowhere any more: then this is true.
+    /// Handles a sequence error. If no earlier batch is queued or in flight to fill the gap,
+    /// records the gap and returns true.
     pub(super) fn out_of_order(&self, batch: &SealedBatch) -> bool {
         let mut guard = self.state();
         let state = &mut *guard;
@@ -389,7 +392,8 @@ impl Lane {
         false
     }
 
-    /// Takes a batch back for another attempt, in its old place; not to a partition that is no more.
+    /// Requeues a batch in its original position for a retry. Fails if the partition was deleted or
+    /// the transaction aborted.
     pub(super) fn take_back(&self, batch: SealedBatch, wait: Duration) -> Result<(), Gone> {
         let mut state = self.state();
         state.forget(batch.completion.outcome());
@@ -411,7 +415,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Takes the parts of a batch that was too large, in its old place.
+    /// Requeues `parts` in place of the in-flight batch with this `outcome`.
     pub(super) fn take_back_parts(
         &self,
         outcome: &Arc<BatchOutcome>,
@@ -435,7 +439,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Gives up the batches that are not under way and were opened at or before `opened`.
+    /// Removes the queued batches that were opened at or before `opened`.
     pub(super) fn take_expired(&self, opened: Instant) -> Vec<SealedBatch> {
         let mut guard = self.state();
         let state = &mut *guard;
@@ -453,11 +457,11 @@ impl Lane {
                 .as_ref()
                 .is_some_and(|open| open.opened <= opened)
         {
-            // It goes without its bytes: nobody will send them.
+            // No need to finish a batch that will never be sent.
             drop(state.seal());
             expired.extend(state.sealed.pop_front());
         }
-        // The last first: numbers at the end are simply free again.
+        // Newest first, so that trailing sequence numbers are reclaimed without a gap.
         for batch in expired.iter().rev() {
             if let (Some(sequences), Some(stamp)) = (&mut state.sequences, batch.stamp) {
                 sequences.give_up(stamp, batch.records, batch.is_unknown);
@@ -466,7 +470,8 @@ impl Lane {
         expired
     }
 
-    /// Everything not yet settled, oldest first; the open batch leaves with the next request.
+    /// Makes the open batch ready, and collects the outcomes of all incomplete batches, oldest
+    /// first.
     pub(super) fn flush(&self, outcomes: &mut Vec<Arc<BatchOutcome>>) {
         let mut state = self.state();
         if let Some(open) = &mut state.open {
@@ -487,13 +492,14 @@ impl Lane {
         );
     }
 
-    /// The partition is no more: refuses records from now on, and gives up what is not under way.
+    /// Marks the partition as deleted: rejects further records, and returns the queued batches to
+    /// fail.
     pub(super) fn partition_removed(&self, partitions: usize) -> Gone {
         let mut guard = self.state();
         let state = &mut *guard;
         state.gone = Some(partitions);
         state.route = None;
-        // Whoever makes the bytes of one of them finds nobody who wants them.
+        // A concurrent `finish` will not find its batch, and discards the bytes.
         drop(state.seal());
         let batches = state.sealed.drain(..).collect();
         self.gone(batches, partitions)
@@ -514,12 +520,12 @@ impl Lane {
         }
     }
 
-    /// Refuses records from now on and fails those that are not under way.
+    /// Rejects further records and fails the queued ones.
     pub(super) fn close(&self) {
         let (open, sealed) = {
             let mut state = self.state();
             state.closed = true;
-            // A route leads to a queue that may list this lane: a circle that would never be freed.
+            // Break the `Arc` cycle between this accumulator and its node's ready list.
             state.route = None;
             (state.open.take(), std::mem::take(&mut state.sealed))
         };
@@ -529,7 +535,8 @@ impl Lane {
 }
 
 impl LaneState {
-    /// Opens a batch with its first record. One that has no room for another like it is full at once.
+    /// Opens a batch with its first record. Seals it immediately if another such record would not
+    /// fit.
     fn open_with(
         &mut self,
         partition: &TopicPartition,
@@ -570,7 +577,7 @@ impl LaneState {
         settings.batch_bytes.min(self.accepted_bytes)
     }
 
-    /// Closes the open batch. Its bytes come later.
+    /// Seals the open batch and assigns its sequence numbers. The caller finishes it.
     fn seal(&mut self) -> Option<Unfinished> {
         let open = self.open.take()?;
         self.usual_bytes = open.size();
@@ -581,7 +588,8 @@ impl LaneState {
         Some(unfinished)
     }
 
-    /// The first of the batches that wait, and those behind it that may travel with it and fit into `room` bytes with it.
+    /// Takes the first sealed batch, and any that follow it, may share its request, and fit in
+    /// `room` bytes in total.
     fn take_together(&mut self, mut room: usize) -> Vec<SealedBatch> {
         let mut together: Vec<SealedBatch> = Vec::new();
         while let Some(next) = self.sealed.front()
@@ -602,7 +610,7 @@ impl LaneState {
         together
     }
 
-    /// Puts a batch back where it belongs among those that wait.
+    /// Inserts a batch into `sealed` in order.
     fn insert(&mut self, batch: SealedBatch) {
         let place = self
             .sealed
@@ -610,16 +618,17 @@ impl LaneState {
         self.sealed.insert(place, batch);
     }
 
-    /// Numbers anew what is left behind a gap, under `identity`. Comes back with what hinders it.
+    /// After a sequence gap, restamps the queued batches with the new epoch in `identity`. Returns
+    /// `Some` if that is not possible yet.
     fn close_gap(&mut self, identity: Option<Identity>) -> Option<Taken> {
         let sequences = self.sequences.as_mut()?;
         let gap = sequences.gap()?;
         if !matches!(self.standing, Standing::Free) {
-            // Whoever made the gap fails the transaction.
+            // The batch that caused the gap fails the transaction.
             return Some(Taken::Nothing);
         }
         if !self.under_way.is_empty() {
-            // The last to come back lists the lane.
+            // The last response reschedules the partition.
             self.recovering = true;
             return Some(Taken::Nothing);
         }
@@ -628,7 +637,7 @@ impl LaneState {
             return Some(Taken::NeedsEpochAbove(old));
         };
         if self.sealed.iter().any(|batch| batch.bytes.is_none()) {
-            // Whoever finishes it lists the lane.
+            // The caller of `finish` reschedules the partition.
             return Some(Taken::Nothing);
         }
         if gap == Gap::Uncertain && self.sealed.iter().any(|batch| batch.is_unknown) {
@@ -656,7 +665,8 @@ impl LaneState {
     }
 }
 
-/// Records tend to be alike: where another one like the last would not fit, waiting for it gains nothing.
+/// Records tend to have similar sizes, so there is no point in lingering if another like the last
+/// would not fit.
 fn has_no_room_for_another(before: usize, after: usize, batch_bytes: usize) -> bool {
     after + (after - before) > batch_bytes
 }

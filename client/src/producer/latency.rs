@@ -1,4 +1,4 @@
-//! How long deliveries take.
+//! The delivery latency histogram.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -8,24 +8,24 @@ use hdrhistogram::Histogram;
 
 /// One hour: above the longest `delivery.timeout.ms` that anybody sets.
 const LONGEST_MICROS: u64 = 3_600_000_000;
-/// Figures are right to a hundredth.
+/// Two significant digits give 1% precision.
 const DIGITS: u8 = 2;
 
-/// How long records took from the first record of their batch, lingering included, to their acknowledgement. Each record
-/// counts as its batch. Figures are right to a hundredth; zero where nothing was acknowledged yet.
+/// The latency from opening a batch to its acknowledgement, including lingering, weighted by record
+/// count. Precise to 1%. Zero until the first acknowledgement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryLatency {
     /// The average.
     pub mean: Duration,
-    /// Half of the records took no longer.
+    /// The median.
     pub p50: Duration,
-    /// Nine in ten took no longer.
+    /// The 90th percentile.
     pub p90: Duration,
-    /// 99 in 100 took no longer.
+    /// The 99th percentile.
     pub p99: Duration,
-    /// 999 in 1,000 took no longer.
+    /// The 99.9th percentile.
     pub p999: Duration,
-    /// The longest, up to an hour.
+    /// The maximum, capped at one hour.
     pub max: Duration,
 }
 

@@ -1,13 +1,13 @@
-//! `buffer.memory`: the bytes that records not yet acknowledged may take. Batches reserve what they allocate, in steps as
-//! they fill, so that many half-empty batches do not use it up. Two things come on top for the moment that they take: the
-//! copy when a batch grows, and the raw records while they are compressed.
+//! Enforces `buffer.memory`, the limit on unacknowledged records. Batches reserve memory in steps
+//! as they fill, so that many half-empty batches do not exhaust it. Two transient allocations are
+//! not counted: the copy when a batch grows, and the raw records during compression.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-/// What a batch reserves at a time.
+/// The granularity of reservations.
 pub(super) const STEP_BYTES: usize = 16 << 10;
 
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl Memory {
         self.limit.saturating_sub(self.free.available_permits())
     }
 
-    /// How much a batch of `bytes` reserves: whole steps, but never more than there is.
+    /// Rounds up to whole steps, capped at the limit.
     pub(super) fn rounded(&self, bytes: usize) -> usize {
         bytes.next_multiple_of(STEP_BYTES).min(self.limit)
     }
@@ -54,7 +54,7 @@ impl Memory {
         })
     }
 
-    /// Waits for room, in the order of asking.
+    /// Waits for memory, in FIFO order.
     pub(super) async fn reserve(&self, bytes: usize, within: Duration) -> Option<Reservation> {
         let permits = u32::try_from(bytes).ok()?;
         tokio::time::timeout(within, self.free.acquire_many(permits))
@@ -74,7 +74,7 @@ impl Reservation {
         self.bytes
     }
 
-    /// Holds at least `bytes`, if there is room for them.
+    /// Grows the reservation to `bytes`, if memory is available.
     pub(super) fn cover(&mut self, bytes: usize) {
         let more = bytes.saturating_sub(self.bytes);
         if let Ok(more) = u32::try_from(more)
@@ -85,7 +85,7 @@ impl Reservation {
         }
     }
 
-    /// Takes over what another one holds.
+    /// Merges another reservation into this one.
     pub(super) fn absorb(&mut self, mut other: Self) {
         self.bytes += std::mem::take(&mut other.bytes);
     }

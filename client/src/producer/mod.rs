@@ -1,9 +1,9 @@
-//! Sends records.
+//! The producer.
 //!
-//! `send` copies a record into the open batch of its partition (a *lane*) and returns at once. A batch leaves when it is
-//! full or has lingered. One task per (broker, shard) takes finished batches from its lanes, puts batches of several
-//! partitions into one request and keeps several requests under way; a clock task ends lingering and times out
-//! deliveries; a router task keeps the lanes pointed at their leaders.
+//! `send` copies a record into the open batch of its partition's accumulator and returns. A batch
+//! is ready when it is full or `linger.ms` has elapsed. One sender task per (broker, shard) drains
+//! ready batches from its partitions into pipelined Produce requests. A timer task enforces linger
+//! and delivery timeouts, and a router task refreshes metadata and updates the routes.
 
 mod batch;
 mod clock;
@@ -47,7 +47,8 @@ use memory::Reservation;
 use partitioner::{Choice, CustomPartitioner};
 use shared::{Shared, TopicLanes};
 
-/// Sends records to topics. Clones share batches, connections and memory; a program needs one.
+/// Sends records to topics. Clones share batches, connections and memory, so one producer per
+/// application is enough.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -66,42 +67,43 @@ use shared::{Shared, TopicLanes};
 ///
 /// # Settings
 ///
-/// Those of connections, in [`ClientConfig`], and:
+/// The connection settings of [`ClientConfig`], and:
 ///
 /// | setting | default | meaning |
 /// |---|---|---|
-/// | `acks` | `all` | when a record counts as written: `0` once sent, `1` by the leader, `all` by every in-sync replica |
-/// | `enable.idempotence` | `true` | whether a batch that is sent again is written once; it needs `acks=all`, `retries` above 0 and at most 5 in flight, and is off by itself where one of them says otherwise |
-/// | `max.in.flight.requests.per.connection` | 5 | requests to one core of a broker that wait for their answers |
-/// | `delivery.timeout.ms` | 120000 | from `send` to the acknowledgement, at least `linger.ms` and `request.timeout.ms` together |
-/// | `retries` | 2147483647 | how often a batch is sent again within that time |
-/// | `linger.ms` | 5 | how long a batch waits to be filled |
-/// | `batch.size` | 131072 | bytes of a batch, before compression |
-/// | `buffer.memory` | 33554432 | bytes of all batches; `send` waits while they are in use |
-/// | `max.block.ms` | 60000 | how long `send` waits for that, and for a topic's metadata |
-/// | `max.request.size` | 1048576 | bytes of a request, and so of a record |
-/// | `compression.type` | `none` | of batches: `none`, `gzip`, `snappy`, `lz4`, `zstd` |
-/// | `partitioner` | `default` | where records go that name no partition: see below |
-/// | `transactional.id` | none | gives the producer transactions, see [`begin`](Self::begin); it then sends only within one. The same for a program over its restarts, and another one for each instance. It needs `enable.idempotence` |
-/// | `transaction.timeout.ms` | 60000 | the broker aborts a transaction that is open for longer; so long a producer that dies holds readers back |
+/// | `acks` | `all` | when a record counts as written: `0` once sent, `1` by the leader, `all` by the whole ISR |
+/// | `enable.idempotence` | `true` | deduplicates retries; requires `acks=all`, `retries` above 0 and at most 5 requests in flight, and otherwise defaults to off |
+/// | `max.in.flight.requests.per.connection` | 5 | maximum in-flight requests per broker shard |
+/// | `delivery.timeout.ms` | 120000 | timeout from `send` to the acknowledgement; at least `linger.ms` plus `request.timeout.ms` |
+/// | `retries` | 2147483647 | maximum retries of a batch within that time |
+/// | `linger.ms` | 5 | how long a batch waits for more records |
+/// | `batch.size` | 131072 | batch size in bytes, before compression |
+/// | `buffer.memory` | 33554432 | total bytes of all batches; `send` waits when it is exhausted |
+/// | `max.block.ms` | 60000 | how long `send` waits for memory or metadata |
+/// | `max.request.size` | 1048576 | maximum bytes of a request, and therefore of a record |
+/// | `compression.type` | `none` | `none`, `gzip`, `snappy`, `lz4` or `zstd` |
+/// | `partitioner` | `default` | places records that have no explicit partition: see below |
+/// | `transactional.id` | none | enables transactions, see [`begin`](Self::begin); every send must then be in one. Must be stable across restarts and unique per instance. Requires `enable.idempotence` |
+/// | `transaction.timeout.ms` | 60000 | the broker aborts a transaction after this time, which bounds how long a dead producer blocks consumers |
 ///
 /// # Partitions
 ///
-/// | `partitioner` | a record with a key | one without |
+/// | `partitioner` | with a key | without a key |
 /// |---|---|---|
-/// | `default`, `murmur2_random` | the partition that Kafka's Java clients choose: murmur2 of the key, without its sign bit, modulo the number of partitions | the same partition until its batch is full, then another one |
-/// | `round_robin` | the same | the next one each time |
-/// | `consistent_random` | the partition that librdkafka chooses, and what is built on it (kcat, and Confluent's clients for Python, Go, .NET and JavaScript), unless it is told otherwise: CRC-32 of the key, modulo the number of partitions | as `default`; an empty key counts as none |
+/// | `default`, `murmur2_random` | as Kafka's Java client: murmur2 of the key, without its sign bit, modulo the partition count | sticky: one partition until its batch is full, then another |
+/// | `round_robin` | the same | the next partition for each record |
+/// | `consistent_random` | as librdkafka's default (kcat, and Confluent's clients for Python, Go, .NET and JavaScript): CRC-32 of the key, modulo the partition count | as `default`; an empty key counts as none |
 ///
-/// Programs that write the same keys must agree, or the records of one key lie in two partitions. Either set
-/// `partitioner=consistent_random` here, or `partitioner=murmur2_random` there. A rule of the program's own:
-/// [`Producer::with_partitioner`].
+/// Producers that write the same keys must use the same hash, or a key is split over two
+/// partitions. Set either `partitioner=consistent_random` here, or `partitioner=murmur2_random` in
+/// librdkafka. For a custom partitioner, see [`Producer::with_partitioner`].
 #[derive(Clone)]
 pub struct Producer {
     handle: Arc<Handle>,
 }
 
-/// The last one to go ends the tasks. Records not acknowledged by then fail as closed: call [`Producer::close`] first.
+/// Dropping the last clone stops the tasks, and fails unacknowledged records with `Closed`. Call
+/// [`Producer::close`] first.
 struct Handle {
     shared: Arc<Shared>,
 }
@@ -112,8 +114,7 @@ impl Drop for Handle {
     }
 }
 
-/// Counts since the producer was built. A batch is `bytes / batches` full on average, and its records wait in
-/// `buffered_bytes`.
+/// Producer statistics since creation. The average batch size is `bytes / batches`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerMetrics {
     /// Records acknowledged.
@@ -130,25 +131,26 @@ pub struct ProducerMetrics {
     pub errors: u64,
     /// Bytes of `buffer.memory` in use: the queue.
     pub buffered_bytes: usize,
-    /// How long the records that are acknowledged took.
+    /// The delivery latency of acknowledged records.
     pub latency: DeliveryLatency,
 }
 
 impl Producer {
-    /// Reads the settings and connects to the cluster, trying for up to `max.block.ms`. The producer's tasks run on the
-    /// tokio runtime of this call. With a `transactional.id` it takes that id over: the producer that had it is fenced, and
-    /// its open transaction aborted.
+    /// Validates the config and connects to the cluster, retrying for up to `max.block.ms`.
+    /// Background tasks run on the current tokio runtime. With a `transactional.id`, fences the
+    /// previous producer and aborts its open transaction.
     ///
     /// # Errors
-    /// A setting that is unknown or out of range; no bootstrap server that answers; a `transaction.timeout.ms` above the
-    /// broker's `transaction.max.timeout.ms`.
+    /// A setting is unknown or out of range, no bootstrap server responds, or
+    /// `transaction.timeout.ms` exceeds the broker's `transaction.max.timeout.ms`.
     pub async fn new(config: &ClientConfig) -> Result<Self, ConnectError> {
         Self::start(ProducerSettings::read(config)?, None).await
     }
 
-    /// As [`new`](Self::new), with a rule of the program's own in the place of `partitioner` and of the key's hash: of a
-    /// record that names no partition, and the number of its topic's partitions, the partition. `send` refuses a partition
-    /// that the topic does not have. It may ask more than once for one record.
+    /// Like [`new`](Self::new), with a custom partitioner that replaces the `partitioner` setting
+    /// and key hashing. It receives each record that has no explicit partition, and the topic's
+    /// partition count. It may be called more than once per record. `send` fails if the returned
+    /// partition does not exist.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -170,7 +172,7 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// As [`new`](Self::new).
+    /// See [`new`](Self::new).
     pub async fn with_partitioner(
         config: &ClientConfig,
         partitioner: impl Fn(&ProducerRecord<'_>, usize) -> PartitionIndex + Send + Sync + 'static,
@@ -193,32 +195,34 @@ impl Producer {
         Ok(producer)
     }
 
-    /// Copies a record into a batch. Waits, for up to `max.block.ms`, only while the topic's metadata is unknown or
-    /// `buffer.memory` is full. The returned [`Delivery`] resolves when the broker has answered.
+    /// Copies a record into a batch. Waits only for topic metadata or `buffer.memory`, for up to
+    /// `max.block.ms`. The returned [`Delivery`] resolves when the broker responds.
     ///
-    /// Records of one partition are written in the order of these calls, and each of them once, however often connections
-    /// break or the broker starts anew: `enable.idempotence`, which is on unless another setting contradicts it. A record
-    /// whose delivery failed leaves those behind it in their order. Without idempotence a retry may write a record twice,
-    /// and one batch may be refused while a later one is already under way; `max.in.flight.requests.per.connection=1`
-    /// excludes the latter. A call that is cancelled before it returns has not taken the record.
+    /// With `enable.idempotence`, which is on unless another setting conflicts, a partition's
+    /// records are written once and in call order, across reconnects and broker restarts. A failed
+    /// record does not reorder later ones. Without idempotence, a retry may write a duplicate or be
+    /// overtaken by a later batch; `max.in.flight.requests.per.connection=1` prevents the latter.
+    ///
+    /// Cancel safe: a cancelled call has not appended the record.
     ///
     /// # Errors
-    /// A record that can never be sent, metadata or memory that did not come in time, a closed producer. With a
-    /// `transactional.id`: no transaction is open, or it has failed.
+    /// The record is invalid or too large, `max.block.ms` expires, or the producer is closed. With
+    /// a `transactional.id`: no transaction is open, or it has failed.
     pub async fn send(&self, record: impl RecordToSend) -> Result<Delivery, ProduceError> {
         let taken = self.try_send(&record.as_record());
         match taken {
             Some(delivery) => Ok(delivery),
-            // Boxed: every call's future would have to be as large, and is moved twice.
+            // Boxed, so that the slow path does not enlarge every `send` future, which is moved
+            // twice.
             None => Box::pin(self.send_when_possible(record.as_record())).await,
         }
     }
 
-    /// Copies a record into a batch if that can be done at once, as it is for nearly every record. `None` means that the
-    /// record was not taken: [`send`](Self::send) waits for what it takes (a topic's metadata, memory, the producer's tasks
-    /// where they share a thread with the caller), or says why it can never be sent.
+    /// Copies a record into a batch if that needs no waiting, as for nearly every record. On `None`
+    /// the record was not appended: call [`send`](Self::send), which waits for metadata or memory,
+    /// yields to the producer's tasks, or returns the error.
     ///
-    /// A program with millions of small records a second saves a future for each.
+    /// This avoids a future per record, which matters at millions of small records per second.
     ///
     /// ```no_run
     /// # async fn example(producer: corelog_client::Producer) -> Result<(), Box<dyn std::error::Error>> {
@@ -244,7 +248,7 @@ impl Producer {
             return None;
         }
         let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
-        // Written where it is read: a result that is handed on from call to call costs more than the rest.
+        // Assigned in place: moving the result through each call would cost more than the append.
         let mut taken = None;
         shared.with_topic(record.topic, |topic| {
             let Ok(choice) = choose(shared, topic, record) else {
@@ -264,10 +268,10 @@ impl Producer {
         taken
     }
 
-    /// As [`try_send`](Self::try_send), for several records to one topic: copies the first of them until one must wait, adds
-    /// their acknowledgements, and returns how many they are. Records that follow each other, and name the same partition
-    /// or neither partition nor key, share the work that a record costs beside its bytes. Those without a timestamp have the
-    /// same one.
+    /// Like [`try_send`](Self::try_send), for several records of one topic. Appends records until
+    /// one would have to wait, adds their deliveries, and returns their number. Consecutive records
+    /// with the same explicit partition, or with neither partition nor key, share the per-record
+    /// overhead. Records without a timestamp all get the same one.
     ///
     /// ```no_run
     /// # async fn example(producer: corelog_client::Producer) -> Result<(), Box<dyn std::error::Error>> {
@@ -312,7 +316,7 @@ impl Producer {
                 let Ok(choice) = choose(shared, topic, record) else {
                     return;
                 };
-                // Those that go the same way for the same reason, without a look at their keys.
+                // Find the following records that go to the same partition without hashing a key.
                 let others = records[taken + 1..]
                     .iter()
                     .take(MOST_TOGETHER)
@@ -351,7 +355,7 @@ impl Producer {
         record: ProducerRecord<'_>,
     ) -> Result<Delivery, ProduceError> {
         let shared = &self.handle.shared;
-        // Before the record is taken, so that a call that is cancelled here has taken nothing.
+        // Yield before appending, for cancel safety.
         if shared.yield_due.swap(false, Ordering::Relaxed) {
             tokio::task::yield_now().await;
             if let Some(delivery) = self.try_send(&record) {
@@ -364,7 +368,7 @@ impl Producer {
         let topic = self.topic(record.topic, record.partition).await?;
         let mut granted: Option<Reservation> = None;
         loop {
-            // It may have been made again with other partitions while this one waited.
+            // The topic may have been recreated with a different partition count during the wait.
             let topic = shared.topic(record.topic).unwrap_or(Arc::clone(&topic));
             if shared.closed.load(Ordering::Acquire) {
                 return Err(ProduceError::Closed);
@@ -376,7 +380,7 @@ impl Producer {
                     return Ok(delivery);
                 }
                 Attempt::WantsMemory(bytes) => {
-                    // Held bytes must not wait for more bytes: two waiters could starve each other.
+                    // Do not hold memory while waiting for more: two waiters could deadlock.
                     drop(granted.take());
                     shared.lingering.end_all(shared);
                     let left = shared.settings.max_block.saturating_sub(start.elapsed());
@@ -392,7 +396,8 @@ impl Producer {
         }
     }
 
-    /// The lanes of a topic, once its metadata is there; of new metadata, if the present one lacks the partition.
+    /// Returns a topic's accumulators. Refreshes the metadata if the topic or `partition` is
+    /// unknown.
     async fn topic(
         &self,
         name: &str,
@@ -440,7 +445,7 @@ impl Producer {
                     }
                 }
                 Ok(Err(error)) => error.to_string(),
-                // What was heard before says more than that the time is over.
+                // The previous error is more informative than the timeout.
                 Err(_elapsed) => reason,
             };
             let wait = backoff.next_wait();
@@ -456,7 +461,7 @@ impl Producer {
         }
     }
 
-    /// The partitions of a topic and where they are led, waiting up to `max.block.ms`.
+    /// Returns a topic's partition metadata, waiting for up to `max.block.ms`.
     ///
     /// # Errors
     /// [`ProduceError::NoMetadata`].
@@ -471,8 +476,8 @@ impl Producer {
             .unwrap_or_default())
     }
 
-    /// Sends what is buffered without lingering, and waits until all of it is settled. What becomes of each record is its
-    /// [`Delivery`]'s to tell.
+    /// Sends all buffered records without lingering, and waits until they succeed or fail. Each
+    /// record's [`Delivery`] has its result.
     ///
     /// # Errors
     /// [`ProduceError::Closed`].
@@ -495,16 +500,16 @@ impl Producer {
         outcomes.iter().map(Settled::of).collect()
     }
 
-    /// Refuses further records, flushes for up to `timeout`, and ends. Records still unacknowledged then fail as closed;
-    /// they may have been written. A transaction that is open is aborted.
+    /// Aborts any open transaction, rejects further records, flushes for up to `timeout`, and shuts
+    /// down. Records still unacknowledged fail with `Closed`, but may have been written.
     ///
     /// # Errors
-    /// [`ProduceError::FlushTimeout`] if the time did not suffice.
+    /// [`ProduceError::FlushTimeout`] if `timeout` expires.
     pub async fn close(&self, timeout: Duration) -> Result<(), ProduceError> {
         let shared = &self.handle.shared;
         let start = Instant::now();
         if shared.transactions.is_some() {
-            // If this fails, the transaction's time-out does the same.
+            // If this fails, the coordinator aborts the transaction when it times out.
             let aborted = tokio::time::timeout(timeout, self.abort()).await;
             tracing::debug!(?aborted, "the producer closes");
         }
@@ -523,7 +528,7 @@ impl Producer {
         }
     }
 
-    /// What this producer has done so far.
+    /// Returns a snapshot of the producer's statistics.
     #[must_use]
     pub fn metrics(&self) -> ProducerMetrics {
         let shared = &self.handle.shared;
@@ -541,10 +546,10 @@ impl Producer {
     }
 }
 
-/// Records that are looked at together, at most.
+/// Limits the lookahead of `try_send_all`.
 const MOST_TOGETHER: usize = 255;
 
-/// What became of an attempt to send.
+/// The result of an attempt to append.
 enum Attempt {
     Batched(Delivery),
     WantsMemory(usize),
@@ -560,7 +565,7 @@ fn choose(
     partitioner::choose(record, topic, &shared.settings, shared.partitioner.as_ref())
 }
 
-/// Puts a record into a batch of its partition. One that is full leaves, and another one is opened.
+/// Appends a record to its partition, scheduling full batches and opening a new one as needed.
 fn append(
     shared: &Arc<Shared>,
     topic: &TopicLanes,
@@ -578,7 +583,7 @@ fn append(
         let (appended, full) = lane.append(record, timestamp, settings, memory, granted, may_open);
         for full in full.into_iter().flatten() {
             lane.finish(full);
-            // First: whoever takes it from the list takes this back.
+            // Set before scheduling, because the sender task clears it when it drains.
             shared.yield_due.store(true, Ordering::Relaxed);
             shared.list(lane);
         }

@@ -1,4 +1,5 @@
-//! Sends what the lanes of one (broker, shard) hold: one task per node, several requests under way.
+//! Sender tasks, one per (broker, shard), which drain ready partitions into pipelined Produce
+//! requests.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -23,27 +24,28 @@ use crate::cluster::Node;
 use crate::connection::Connection;
 use crate::error::{ConnectionError, RequestError};
 
-/// Most bytes of a produce request's metadata without its partitions and its transactional id.
+/// An upper bound on a Produce request's metadata, excluding partitions and the transactional id.
 const REQUEST_METADATA_BYTES: u32 = 64;
-/// Most bytes of metadata that a transactional id adds beside its own.
+/// An upper bound on the encoding overhead of a transactional id.
 const ID_METADATA_BYTES: usize = 16;
-/// Most bytes of metadata that one partition adds.
+/// An upper bound on the metadata per partition.
 const PARTITION_METADATA_BYTES: u32 = 48;
 
-/// From this count of the clock's looks on, a node that owes an answer is asked about.
+/// The value of `wait_ticks` at which a node counts as unresponsive.
 const SILENT: u32 = 3;
 
-/// What becomes of a batch that may be in the log behind one that was given up.
+/// The failure reason for a possibly written batch that follows a failed one.
 const LOST_ORDER: &str = "a batch before it was given up, and this one may have been written";
 
-/// The lanes of one node that have something to send.
+/// The ready list of one node: its partitions that have batches to send.
 pub(super) struct NodeQueue {
     pub(super) node: Node,
     ready: Mutex<VecDeque<Arc<Lane>>>,
     wake: Notify,
-    /// While an answer or a connection is waited for, one more than the clock's looks since the last one came; else 0.
+    /// 0 when idle. While waiting for a response or connection, 1 plus the timer sweeps since the
+    /// last progress.
     silence: AtomicU32,
-    /// Its broker is gone, and batches that are under way to it have another leader to go to.
+    /// Signals that the broker is no longer live, and that its in-flight batches have a new leader.
     pub(super) given_up: Notify,
 }
 
@@ -58,13 +60,14 @@ impl NodeQueue {
         }
     }
 
-    /// Lists a lane; the caller has claimed the listing.
+    /// Adds a partition to the ready list. The caller must have called `claim_listing`.
     pub(super) fn push(&self, lane: Arc<Lane>) {
         self.ready().push_back(lane);
         self.wake.notify_one();
     }
 
-    /// Counts a look of the clock. True if the node has owed an answer since the look before the last.
+    /// Counts a timer sweep. Returns whether the node has made no progress for two full sweep
+    /// intervals.
     pub(super) fn is_silent(&self) -> bool {
         let relaxed = Ordering::Relaxed;
         let count = |looks: u32| (looks > 0).then(|| looks.saturating_add(1));
@@ -72,7 +75,7 @@ impl NodeQueue {
         before.is_ok_and(|looks| looks >= SILENT)
     }
 
-    /// It is silent, or cannot be reached.
+    /// Whether the node is unresponsive or unreachable.
     pub(super) fn is_missed(&self) -> bool {
         self.silence.load(Ordering::Relaxed) >= SILENT
     }
@@ -85,15 +88,15 @@ impl NodeQueue {
         self.silence.store(0, Ordering::Relaxed);
     }
 
-    /// True if a lane of this node waits; those that have moved are passed on.
+    /// Drops rerouted partitions from the ready list, and returns whether any remain.
     fn has_lanes(self: &Arc<Self>) -> bool {
         let mut ready = self.ready();
         ready.retain(|lane| lane.is_routed_to(self));
         !ready.is_empty()
     }
 
-    /// The next attempt waits in the cluster's back-off. Meanwhile the leaders may have moved; if the broker is no longer
-    /// in the cluster, they have.
+    /// Handles a failed connect; the connection slot applies the backoff. Requests metadata since
+    /// leaders may have moved, and clears the routes if the broker is no longer live.
     fn unreachable(self: &Arc<Self>, error: &ConnectionError, shared: &Arc<Shared>) {
         debug!(node = %self.node, %error, "cannot reach a partition leader");
         self.silence.fetch_max(SILENT, Ordering::Relaxed);
@@ -112,10 +115,10 @@ impl NodeQueue {
     }
 }
 
-/// The batches of one partition in a request, and what is needed to act on their answer.
+/// One partition's batches in an in-flight request.
 pub(super) struct Shipped {
     pub(super) lane: Arc<Lane>,
-    /// They follow each other; there is one at least.
+    /// Consecutive, and never empty.
     pub(super) batches: Vec<SealedBatch>,
     pub(super) route: Route,
 }
@@ -130,7 +133,6 @@ impl Shipped {
     }
 }
 
-/// What came of a request.
 pub(super) struct Answer {
     pub(super) shipped: Vec<Shipped>,
     pub(super) result: Result<ProduceResponse, RequestError>,
@@ -142,7 +144,8 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
     let mut connection: Option<Connection> = None;
     loop {
         if connection.as_ref().is_some_and(|it| !it.is_open()) {
-            // What was under way on it comes back before anything newer leaves: this keeps each lane's order.
+            // Complete the closed connection's requests before sending more, to preserve
+            // per-partition order.
             while let Some(answer) = under_way.next().await {
                 settle(answer, &queue, &shared);
             }
@@ -190,7 +193,7 @@ pub(super) async fn run(queue: Arc<NodeQueue>, shared: Arc<Shared>) {
     }
 }
 
-/// Resolves once the connection has ended, if there are other brokers to turn to.
+/// Resolves when the connection closes. Never resolves in a single-broker cluster.
 async fn ended_among_several(connection: Option<&Connection>, shared: &Shared) {
     match connection.filter(|it| shared.cluster.image().has_others(it.broker())) {
         Some(connection) => connection.ended().await,
@@ -198,8 +201,8 @@ async fn ended_among_several(connection: Option<&Connection>, shared: &Shared) {
     }
 }
 
-/// A connection has ended while there was nothing to send. If its broker is gone, that must be known before the next
-/// record without a key is given to one of its partitions.
+/// Reconnects after an idle connection closes, to detect a dead broker before keyless records are
+/// assigned to its partitions.
 async fn look_for(queue: &Arc<NodeQueue>, shared: &Arc<Shared>) -> Option<Connection> {
     queue.waits();
     while !queue.has_lanes() {
@@ -212,16 +215,16 @@ async fn look_for(queue: &Arc<NodeQueue>, shared: &Arc<Shared>) -> Option<Connec
     None
 }
 
-/// Takes the batches of the lanes that are ready, up to `max.request.size` and to what the broker accepts in a frame.
+/// Drains ready partitions for one request, up to `max.request.size` and the broker's frame limits.
 fn collect(queue: &Arc<NodeQueue>, limits: FrameLimits, shared: &Arc<Shared>) -> Vec<Shipped> {
     shared.yield_due.store(false, Ordering::Relaxed);
     let mut shipped = Vec::new();
     let max_payload = usize::try_from(limits.max_payload).unwrap_or(usize::MAX);
     let mut room = shared.settings.max_request_bytes.min(max_payload);
     let most_partitions = most_partitions(&limits, shared.transactional_id());
-    // Several batches of one lane go together where that keeps no other lane waiting.
+    // A partition may add several batches, up to its fair share of the request.
     let share = room / queue.ready().len().max(1);
-    // Lanes with more to send go behind all others.
+    // Partitions with more to send go to the back of the list.
     let mut again = Vec::new();
     loop {
         let Some(lane) = queue.ready().pop_front() else {
@@ -287,7 +290,7 @@ fn collect(queue: &Arc<NodeQueue>, limits: FrameLimits, shared: &Arc<Shared>) ->
     shipped
 }
 
-/// How many partitions a request can name. One is always tried.
+/// The maximum number of partitions per request; at least 1.
 fn most_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usize {
     let id_bytes = transactional_id.map_or(0, |id| id.len() + ID_METADATA_BYTES);
     let room = limits.max_metadata.saturating_sub(REQUEST_METADATA_BYTES);
@@ -295,7 +298,7 @@ fn most_partitions(limits: &FrameLimits, transactional_id: Option<&str>) -> usiz
     usize::try_from(room / PARTITION_METADATA_BYTES).map_or(usize::MAX, |most| most.max(1))
 }
 
-/// Queues a request on the connection and returns its answer to come.
+/// Queues a Produce request, and returns a future for its result.
 fn send(
     connection: &Connection,
     shipped: Vec<Shipped>,

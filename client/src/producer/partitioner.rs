@@ -1,4 +1,4 @@
-//! Which partition a record goes to.
+//! Chooses a record's partition.
 
 use std::sync::atomic::Ordering;
 
@@ -10,7 +10,7 @@ use crate::config::{KeyHash, Partitioner, ProducerSettings};
 use crate::error::ProduceError;
 use crate::record::ProducerRecord;
 
-/// The caller's own rule: of a record that names no partition, and the number of its topic's partitions, the partition.
+/// Maps a record without an explicit partition, and the topic's partition count, to a partition.
 pub(super) type CustomPartitioner =
     Box<dyn Fn(&ProducerRecord<'_>, usize) -> PartitionIndex + Send + Sync>;
 
@@ -22,27 +22,27 @@ pub(super) struct Choice {
 
 #[derive(Clone, Copy)]
 enum Rule {
-    /// The caller's or the key's.
+    /// Chosen by the caller or by the key's hash.
     Fixed,
     Sticky,
-    /// With the turn that it is.
+    /// Holds the value of the round-robin counter.
     RoundRobin(u32),
 }
 
 impl Choice {
-    /// When a new batch would have to be opened, another partition has its turn.
+    /// Whether to switch partitions instead of opening a new batch.
     #[inline]
     pub(super) fn is_sticky(&self) -> bool {
         matches!(self.by, Rule::Sticky)
     }
 
-    /// The record was taken. One that has to wait, and to choose again, does not use up a partition's turn, and records
-    /// that were sent at the same moment use up one together.
+    /// Advances the round-robin counter after an append. A record that waits and chooses again does
+    /// not skip a partition, and concurrent records share one turn.
     #[inline]
     pub(super) fn was_taken(&self, topic: &TopicLanes) {
         if let Rule::RoundRobin(turn) = self.by {
             let (next, relaxed) = (turn.wrapping_add(1), Ordering::Relaxed);
-            // An error says that another record of this turn was taken before.
+            // Failure means that a concurrent record has already advanced it.
             let _ = topic
                 .next_round
                 .compare_exchange(turn, next, relaxed, relaxed);
@@ -98,7 +98,7 @@ pub(super) fn choose(
     })
 }
 
-/// The partition of a key, if it decides.
+/// Hashes a key to a partition. `None` for an empty key with CRC-32.
 #[inline]
 fn of_key(key: &[u8], hash: KeyHash, count: usize) -> Option<usize> {
     match hash {
@@ -114,7 +114,7 @@ fn of_key(key: &[u8], hash: KeyHash, count: usize) -> Option<usize> {
     }
 }
 
-/// Moves the sticky partition on, to any other one that has a leader, if there is one.
+/// Picks another sticky partition at random, preferring one that has a leader.
 pub(super) fn move_on(topic: &TopicLanes, from: usize) -> usize {
     let count = topic.lanes.len();
     if count == 1 {

@@ -1,4 +1,5 @@
-//! Keeps the lanes pointed at their leaders: fetches metadata when somebody lacks it, and when it has grown old.
+//! The router task: refreshes metadata on demand or when it expires, and updates the partitions'
+//! routes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +10,11 @@ use tracing::debug;
 use super::shared::Shared;
 use crate::backoff::Backoff;
 
-/// A refresh after so long without one begins a new search. So does a broker that is newly missed.
+/// A refresh after this much idle time restarts the fast refresh period. So does a newly
+/// unresponsive broker.
 const CALM: Duration = Duration::from_secs(2);
-/// For so long a search does not back off for a broker that is missed: the others need that to give it up.
+/// Refresh without increasing the backoff for this long while a broker is unresponsive: the cluster
+/// needs that time to fence it.
 const URGENT: Duration = Duration::from_secs(5);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
 
@@ -22,7 +25,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let (mut began, mut refreshed) = (Instant::now(), Instant::now());
     let mut was_missed = false;
     loop {
-        // Nobody tells when a broker is back, and until it is known its partitions get no records without a key.
+        // Poll while partitions are leaderless: they get no keyless records until a refresh finds
+        // their leader.
         let max_age = match shared.cluster.image().has_leaderless() {
             true => settings.retry_backoff.max.min(settings.metadata_max_age),
             false => settings.metadata_max_age,
@@ -30,7 +34,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let stale = Instant::now() + max_age;
         tokio::select! {
             () = shared.metadata_wanted.notified() => {}
-            // With nothing to send, nobody would find out before the next record that the brokers are gone.
+            // Otherwise an idle producer would not notice an outage until its next record.
             () = shared.cluster.lost() => {}
             () = tokio::time::sleep_until(stale) => {}
         }
@@ -57,10 +61,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 shared.want_metadata();
             }
         }
-        // Wishes that come meanwhile are kept, so that one refresh answers a burst of them.
+        // Requests made during the pause are coalesced into the next refresh.
         let mut pause = backoff.next_wait();
         if shared.cluster.image().brokers.len() > 1 {
-            // The first look after a leader's end mostly comes a moment before its successor's election.
+            // The first refresh after a leader fails usually just precedes the election, so retry
+            // soon.
             pause = pause.min(SHORTEST_PAUSE.max(began.elapsed() / 2));
         }
         refreshed = Instant::now();

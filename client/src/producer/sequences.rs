@@ -1,38 +1,40 @@
-//! The sequence numbers of one partition's batches, by which the broker tells a retry from a new record (KIP-98, KIP-360).
+//! Per-partition sequence numbers, which let the broker deduplicate retries (KIP-98, KIP-360).
 //!
-//! A batch gets its numbers when it is sealed and keeps them over every attempt. The broker takes a batch only right behind
-//! the one before it. Where a batch was given up, those behind it can never be taken under this epoch: the lane waits until
-//! all that is under way has come back, and numbers what is left anew, from 0, under an epoch that is higher.
+//! A batch gets its sequence numbers when it is sealed, and keeps them across retries. The broker
+//! accepts only contiguous sequences, so a failed batch blocks all later ones in its epoch. The
+//! accumulator then waits for in-flight requests, and renumbers the remaining batches from 0 with a
+//! bumped epoch.
 //!
-//! A batch whose attempt brought no clear answer may be in the log. Under new numbers it would be written twice, if a
-//! straggler of the batch that was given up let its own straggler in: then it is given up as well.
+//! If the failed batch had an unknown outcome, its delayed request may still be written, followed
+//! by those of later batches. Renumbering could duplicate those, so later batches with an unknown
+//! outcome fail too.
 
 use corelog_protocol::record::ProducerStamp;
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence};
 
-/// What a producer calls itself before the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) id: ProducerId,
     pub(super) epoch: ProducerEpoch,
 }
 
-/// The numbers of one lane.
+/// The sequence state of one partition.
 #[derive(Debug)]
 pub(super) struct Sequences {
     identity: Identity,
     next: Sequence,
-    /// The broker has taken a batch of this identity, and there is no reason to believe that it has forgotten it.
+    /// The broker has acknowledged a batch in this epoch, and presumably still has the producer
+    /// state.
     is_known: bool,
-    /// The numbers are of one transaction, and a gap in them is its end.
+    /// The sequences belong to one transaction, which a gap fails.
     is_transactional: bool,
     gap: Option<Gap>,
 }
 
-/// Requests with batches of one partition that may be under way: so many the broker remembers.
+/// The size of the broker's deduplication window, in requests per partition.
 const MOST_UNDER_WAY: usize = 5;
 
-/// Numbers that no batch will have any more.
+/// A gap in the sequence numbers, left by a failed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gap {
     /// Nothing with these numbers is in the log, or will be.
@@ -52,7 +54,7 @@ impl Sequences {
         }
     }
 
-    /// The numbers of one transaction, which has an epoch of its own.
+    /// Sequence state for one transaction. Each transaction has its own epoch.
     pub(super) fn of_transaction(identity: Identity) -> Self {
         Self {
             is_transactional: true,
@@ -77,9 +79,9 @@ impl Sequences {
         stamp
     }
 
-    /// How many requests may be under way. A broker takes any numbers from a producer that it does not know yet: behind a
-    /// first one that it refused for now, the second would become the first. Of a transaction it takes only 0 as the
-    /// first number.
+    /// A broker accepts any sequence from an unknown producer, so a second request could be written
+    /// while the first fails with a retriable error. Allow one request until the broker knows the
+    /// producer. Transactions are exempt, because they must start at sequence 0.
     pub(super) fn most_under_way(&self) -> usize {
         if self.is_known || self.is_transactional {
             MOST_UNDER_WAY
@@ -88,17 +90,17 @@ impl Sequences {
         }
     }
 
-    /// The broker has taken a batch.
     pub(super) fn acknowledge(&mut self, stamp: ProducerStamp) {
         self.is_known |= self.is_current(stamp);
     }
 
-    /// The broker may have forgotten this producer, or be another one.
+    /// Called when the broker may have lost the producer state, or the leader may have changed.
     pub(super) fn may_be_forgotten(&mut self) {
         self.is_known = false;
     }
 
-    /// A batch was given up. The last one's numbers go to the next batch if nobody can have seen them.
+    /// Records a failed batch. If it was the newest and was certainly not written, its sequence
+    /// numbers are reused.
     pub(super) fn give_up(&mut self, stamp: ProducerStamp, records: u32, is_unknown: bool) {
         if !self.is_current(stamp) {
             return;
@@ -113,19 +115,20 @@ impl Sequences {
         }
     }
 
-    /// The broker does not know what came before this batch, and nothing that does is on its way.
+    /// Records that the broker lacks this batch's predecessor, and no pending batch can fill the
+    /// gap.
     pub(super) fn disown(&mut self, stamp: ProducerStamp) {
         if self.is_current(stamp) {
             self.gap = self.gap.or(Some(Gap::Certain));
         }
     }
 
-    /// Set while batches cannot leave under the present epoch.
+    /// `Some` while sending is blocked until an epoch bump.
     pub(super) fn gap(&self) -> Option<Gap> {
         self.gap
     }
 
-    /// Begins anew under a higher epoch, or as another producer.
+    /// Restarts at sequence 0 with a new epoch or producer id.
     pub(super) fn renew(&mut self, identity: Identity) {
         *self = Self::new(identity);
     }
@@ -135,7 +138,7 @@ impl Sequences {
     }
 }
 
-/// The number behind so many records.
+/// Advances a sequence number by `records`.
 pub(super) fn after(sequence: Sequence, records: u32) -> Sequence {
     sequence.advance(i32::try_from(records).expect("a batch counts its records in an i32"))
 }
@@ -179,7 +182,7 @@ mod tests {
         let last = other.stamp(3);
         other.give_up(last, 3, true);
         assert_eq!(other.gap(), Some(Gap::Uncertain));
-        // What was uncertain stays it.
+        // An uncertain gap stays uncertain.
         let next = other.stamp(1);
         other.give_up(next, 1, false);
         assert_eq!(other.gap(), Some(Gap::Uncertain));

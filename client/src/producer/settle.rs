@@ -1,4 +1,4 @@
-//! Acts on a request's answer: acknowledges batches, sends them again, splits them or gives them up.
+//! Handles Produce responses: completes, retries, splits or fails each batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::backoff::wait_after;
 use crate::cluster::Node;
 use crate::error::{ProduceError, RequestError, words};
 
-/// A new leader is known within milliseconds. So many retries that look for it come before the first wait of
-/// `retry.backoff.ms`, each after half the wait of the next.
+/// A new leader is elected within milliseconds, so after a leader change the backoff starts this
+/// many doublings below `retry.backoff.ms`.
 const QUICK_RETRIES: u32 = 5;
-/// With fewer `retries` than these, none is spent on that.
+/// Quick retries are disabled below this `retries` value, so that they do not exhaust it.
 const PLENTY_OF_RETRIES: u32 = 100;
 
 /// One batch of a request.
@@ -45,7 +45,7 @@ impl Shipped {
     }
 }
 
-/// Acts on the answer for every batch of a request.
+/// Handles the result for every batch of a request.
 pub(super) fn settle(answer: Answer, queue: &Arc<NodeQueue>, shared: &Arc<Shared>) {
     let Answer { shipped, result } = answer;
     match result {
@@ -60,7 +60,8 @@ pub(super) fn settle(answer: Answer, queue: &Arc<NodeQueue>, shared: &Arc<Shared
             }
         }
         Ok(response) => settle_each(shipped, response, queue, shared),
-        // It was never sent and would not be the next time: `collect` keeps to the broker's limits where it can.
+        // The request was never sent, and a retry would fail too: `collect` already respects the
+        // broker's limits where it can.
         Err(RequestError::Connection(error)) if !error.is_retriable() => {
             for part in shipped.into_iter().flat_map(Shipped::parts) {
                 fail_unsendable(part, error.to_string(), shared);
@@ -95,7 +96,7 @@ fn settle_each(
                 .as_ref()
                 .is_some_and(|answer| (answer.topic_id, answer.partition) == wanted)
         };
-        // Brokers answer in the order of the request; it is not promised.
+        // Responses are normally in request order, but the protocol does not guarantee it.
         let place = if answers.get(position).is_some_and(is_mine) {
             Some(position)
         } else {
@@ -124,8 +125,8 @@ fn settle_each(
     }
 }
 
-/// The batches got the offsets from `base_offset` on, one after the other: those of which some may have been there before
-/// go alone.
+/// Assigns consecutive offsets from `base_offset`. This is valid because possible duplicates are
+/// always sent alone.
 fn acknowledge_all(shipped: Shipped, answer: &ProducePartitionResponse, shared: &Arc<Shared>) {
     let mut base_offset = Some(answer.base_offset);
     for part in shipped.parts() {
@@ -154,8 +155,8 @@ fn acknowledge(part: Part, written: Written, shared: &Arc<Shared>) {
     shared.list(&part.lane);
 }
 
-/// The broker answered with an error for all batches of a partition. One of them may have brought it upon the others: each
-/// goes alone from now on, and what is final counts only then.
+/// Handles an error that covers all of a partition's batches. Any one of them may have caused it,
+/// so each is retried alone before an error counts as fatal.
 fn refuse_all(
     shipped: Shipped,
     code: ErrorCode,
@@ -179,7 +180,7 @@ fn refuse_all(
     }
 }
 
-/// The broker answered with an error: again later, or never.
+/// Retries, splits or fails a batch, depending on the error code.
 fn refuse(
     part: Part,
     code: ErrorCode,
@@ -200,7 +201,7 @@ fn refuse(
     }
     if part.batch.stamp.is_some() {
         match code {
-            // It is in the log, further back than the broker remembers where.
+            // The batch is in the log, but too old for the broker to know its offset.
             ErrorCode::DuplicateSequenceNumber => {
                 let written = Written {
                     base_offset: None,
@@ -211,7 +212,7 @@ fn refuse(
             }
             code if is_about_order(code) => {
                 let leads_nowhere = part.lane.out_of_order(&part.batch);
-                // A transaction cannot go on under another epoch.
+                // A transaction cannot continue after an epoch bump.
                 let is_final = shared.transactions.is_some()
                     && (leads_nowhere || code != ErrorCode::OutOfOrderSequenceNumber);
                 if !is_final {
@@ -238,7 +239,7 @@ fn refuse(
     give_up(part.lane, part.batch, error, shared);
 }
 
-/// The batch alone is more than the broker accepts in a frame: its records go in two, or its only one fails.
+/// Splits a batch that exceeds the broker's frame limit, or fails it if it cannot be split.
 pub(super) fn refuse_unsendable(shipped: Shipped, max_payload: usize, shared: &Arc<Shared>) {
     for part in shipped.parts() {
         let size = part.batch.finished().len();
@@ -264,13 +265,14 @@ fn fail_unsendable(part: Part, reason: String, shared: &Arc<Shared>) {
     give_up(part.lane, part.batch, error, shared);
 }
 
-/// The broker knows an idempotent batch as a whole: of one that may be in the log, the parts would be written again.
+/// The broker deduplicates whole batches, so splitting a possibly written batch would duplicate its
+/// records.
 fn may_be_split(batch: &SealedBatch) -> bool {
     let would_double = batch.is_unknown && batch.stamp.is_some();
     batch.records > 1 && !would_double
 }
 
-/// The topic, or a frame, takes no batch this large: its records go in two.
+/// Splits a batch that exceeds the topic's or the frame's limit, and requeues the halves.
 fn split(part: Part, shared: &Arc<Shared>) {
     let Part { lane, batch, .. } = part;
     debug!(
@@ -284,7 +286,7 @@ fn split(part: Part, shared: &Arc<Shared>) {
     put_back(&lane, &outcome, batch.split(), shared);
 }
 
-/// Has batches go again at once, in the place of the one with this outcome.
+/// Requeues `batches` without backoff, in place of the batch with this `outcome`.
 fn put_back(
     lane: &Arc<Lane>,
     outcome: &Arc<BatchOutcome>,
@@ -297,7 +299,7 @@ fn put_back(
     }
 }
 
-/// Something is amiss with the numbers that come before a batch, or with its producer's epoch.
+/// Whether the error concerns the sequence number or the producer's id and epoch.
 fn is_about_order(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -373,31 +375,31 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
     }
 }
 
-/// Fails batches of a partition that is no more, or of a transaction that is aborted.
+/// Fails the batches of a deleted partition or an aborted transaction.
 pub(super) fn fail_gone(gone: Gone, shared: &Arc<Shared>) {
     for (batch, error) in gone.each() {
         fail(batch, error, shared);
     }
 }
 
-/// Fails a batch for good; the lane goes on with the next.
+/// Fails an in-flight batch, and reschedules its partition.
 fn give_up(lane: Arc<Lane>, batch: SealedBatch, error: ProduceError, shared: &Arc<Shared>) {
     lane.given_up(&batch);
     fail(batch, error, shared);
     shared.list(&lane);
 }
 
-/// Fails a batch that its lane has given up, and with it its transaction.
+/// Fails a batch that was removed from its accumulator, and its transaction.
 pub(super) fn fail(batch: SealedBatch, error: ProduceError, shared: &Arc<Shared>) {
     shared.metrics.errors.add(u64::from(batch.records));
-    // Before the batch is settled: until then its transaction cannot end, so this is not the next one.
+    // Do this first: once the batch is settled, its transaction can end and the next one begin.
     if let Some(transactions) = &shared.transactions {
         transactions.fail(error.clone().into(), shared);
     }
     batch.settle(Err(error));
 }
 
-/// The broker looked at the batch and did not take it. After any other answer it may be in the log.
+/// Whether the error guarantees that the batch is not in the log.
 fn was_not_appended(code: ErrorCode) -> bool {
     match code {
         ErrorCode::UnknownServerError | ErrorCode::DuplicateSequenceNumber => false,
@@ -406,12 +408,12 @@ fn was_not_appended(code: ErrorCode) -> bool {
         | ErrorCode::UnknownLeaderEpoch
         | ErrorCode::UnknownTopicId
         | ErrorCode::ThrottlingQuotaExceeded => true,
-        // What is refused for good was refused before it was written.
+        // Non-retriable errors are raised before the append.
         _ => !code.is_retriable(),
     }
 }
 
-/// The error of a batch whose time is over.
+/// The error for an expired batch.
 pub(super) fn timeout(lane: &Lane, batch: &SealedBatch, failure: Option<String>) -> ProduceError {
     ProduceError::DeliveryTimeout {
         partition: lane.partition().clone(),
@@ -430,7 +432,7 @@ pub(super) fn timeout(lane: &Lane, batch: &SealedBatch, failure: Option<String>)
     }
 }
 
-/// Lists a lane once its wait is over.
+/// Reschedules a partition after its backoff.
 fn list_later(lane: Arc<Lane>, wait: Duration, shared: &Arc<Shared>) {
     let later = Arc::downgrade(shared);
     let at = Instant::now() + wait;

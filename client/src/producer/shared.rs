@@ -1,4 +1,4 @@
-//! What the handles and the tasks of one producer share.
+//! State shared by a producer's handles and background tasks.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -28,31 +28,31 @@ use crate::troubles::NO_LEADER;
 static PRODUCERS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
-    /// The topic that this thread has sent to last. Most records go where the one before went: they find it without a lock,
-    /// a hash and a count of references. Of a producer that is gone it keeps no more than the empty lanes.
+    /// Caches this thread's most recent topic, which saves most records a lock, a hash lookup and a
+    /// reference count update. After a producer is dropped, it retains only empty accumulators.
     static LAST_TOPIC: Cell<Option<Arc<TopicLanes>>> = const { Cell::new(None) };
 }
 
 pub(super) struct Shared {
-    /// Which producer of this process this is.
+    /// Unique within the process.
     number: u64,
     pub(super) settings: ProducerSettings,
-    /// Takes the place of `partitioner`.
+    /// Overrides the `partitioner` setting.
     pub(super) partitioner: Option<CustomPartitioner>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) memory: Memory,
     pub(super) metrics: Counters,
     pub(super) identity: IdentitySource,
-    /// Where the producer has a `transactional.id`.
+    /// Present if the producer has a `transactional.id`.
     pub(super) transactions: Option<Transactions>,
     pub(super) lingering: Lingering,
     pub(super) closed: AtomicBool,
-    /// A batch was filled: whoever sends next lets the other tasks of its thread run first, so that the batch leaves
-    /// while the next one fills.
+    /// Set when a batch fills. The next `send` yields, so that a sender task on the same thread can
+    /// send it while the next batch fills.
     pub(super) yield_due: AtomicBool,
     topics: RwLock<HashMap<Arc<str>, Arc<TopicLanes>>>,
     nodes: Mutex<HashMap<Node, Arc<NodeQueue>>>,
-    /// Lanes with something to send and no leader to send it to.
+    /// Partitions with batches to send but no known leader.
     leaderless: Mutex<Vec<Arc<Lane>>>,
     pub(super) metadata_wanted: Notify,
     /// The runtime of `Producer::new`: a task started during a caller's `send` must not end with that caller's runtime.
@@ -60,19 +60,19 @@ pub(super) struct Shared {
     tasks: Mutex<Vec<AbortHandle>>,
 }
 
-/// One topic's lanes, one per partition. Replaced when the topic gets more partitions, or is made
-/// again with fewer; the lanes of the others stay.
+/// A topic's accumulators, one per partition. Replaced when the topic grows or is recreated;
+/// partitions that still exist keep their accumulators.
 pub(super) struct TopicLanes {
     /// The number of the producer that they belong to.
     producer: u64,
     id: TopicId,
-    /// The metadata that they were made by. Older ones tell nothing new.
+    /// The metadata version at creation. Older images are ignored.
     version: u64,
     pub(super) lanes: Vec<Arc<Lane>>,
     /// The partition that records without a key go to at the moment.
     pub(super) sticky: AtomicU32,
     pub(super) next_round: AtomicU32,
-    /// The partitions that have a leader, in order; read only while `are_some_led`.
+    /// The partitions that have a leader, sorted. Read only if `is_partly_available`.
     led: RwLock<Vec<usize>>,
     /// Some partitions have a leader, and some have none.
     are_some_led: AtomicBool,
@@ -80,7 +80,7 @@ pub(super) struct TopicLanes {
 }
 
 impl TopicLanes {
-    /// True if `topic` of the producer's [`Shared`] would give the same.
+    /// Whether this cached value is still what `shared.topic(name)` would return.
     fn are_of(&self, shared: &Shared, name: &str) -> bool {
         self.producer == shared.number
             && !self.replaced.load(Ordering::Acquire)
@@ -90,12 +90,12 @@ impl TopicLanes {
                 .is_some_and(|lane| *lane.partition().topic == *name)
     }
 
-    /// True if these are the lanes for this topic. Metadata of before partitions were added has fewer.
+    /// Whether this covers all partitions of `topic`. Stale metadata may list fewer.
     fn fits(&self, topic: &Topic) -> bool {
         self.id == topic.id && self.lanes.len() >= topic.partitions.len()
     }
 
-    /// The partition whose turn it is. Those without a leader are passed over, unless none has one.
+    /// The round-robin partition for `turn`. Skips leaderless partitions, unless all are.
     #[inline]
     pub(super) fn in_turn(&self, turn: usize) -> usize {
         if self.are_some_led.load(Ordering::Relaxed) {
@@ -107,7 +107,7 @@ impl TopicLanes {
         turn % self.lanes.len()
     }
 
-    /// This partition, or another one if it has no leader and that has.
+    /// Returns `index`, or an available partition if `index` has no leader.
     #[inline]
     pub(super) fn or_led(&self, index: usize) -> usize {
         match self.are_some_led.load(Ordering::Relaxed) && !self.lanes[index].has_route() {
@@ -190,16 +190,16 @@ impl Shared {
         topics.get(name).cloned()
     }
 
-    /// Does something with the lanes of a topic, if its metadata is known. Most cheaply where it is the same topic as the
-    /// last time.
+    /// Calls `act` with a topic's accumulators, if its metadata is known. Fastest for the same
+    /// topic as the previous call.
     #[inline]
     pub(super) fn with_topic<T>(
         &self,
         name: &str,
         act: impl FnOnce(&TopicLanes) -> T,
     ) -> Option<T> {
-        // It is taken out meanwhile: `act` calls the program's partitioner, which may do anything. Neither call finds
-        // anything while the thread ends.
+        // Take the cached value out, because `act` runs the user's partitioner, which may re-enter.
+        // Both `try_with` calls fail during thread teardown.
         let last = LAST_TOPIC.try_with(Cell::take).ok().flatten();
         let topic = match last.filter(|last| last.are_of(self, name)) {
             Some(last) => last,
@@ -219,7 +219,8 @@ impl Shared {
             .collect()
     }
 
-    /// Puts a lane on its node's list if it has something to send, or asks for its leader.
+    /// Schedules a partition that has batches to send: adds it to its node's ready list, or
+    /// requests metadata if it has no leader.
     pub(super) fn list(&self, lane: &Arc<Lane>) {
         match lane.claim_listing() {
             None => {}
@@ -239,7 +240,7 @@ impl Shared {
         self.metadata_wanted.notify_one();
     }
 
-    /// A broker that owes answers may have been given up by the others, who then know that its partitions have no leader.
+    /// Requests metadata if a broker is unresponsive, since it may have been fenced.
     pub(super) fn ask_about_silent_brokers(&self) {
         let image = self.cluster.image();
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
@@ -251,7 +252,7 @@ impl Shared {
         }
     }
 
-    /// A broker is silent or cannot be reached, and the others have not given it up yet.
+    /// Whether a broker is unresponsive or unreachable, but still listed as live.
     pub(super) fn misses_a_broker(&self, image: &ClusterImage) -> bool {
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         let mut missed = nodes.values().filter(|queue| queue.is_missed());
@@ -262,8 +263,8 @@ impl Shared {
         !self.leaderless().is_empty()
     }
 
-    /// Makes lanes for a topic that is now known, or for partitions that it has gained. One that was made again with fewer
-    /// partitions loses the lanes of the others.
+    /// Creates accumulators for a new topic or its new partitions. Removes the surplus ones if the
+    /// topic was recreated with fewer partitions.
     pub(super) fn learn_topic(self: &Arc<Self>, topic: &Topic, version: u64) -> Arc<TopicLanes> {
         let known = self.topic(&topic.name);
         if let Some(known) = known.clone().filter(|known| known.version > version) {
@@ -316,20 +317,21 @@ impl Shared {
         lanes
     }
 
-    /// Points every lane at its leader of today.
+    /// Routes every partition to its current leader.
     pub(super) fn route_all(self: &Arc<Self>, image: &ClusterImage) {
         for topic in image.topics.values() {
             if self.topic(&topic.name).is_some() && !topic.partitions.is_empty() {
                 self.learn_topic(topic, image.version);
             }
         }
-        // Batches keep their order, so none goes to a new leader before the old one has answered or is left.
+        // To preserve order, nothing goes to a new leader while requests to the old one are in
+        // flight. Abandon them if that broker is no longer live.
         for queue in self.lanes().iter().filter_map(|lane| lane.held_up_by()) {
             if !image.brokers.contains_key(&queue.node.broker) {
                 queue.given_up.notify_one();
             }
         }
-        // Not within the loop's head, where the lock would be held to the loop's end.
+        // A separate statement: in the `for` expression, the guard would live until the loop ends.
         let leaderless = std::mem::take(&mut *self.leaderless());
         for lane in leaderless {
             if image.is_leaderless(lane.partition()) {
@@ -365,7 +367,7 @@ impl Shared {
         self.list(lane);
     }
 
-    /// The queue of a node; its task starts with it.
+    /// Returns a node's queue, spawning its sender task on first use.
     fn node_queue(self: &Arc<Self>, node: Node) -> Arc<NodeQueue> {
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(nodes.entry(node).or_insert_with(|| {
@@ -386,7 +388,7 @@ impl Shared {
             .push(task);
     }
 
-    /// Ends every task and fails what is not acknowledged.
+    /// Stops all tasks and fails unacknowledged records.
     pub(super) fn shut_down(&self) {
         self.closed.store(true, Ordering::Release);
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));

@@ -1,6 +1,8 @@
-//! Reads, applies a function and writes, exactly once: a member of a group and a producer with transactions in one loop.
+//! An exactly-once consume-transform-produce loop, built on a group consumer and a transactional
+//! producer.
 //!
-//! Between two transactions, what is processed is what the group has committed. Partitions are given up only there.
+//! Between transactions, the processed offsets equal the committed offsets. Partitions are revoked
+//! only then.
 
 mod output;
 
@@ -25,15 +27,14 @@ use crate::group::{CommittedOffset, GroupConsumer};
 use crate::producer::Producer;
 use crate::record::{ConsumerRecord, TopicPartition};
 
-/// After so many aborts of processed records without a commit between them, the cause is taken to stay.
+/// After this many consecutive aborts of processed records, the failure is considered permanent.
 const MOST_ABORTS: u32 = 10;
 
-/// Without records, positions still move past markers and aborted records. They are committed so often.
+/// The commit interval when idle. Positions still advance past markers and aborted records.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Gives each record of some topics to a function, and writes what that makes of it exactly once: readers at
-/// `isolation.level=read_committed` find the output of every record, and none twice, whatever crashes and however
-/// partitions move between the instances of the program.
+/// Applies a function to each input record, and writes its output exactly once. `read_committed`
+/// consumers see the output of every record without duplicates, across crashes and rebalances.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -56,47 +57,49 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// # }
 /// ```
 ///
-/// The output and the group's offsets are committed in one transaction. When that fails, the transform aborts it, goes back
-/// to the committed offsets, and **calls the function again** with the same records. So only what goes through [`Output`]
-/// happens once: a counter in the function's memory, or a call to another service, may see a record twice.
+/// The output and the group's offsets are committed in one transaction. If it fails, the transform
+/// aborts, rewinds to the committed offsets, and **calls the function again** with the same
+/// records. Only writes through [`Output`] are exactly-once: other side effects, such as an
+/// in-memory counter or a call to another service, may repeat.
 ///
 /// # Settings
 ///
-/// Those of a [`GroupConsumer`] and of a [`Producer`], of which these differ:
+/// The settings of a [`GroupConsumer`] and a [`Producer`], with these differences:
 ///
 /// | setting | default | meaning |
 /// |---|---|---|
-/// | `group.id` | required | the same in all instances of the program |
-/// | `transactional.id` | required | another one in each instance. An instance that keeps it over a restart ends its last transaction at once; otherwise that holds readers back for `transaction.timeout.ms` |
-/// | `commit.interval.ms` | 100 | how long a transaction takes records, and so how long its output is invisible; at 0 each record has its own |
-/// | `auto.offset.reset` | `earliest` | where a partition begins of which nothing is committed |
-/// | `isolation.level`, `enable.auto.commit` | `read_committed`, `false` | other values are refused |
+/// | `group.id` | required | the same for all instances |
+/// | `transactional.id` | required | unique per instance. Reusing it after a restart ends the previous transaction immediately; otherwise that blocks consumers for `transaction.timeout.ms` |
+/// | `commit.interval.ms` | 100 | how long a transaction accepts records, and so how long its output is invisible; 0 commits each record |
+/// | `auto.offset.reset` | `earliest` | where to start without a committed offset |
+/// | `isolation.level`, `enable.auto.commit` | `read_committed`, `false` | other values are rejected |
 pub struct Transform {
     consumer: GroupConsumer,
     output: Output,
     commit_interval: Duration,
     backoff: BackoffSettings,
-    /// A transaction was begun, and neither committed nor undone: also after a run that was dropped.
+    /// A transaction has been neither committed nor rolled back. Stays set if a run is cancelled.
     is_unsettled: bool,
     /// The function was called in this transaction.
     has_processed: bool,
-    /// What the last poll returned and the function has not had yet. A transaction may end before these.
+    /// Polled records that are not processed yet. They may carry over to the next transaction.
     waiting: VecDeque<ConsumerRecord>,
 }
 
 /// Why a transaction takes no more records.
 enum Pause {
     Due,
-    /// Partitions are to be given up.
+    /// Partitions must be revoked.
     Rebalance,
     Stop,
 }
 
 impl Transform {
-    /// Takes the `transactional.id` over, and joins the group with a subscription to `topics`.
+    /// Initializes transactions for the `transactional.id`, and subscribes to `topics`.
     ///
     /// # Errors
-    /// As [`Producer::new`] and [`GroupConsumer::new`]; a setting that would let records count twice; no topic.
+    /// See [`Producer::new`] and [`GroupConsumer::new`]. Also fails if a setting would allow
+    /// duplicates, or `topics` is empty.
     pub async fn new<T: Into<String>>(
         config: &ClientConfig,
         topics: impl IntoIterator<Item = T>,
@@ -104,7 +107,7 @@ impl Transform {
         let settings = TransformSettings::read(config)?;
         let backoff = settings.producer.connection.retry_backoff;
         let topics: Vec<String> = topics.into_iter().map(Into::into).collect();
-        // Before anybody is fenced.
+        // Validate before fencing the previous producer.
         let no_topics = || ConfigError::MissingValue {
             name: "a topic to read",
         };
@@ -128,15 +131,15 @@ impl Transform {
         })
     }
 
-    /// Gives record after record to `function`, each partition's in their order, until `stop` resolves; then it commits
-    /// what was processed. It goes on through restarts of the broker, rebalances and transactions that have to be aborted.
+    /// Calls `function` for each record, in order per partition, until `stop` resolves, then
+    /// commits. Continues across broker restarts, rebalances and aborted transactions.
     ///
-    /// After it has returned or was dropped, it may be called again, and goes on behind what was committed. Like every
-    /// member of a group, a transform that does not run for `max.poll.interval.ms` loses its partitions.
+    /// After it returns or is cancelled, another call resumes from the committed offsets. Like any
+    /// group member, a transform that does not run for `max.poll.interval.ms` loses its partitions.
     ///
     /// # Errors
-    /// The function's own. The producer is fenced. Brokers are away for longer than the time-outs. A record of the output can
-    /// never be written. Ten transactions in a row fail after the function was called.
+    /// The function fails, the producer is fenced, a broker outage outlasts the timeouts, an output
+    /// record can never be written, or ten consecutive transactions fail after processing records.
     pub async fn run_until(
         &mut self,
         stop: impl Future<Output = ()>,
@@ -178,7 +181,7 @@ impl Transform {
                     return Err(error.into());
                 }
                 Err(error) => {
-                    // Readers shall not wait for the next run.
+                    // Abort now, so that consumers are not blocked until the next run.
                     if let Err(error) = self.undo().await {
                         warn!(%error, "the transaction is not aborted yet");
                     }
@@ -202,7 +205,8 @@ impl Transform {
             &Output,
         ) -> Result<(), Box<dyn Error + Send + Sync>>,
     ) -> Result<Pause, TransformError> {
-        // One poll's records may last for many transactions, while the group has to hear of this member.
+        // One poll's records may span many transactions, so reset the poll timeout and check for a
+        // rebalance.
         if !self.waiting.is_empty() && self.consumer.must_rebalance().await? {
             return Ok(Pause::Rebalance);
         }
@@ -236,7 +240,7 @@ impl Transform {
         }
     }
 
-    /// Calls the function, and tells its own failure from the transaction's.
+    /// Calls the function, and distinguishes its own errors from transaction failures.
     async fn apply(
         &mut self,
         function: &mut impl AsyncFnMut(
@@ -265,7 +269,7 @@ impl Transform {
         })
     }
 
-    /// Where the function goes on in each partition of which records wait.
+    /// The first unprocessed offset of each partition in `waiting`.
     fn first_waiting(&self) -> BTreeMap<TopicPartition, CommittedOffset> {
         let mut first = BTreeMap::new();
         for record in &self.waiting {
@@ -278,7 +282,8 @@ impl Transform {
         first
     }
 
-    /// Hands the records that wait back to the consumer, since they may be another member's, and gives partitions up.
+    /// Seeks back to the unprocessed records, whose partitions may be reassigned, then completes
+    /// the revocation.
     async fn rebalance(&mut self) -> Result<(), TransformError> {
         for (partition, first) in self.first_waiting() {
             let back = SeekTo::Offset(first.offset);
@@ -289,7 +294,7 @@ impl Transform {
         Ok(())
     }
 
-    /// True if the group has come further.
+    /// Returns whether the committed offsets advanced.
     async fn commit(&mut self) -> Result<bool, TransformError> {
         let offsets = self.consumer.offsets_but(self.first_waiting());
         let has_moved = !offsets.are_committed();
@@ -299,7 +304,8 @@ impl Transform {
         Ok(has_moved)
     }
 
-    /// Ends a transaction that was not seen to commit, and goes back to where the group stands then.
+    /// Aborts a transaction that is not known to have committed, and rewinds to the committed
+    /// offsets.
     async fn undo(&mut self) -> Result<(), TransformError> {
         if self.is_unsettled {
             self.abort().await?;
@@ -324,11 +330,11 @@ impl Transform {
         self.consumer.assignment()
     }
 
-    /// Aborts what a run that was dropped has left open, and leaves the group, so that the other instances need not wait for
-    /// a time-out.
+    /// Aborts any transaction left open by a cancelled run, and leaves the group, so that other
+    /// instances need not wait for a timeout.
     ///
     /// # Errors
-    /// What became of the abort, or of the farewell; the transform is gone all the same.
+    /// The abort or the leave request failed. The transform is closed regardless.
     pub async fn close(mut self) -> Result<(), TransformError> {
         let aborted = self.abort().await;
         let left = self.consumer.close().await;

@@ -1,4 +1,4 @@
-//! Where a transform's function writes.
+//! The output sink of a transform.
 
 use std::sync::OnceLock;
 
@@ -6,11 +6,11 @@ use crate::error::ProduceError;
 use crate::owning::RecordToSend;
 use crate::producer::Producer;
 
-/// Takes the records that a [`Transform`](crate::Transform)'s function makes. They count together with the record that they
-/// were made of, or not at all.
+/// Receives the output of a [`Transform`](crate::Transform)'s function. It is committed atomically
+/// with the input record's offset.
 pub struct Output {
     pub(super) producer: Producer,
-    /// Why the present call of the function has made a record that can never be sent.
+    /// Set if the current call produced a record that can never be sent.
     pub(super) refusal: OnceLock<ProduceError>,
 }
 

@@ -1,4 +1,5 @@
-//! Where a lane's batches go, and on which list it stands: that of its leader's node, or that of lanes without one.
+//! A partition's route to its leader, and its entry on the node's ready list or the leaderless
+//! list.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ pub(in crate::producer) struct Route {
 }
 
 impl Lane {
-    /// Whether the lane must be put on a list now, and on which: its node's, or that of lanes without a leader.
+    /// Marks the partition as listed if it has work and is not listed yet. Returns the list to add
+    /// it to: a node's, or `Some(None)` for the leaderless list.
     pub(in crate::producer) fn claim_listing(&self) -> Option<Option<Arc<NodeQueue>>> {
         let mut state = self.state();
         if state.listed || !state.has_work() {
@@ -25,7 +27,7 @@ impl Lane {
         Some(state.route.as_ref().map(|route| Arc::clone(&route.queue)))
     }
 
-    /// Forgets the place on the list of lanes without a leader.
+    /// Called after the partition is removed from the leaderless list.
     pub(in crate::producer) fn unlist(&self) {
         self.state().listed = false;
     }
@@ -41,7 +43,7 @@ impl Lane {
             .is_some_and(|route| Arc::ptr_eq(&route.queue, queue))
     }
 
-    /// The node from which answers are awaited although another broker leads by now.
+    /// Returns the former leader's node, if requests to it are still in flight.
     pub(in crate::producer) fn held_up_by(&self) -> Option<Arc<NodeQueue>> {
         let state = self.state();
         let leader = state.route.as_ref()?.queue.node.broker;
@@ -49,7 +51,7 @@ impl Lane {
         awaited.filter(|it| it.node.broker != leader && !state.under_way.is_empty())
     }
 
-    /// Sets where the leader is; `None` until it is known again. The caller lists the lane after it.
+    /// Sets the route; `None` if the leader is unknown. The caller must then call `Shared::list`.
     pub(in crate::producer) fn set_route(&self, route: Option<Route>) {
         let mut guard = self.state();
         let state = &mut *guard;
@@ -73,12 +75,12 @@ impl Lane {
         }
         state.route = route;
         if moved {
-            // Its place on the old list is worth nothing: whoever meets it there passes on.
+            // The entry on the old list is stale, and will be skipped.
             state.listed = false;
         }
     }
 
-    /// Forgets a leader that turned out not to be one, unless another one is known by now.
+    /// Clears the route if it still points to `queue`.
     pub(in crate::producer) fn forget_route(&self, queue: &Arc<NodeQueue>) {
         let mut state = self.state();
         if state

@@ -1,20 +1,19 @@
-//! A lane's part in its producer's transaction. Only a lane that has entered opens batches, so the way of a record into an
-//! open batch is the same with transactions as without.
+//! A partition's membership in the producer's transaction. It is checked only when a batch is
+//! opened, so transactions add no cost to the append fast path.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{BatchOutcome, Gone, Identity, Lane, ProduceError, Sequences};
 
-/// Where a lane stands.
 pub(super) enum Standing {
-    /// Its producer has no transactions.
     Free,
-    /// It opens no batch before it has entered a transaction.
+    /// Not in a transaction, so no batch may be opened.
     Outside,
-    /// The batches of the transaction that are not known to be written, the oldest first. The newest one stays in any case.
+    /// In the transaction. Holds the batches not known to be written, oldest first, and always the
+    /// newest batch.
     Inside(VecDeque<Arc<BatchOutcome>>),
-    /// As `Outside`, and what comes back is not sent again.
+    /// Like `Outside`, but in-flight batches are not retried.
     Aborted,
 }
 
@@ -30,13 +29,14 @@ impl Standing {
 }
 
 impl Lane {
-    /// A lane of a producer that has transactions.
+    /// Configures the accumulator for a transactional producer.
     pub(in crate::producer) fn outside_of_transactions(self) -> Self {
         self.state().standing = Standing::Outside;
         self
     }
 
-    /// Enters the transaction of this epoch; false if it has before. Nothing of an earlier one is left in the lane.
+    /// Joins the transaction of this epoch; returns false if already joined. No batches of an
+    /// earlier transaction may remain.
     pub(in crate::producer) fn enter(&self, identity: Identity) -> bool {
         let mut state = self.state();
         if let Standing::Inside(_) = state.standing {
@@ -49,8 +49,8 @@ impl Lane {
         true
     }
 
-    /// Opens no more batches, and lets the open one leave at once. Adds those that a commit must see written: at least one
-    /// if there was any.
+    /// Stops opening batches and makes the open one ready. Appends the batches that the commit must
+    /// wait for: at least one if the partition had any.
     pub(in crate::producer) fn leave(&self, batches: &mut Vec<Arc<BatchOutcome>>) {
         let mut state = self.state();
         if let Standing::Inside(own) = std::mem::replace(&mut state.standing, Standing::Outside) {
@@ -61,13 +61,14 @@ impl Lane {
         }
     }
 
-    /// Gives up what is not under way, and what comes back from now on. Adds batches as [`leave`](Self::leave) does.
+    /// Returns the queued batches to fail, and disables retries. Appends to `batches` like
+    /// [`leave`](Self::leave).
     pub(in crate::producer) fn abort(&self, batches: &mut Vec<Arc<BatchOutcome>>) -> Gone {
         let mut state = self.state();
         if let Standing::Inside(own) = std::mem::replace(&mut state.standing, Standing::Aborted) {
             batches.extend(own);
         }
-        // Whoever makes the bytes of one of them finds nobody who wants them.
+        // A concurrent `finish` will not find its batch, and discards the bytes.
         drop(state.seal());
         aborted(state.sealed.drain(..).collect())
     }

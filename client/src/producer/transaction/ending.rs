@@ -1,5 +1,5 @@
-//! Takes a transaction from where it stands to its end. Every step may be repeated, and the phase changes before the step
-//! that makes the change necessary: so a call may be dropped at any `await`.
+//! Commits or aborts a transaction. Every step is repeatable, and the phase is updated before the
+//! step that it describes, so a call may be cancelled at any `await`.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) async fn commit(
             return Err(state.phase.refusal());
         }
         if state.batches.is_empty() && state.offsets.is_empty() {
-            // No coordinator has heard of it.
+            // The transaction is empty, so the coordinator does not know it.
             state.ended(TransactionOutcome::Commit);
             return Ok(());
         }
@@ -59,14 +59,15 @@ pub(super) async fn abort(
         match &state.phase {
             Phase::Idle => return Ok(()),
             Phase::Dead(error) => return Err(error.clone()),
-            // Its offsets have not left.
+            // The offsets have not been sent.
             Phase::Open => state.offsets.clear(),
             Phase::Writing | Phase::Failed(_) | Phase::Committing | Phase::Aborting => {}
         }
         state.phase = Phase::Aborting;
         drop_unsent(state, shared);
     }
-    // What is under way comes back within `request.timeout.ms`. Then the lanes are empty for the next transaction.
+    // In-flight batches complete within `request.timeout.ms`, leaving the accumulators empty for
+    // the next transaction.
     let batches = transactions.state().batches.clone();
     settled(&batches).await;
     if batches.is_empty() && transactions.state().offsets.is_empty() {
@@ -104,7 +105,8 @@ async fn settled(batches: &[Arc<BatchOutcome>]) {
     join_all(batches.iter().map(Settled::of)).await;
 }
 
-/// Has the coordinator decide. `was_asked`: an earlier call may have reached it.
+/// Sends EndTransaction. `was_asked` means that an earlier attempt may have reached the
+/// coordinator.
 async fn end(
     shared: &Arc<Shared>,
     transactions: &Transactions,

@@ -1,7 +1,8 @@
-//! A producer's transactions, in the protocol of KIP-890: partitions are not announced, and every end raises the epoch.
+//! Producer transactions, following KIP-890: partitions are added implicitly, and every commit or
+//! abort bumps the epoch.
 //!
-//! `state` knows how far the transaction has come, `ending` takes it from there to its end, and `requests` talks to the
-//! coordinators. No task works for them: a call that is dropped leaves a state from which the next call goes on.
+//! `state` is the state machine, `ending` drives commit and abort, and `requests` talks to the
+//! coordinators. There is no background task: the next call resumes a cancelled one.
 
 mod ending;
 mod requests;
@@ -18,9 +19,9 @@ use crate::error::TransactionError;
 use crate::group::GroupOffsets;
 
 impl Producer {
-    /// Begins a transaction. What this producer and its clones send from now on is seen by readers at
-    /// `isolation.level=read_committed` as a whole after [`commit`](Self::commit), or never. It asks no broker:
-    /// `transaction.timeout.ms` counts from the first batch.
+    /// Begins a transaction. Records that this producer and its clones send become visible to
+    /// `read_committed` consumers atomically after [`commit`](Self::commit), or never. Sends no
+    /// request: `transaction.timeout.ms` starts with the first batch.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -40,20 +41,23 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// The producer has no `transactional.id`, is fenced or closed, or its last transaction has not ended.
+    /// The producer has no `transactional.id`, is fenced or closed, or its previous transaction has
+    /// not ended.
     pub fn begin(&self) -> Result<(), TransactionError> {
         self.transactions()?.1.begin()
     }
 
-    /// Makes a group's offsets a part of the transaction: the group goes on from them if the transaction commits, and only
-    /// then. They travel with [`commit`](Self::commit), beside the last records. A later call replaces the offsets of the
-    /// partitions that it names.
+    /// Adds a group's offsets to the transaction, like Kafka's `sendOffsetsToTransaction`. They
+    /// take effect only if the transaction commits. [`commit`](Self::commit) sends them
+    /// concurrently with the last records. A later call replaces the offsets of the partitions that
+    /// it includes.
     ///
-    /// Call it after the last poll whose records the transaction has processed. Then `commit` fails if one of those partitions
-    /// has gone to another member, which processes the records again.
+    /// Call this after the transaction's last poll. `commit` then fails if one of the partitions
+    /// has moved to another member, which reprocesses the records.
     ///
     /// # Errors
-    /// No transaction is open, or it has failed. The consumer commits by itself or reads uncommitted records.
+    /// No transaction is open, or it has failed. The consumer uses auto-commit or
+    /// `read_uncommitted`.
     pub fn commit_offsets(&self, offsets: GroupOffsets) -> Result<(), TransactionError> {
         let (_, transactions) = self.transactions()?;
         match offsets.lacking_setting() {
@@ -62,29 +66,30 @@ impl Producer {
         }
     }
 
-    /// Sends what is buffered without lingering, waits until every record of the transaction is written, and commits. If
-    /// one was not written, nothing is committed. A record that `send` refused was never a part of the transaction.
+    /// Flushes the transaction's records and commits. If any record fails, nothing is committed. A
+    /// record that `send` rejected is not part of the transaction.
     ///
-    /// When this returns, no crash takes the transaction back; readers see it a moment later. Each step is tried again
-    /// through lost connections and restarts of the broker, for up to `delivery.timeout.ms`. If the call is dropped, the next
-    /// `commit` goes on where it stood.
+    /// On return the commit is durable; consumers see it shortly afterwards. Each step is retried
+    /// across reconnects and broker restarts, for up to `delivery.timeout.ms`. If the call is
+    /// cancelled, the next `commit` resumes it.
     ///
     /// # Errors
-    /// [`TransactionError::remedy`] says whether to call it again, to [`abort`](Self::abort) and go on, or to give up.
+    /// [`TransactionError::remedy`] tells whether to retry, [`abort`](Self::abort) or give up.
     pub async fn commit(&self) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         ending::commit(shared, transactions).await
     }
 
-    /// Aborts the transaction, if there is one. Records that were not sent yet are dropped, and their deliveries fail. The
-    /// producer can [`begin`](Self::begin) again; a consumer whose records were processed has to
+    /// Aborts the transaction, if any. Unsent records are dropped, and their deliveries fail. The
+    /// producer can then [`begin`](Self::begin) again; the consumer that supplied the input must
     /// [`rewind`](crate::GroupConsumer::rewind).
     ///
-    /// If the call is dropped, the next `abort` goes on where it stood. A `commit` that was dropped or timed out after it had
-    /// asked the coordinator cannot be taken back: `abort` completes it, and says so.
+    /// If the call is cancelled, the next `abort` resumes it. A `commit` that was cancelled or
+    /// timed out after contacting the coordinator cannot be undone: `abort` completes it and
+    /// returns `AlreadyCommitted`.
     ///
     /// # Errors
-    /// [`TransactionError::remedy`] says whether to call it again, to go on, or to give up.
+    /// [`TransactionError::remedy`] tells whether to retry, continue or give up.
     pub async fn abort(&self) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         ending::abort(shared, transactions).await

@@ -1,4 +1,4 @@
-//! What a producer asks of coordinators, again and again while they are not to be had, and what their answers mean.
+//! Requests to the transaction and group coordinators, with retries and error classification.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::group::{GroupOffsets, NotTaken};
 use crate::producer::sequences::Identity;
 use crate::producer::shared::Shared;
 
-/// Takes the transactional id over, within `max.block.ms`, but with time for one request.
+/// Sends InitTransactions, retrying for the longer of `max.block.ms` and `request.timeout.ms`.
 pub(super) async fn init(
     shared: &Shared,
     transactions: &Transactions,
@@ -37,7 +37,7 @@ pub(super) async fn init(
     })
 }
 
-/// Ends the transaction, and returns who the producer is in the next one.
+/// Sends EndTransaction. Returns the producer id and epoch for the next transaction.
 pub(super) async fn end(
     shared: &Shared,
     transactions: &Transactions,
@@ -90,8 +90,8 @@ pub(super) async fn end(
     })
 }
 
-/// Has a group's coordinator take offsets into the transaction. If it says that the producer is fenced, the abort that
-/// follows finds that out from the one who knows.
+/// Sends the transaction's offsets to the group coordinator. A fencing error is treated as
+/// abortable: the abort then confirms it with the transaction coordinator.
 pub(super) async fn add_offsets(
     shared: &Shared,
     transactions: &Transactions,
@@ -120,7 +120,7 @@ pub(super) async fn add_offsets(
     Err(TransactionError::OffsetsRefused(Box::new(error)))
 }
 
-/// The attempts at one request, with pauses between them, for a bounded time.
+/// The retry state of one request: backoff and deadline.
 struct Attempts<'a> {
     shared: &'a Shared,
     transactions: &'a Transactions,
@@ -128,7 +128,7 @@ struct Attempts<'a> {
     within: Duration,
     backoff: Backoff,
     were_several: bool,
-    /// What the last one met.
+    /// The last error.
     reason: String,
 }
 
@@ -145,7 +145,7 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Asks the transaction's coordinator until it answers without an error, or with one that stays.
+    /// Sends a request to the transaction coordinator, retrying on retriable errors.
     async fn call<R>(
         &mut self,
         action: &'static str,
@@ -170,7 +170,7 @@ impl<'a> Attempts<'a> {
                     });
                 }
                 Some(Err(error @ RequestError::Broker { .. })) => self.refused(error.to_string()),
-                // A broker that cannot be reached is a trouble of its own.
+                // Connection failures are reported as a separate stall.
                 Some(Err(error)) => self.reason = error.to_string(),
                 None => {}
             }
@@ -185,7 +185,7 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// None if the time is over first.
+    /// Runs one attempt. `None` if the deadline passes first.
     async fn make<T>(&self, attempt: impl Future<Output = T>) -> Option<T> {
         let deadline = self.start + self.within;
         tokio::time::timeout_at(deadline, attempt).await.ok()
@@ -216,7 +216,7 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// What a broker refuses when it refuses them.
+/// Names the transaction in stall warnings.
 impl std::fmt::Display for Attempts<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the transaction of {}", self.transactions.settings.id)

@@ -1,7 +1,7 @@
-//! How far a producer's transaction has come, and what belongs to it. Nothing here waits.
+//! The producer's transaction state machine. Nothing here awaits.
 //!
-//! The state's lock is taken before a lane's, never after. So a lane enters a transaction either before that ends, and is
-//! waited for, or not at all.
+//! Lock order: this state, then an accumulator. A partition therefore either joins before the
+//! transaction starts to end, and is waited for, or does not join.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -20,7 +20,7 @@ use crate::producer::shared::Shared;
 pub(in crate::producer) struct Transactions {
     pub(in crate::producer) settings: TransactionSettings,
     pub(super) coordinator: Coordinator,
-    /// Held by `commit` and `abort`: one of them at a time.
+    /// Serializes `commit` and `abort`.
     pub(super) ending: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
@@ -29,9 +29,9 @@ pub(in crate::producer) struct Transactions {
 pub(super) struct State {
     pub(super) phase: Phase,
     lanes: Vec<Arc<Lane>>,
-    /// What the lanes have handed over when they left. Empty only if they had no batch.
+    /// The batches that commit or abort must wait for. Empty only if the transaction had none.
     pub(super) batches: Vec<Arc<BatchOutcome>>,
-    /// One entry for each reader.
+    /// One entry per consumer.
     pub(super) offsets: Vec<GroupOffsets>,
 }
 
@@ -39,17 +39,17 @@ pub(super) struct State {
 pub(super) enum Phase {
     #[default]
     Idle,
-    /// It takes records and offsets.
+    /// Accepting records and offsets.
     Open,
-    /// `commit` waits until they are written. It can still be aborted.
+    /// `commit` is flushing records and offsets. An abort is still possible.
     Writing,
     /// It can only be aborted.
     Failed(TransactionError),
-    /// The coordinator may have heard that it is to commit.
+    /// The commit request may have reached the coordinator.
     Committing,
     /// `abort` was called.
     Aborting,
-    /// No transaction will follow.
+    /// A fatal error; no further transactions are possible.
     Dead(TransactionError),
 }
 
@@ -76,7 +76,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Lets a lane open batches.
+    /// Adds a partition to the open transaction, so that it may open batches.
     pub(in crate::producer) fn admit(
         &self,
         lane: &Arc<Lane>,
@@ -114,7 +114,7 @@ impl Transactions {
         }
     }
 
-    /// A part of the transaction is missing: the rest need not be sent. The first reason is the one that is told.
+    /// Marks the transaction as failed and drops its unsent batches. The first error wins.
     pub(in crate::producer) fn fail(&self, error: TransactionError, shared: &Arc<Shared>) {
         let mut state = self.state();
         if matches!(state.phase, Phase::Open | Phase::Writing) {
@@ -125,14 +125,15 @@ impl Transactions {
 }
 
 impl State {
-    /// Takes no more records, and lets those that linger leave.
+    /// Stops accepting records and flushes lingering batches.
     pub(super) fn begin_commit(&mut self, shared: &Shared) {
         self.phase = Phase::Writing;
         self.offsets.retain(|offsets| !offsets.are_committed());
         for lane in &self.lanes {
             lane.leave(&mut self.batches);
         }
-        // Only now, so that they share a request, and their partitions one record of the coordinator's.
+        // Schedule in a second pass, so that the partitions share one request and one record in the
+        // coordinator's log.
         for lane in &self.lanes {
             shared.list(lane);
         }
@@ -150,7 +151,7 @@ impl State {
     }
 }
 
-/// Fails the batches that are not under way, and has those that are fail if they come back for another attempt.
+/// Fails the queued batches, and disables retries of in-flight ones.
 pub(super) fn drop_unsent(mut state: MutexGuard<'_, State>, shared: &Arc<Shared>) {
     let State { lanes, batches, .. } = &mut *state;
     let unsent: Vec<Gone> = lanes.iter().map(|lane| lane.abort(batches)).collect();
@@ -162,7 +163,7 @@ pub(super) fn drop_unsent(mut state: MutexGuard<'_, State>, shared: &Arc<Shared>
 }
 
 impl Phase {
-    /// What a call is told that needs another phase.
+    /// The error for a call that is invalid in this phase.
     pub(super) fn refusal(&self) -> TransactionError {
         match self {
             Self::Idle => TransactionError::NotBegun,
