@@ -247,7 +247,7 @@ impl Admin {
             .collect()
     }
 
-    /// As [`list_offsets`](Self::list_offsets), with a result per partition.
+    /// Like [`list_offsets`](Self::list_offsets), with a result per partition.
     pub async fn list_offsets_each(
         &self,
         queries: &[(TopicPartition, OffsetQuery)],

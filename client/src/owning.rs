@@ -5,8 +5,9 @@ use corelog_protocol::{PartitionIndex, Timestamp};
 
 use crate::record::{Header, ProducerRecord};
 
-/// A record to send that owns its key, its value, or both: what [`ProducerRecord::key`] and [`ProducerRecord::value`] make of
-/// a `String`, a `Vec<u8>`, `Bytes` or an array. It can be returned, kept and sent by another task.
+/// A record to send that owns its key, its value, or both: what [`ProducerRecord::key`] and
+/// [`ProducerRecord::value`] make of a `String`, a `Vec<u8>`, `Bytes` or an array. It can be
+/// returned, kept and sent by another task.
 ///
 /// ```
 /// use corelog_client::{OwningRecord, ProducerRecord};
@@ -69,7 +70,8 @@ impl<'a> OwningRecord<'a> {
         self
     }
 
-    /// The record, borrowed from this one: what [`Producer::try_send`](crate::Producer::try_send) takes.
+    /// The record, borrowed from this one: what [`Producer::try_send`](crate::Producer::try_send)
+    /// takes.
     #[must_use]
     pub fn as_record(&self) -> ProducerRecord<'_> {
         ProducerRecord {
@@ -169,7 +171,8 @@ impl<'a, const N: usize> Content<'a> for [u8; N] {
     }
 }
 
-/// What [`Producer::send`](crate::Producer::send) takes: a [`ProducerRecord`], or an [`OwningRecord`].
+/// What [`Producer::send`](crate::Producer::send) takes: a [`ProducerRecord`], or an
+/// [`OwningRecord`].
 pub trait RecordToSend: sealed::Record {
     /// The record, borrowed from this one.
     fn as_record(&self) -> ProducerRecord<'_>;

@@ -37,8 +37,8 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// A record to send. It borrows everything: the producer copies it once, into its batch. Given a key or a value that is
-/// owned, it becomes an [`OwningRecord`].
+/// A record to send. It borrows everything: the producer copies it once, into its batch. Given a
+/// key or a value that is owned, it becomes an [`OwningRecord`].
 ///
 /// ```
 /// use corelog_client::ProducerRecord;
@@ -76,8 +76,8 @@ impl<'a> ProducerRecord<'a> {
         }
     }
 
-    /// Sets the key: anything that is bytes and borrowed, such as `&str`, `&[u8]` and `&Vec<u8>`, or a `String`, a `Vec<u8>`,
-    /// `Bytes` or an array.
+    /// Sets the key: anything that is bytes and borrowed, such as `&str`, `&[u8]` and `&Vec<u8>`,
+    /// or a `String`, a `Vec<u8>`, `Bytes` or an array.
     #[inline]
     #[must_use]
     pub fn key<C: Content<'a>>(self, key: C) -> C::Record {
@@ -122,7 +122,8 @@ pub struct RecordMetadata {
     pub partition: PartitionIndex,
     /// Its offset; `None` with `acks=0`.
     pub offset: Option<Offset>,
-    /// Its time: the sender's, or the broker's in topics with `message.timestamp.type=LogAppendTime`.
+    /// Its time: the sender's, or the broker's in topics with
+    /// `message.timestamp.type=LogAppendTime`.
     pub timestamp: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! Kafka's error codes, which both dialects answer with.
+//! Kafka's error codes, used by both the Kafka and the native protocol.
 
 use std::fmt;
 
@@ -220,8 +220,7 @@ mod tests {
         assert_eq!(ErrorCode::from_code(134), None);
     }
 
-    /// The table of a crate that is not ours gives the same name and the same answer about
-    /// retries for every number, but for one correction.
+    /// Cross-checks names and retriability against the `kafka-protocol` crate, with one correction.
     #[test]
     fn numbers_names_and_retries_agree_with_the_kafka_protocol_crate() {
         use kafka_protocol::error::ResponseError;

@@ -1,4 +1,4 @@
-//! Who and where: partitions, brokers, shards, producers.
+//! Newtypes for partition, broker, shard and producer ids, and sequence numbers.
 
 use std::fmt;
 
@@ -42,14 +42,14 @@ impl Sequence {
         Self::new((sum % (i32::MAX as i64 + 1)) as i32)
     }
 
-    /// How many records after `earlier` this sequence comes, which may lie behind the wrap.
+    /// The number of records from `earlier` to this sequence, allowing for wraparound.
     #[inline]
     pub const fn distance_from(self, earlier: Self) -> i32 {
         self.get().wrapping_sub(earlier.get()) & i32::MAX
     }
 }
 
-/// One core of a broker: the shard that owns a partition is the only one that touches it.
+/// A shard of a broker; there is one per CPU core. Only a partition's owning shard accesses it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardId(u16);
 

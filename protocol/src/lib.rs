@@ -1,9 +1,10 @@
-//! Corelog's bytes: ids, record batches, the native frame and its messages, and Kafka's formats.
+//! Corelog's wire and record formats: ids, record batches, the native protocol, and Kafka's
+//! protocol.
 //!
-//! No I/O, no async, no hand-written unsafe. Whatever a decoder here is given, it returns a value
-//! or an error; it never panics and never allocates by a length that a stranger claimed.
+//! There is no I/O, async or hand-written unsafe code. Decoders return a value or an error for any
+//! input: they never panic, and never allocate based on an untrusted length.
 //!
-//! A batch on its way into a partition, and out of it:
+//! Producing, appending and consuming a batch:
 //!
 //! ```
 //! use corelog_protocol::record::{BatchBuilder, BatchView, DecodedBatch, patch_base_offset};

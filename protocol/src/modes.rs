@@ -1,10 +1,10 @@
-//! The choices that requests and topics make: acknowledgement, durability, isolation,
-//! compression and the kind of timestamp; and where a transaction stands.
+//! Small enums shared by requests and topic configs: acks, durability, isolation level,
+//! compression, timestamp type, and transaction outcome and state.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// A text names none of the values of an enumeration.
+/// A string that matches no variant of an enum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{found:?} is no {what}; expected {expected}")]
 pub struct UnknownName {
@@ -12,7 +12,7 @@ pub struct UnknownName {
     pub what: &'static str,
     /// The text found, cut to 64 characters.
     pub found: String,
-    /// The names that would do.
+    /// The valid names.
     pub expected: &'static str,
 }
 
@@ -88,7 +88,7 @@ macro_rules! named_enum {
 }
 
 named_enum! {
-    /// When a produce request is answered.
+    /// When the broker acknowledges a produce request.
     Acks(i8, "acks value", "0, 1 or all") {
         /// Every in-sync replica holds the records at the topic's durability.
         All = -1, "all";
@@ -107,7 +107,7 @@ named_enum! {
         Memory = 0, "memory";
         /// The write completed: the records survive the death of the process.
         Written = 1, "written";
-        /// The flush completed: the records survive a loss of power.
+        /// The fsync completed: the records survive a power loss.
         #[default]
         Sync = 2, "sync";
     }
@@ -129,7 +129,7 @@ named_enum! {
     /// The codec of a record batch: bits 0–2 of its attributes.
     #[derive(Default)]
     Compression(u8, "compression type", "none, gzip, snappy, lz4 or zstd") {
-        /// Records as they are.
+        /// Uncompressed.
         #[default]
         None = 0, "none";
         /// RFC 1952.
@@ -158,21 +158,21 @@ named_enum! {
 named_enum! {
     /// How a transaction ends: the type of its markers' control record.
     TransactionOutcome(i16, "outcome of a transaction", "abort or commit") {
-        /// Its records are hidden from those who read committed.
+        /// Its records are hidden from `read_committed` consumers.
         Abort = 0, "abort";
-        /// Its records count.
+        /// Its records are visible to `read_committed` consumers.
         Commit = 1, "commit";
     }
 }
 
 named_enum! {
-    /// Where the latest transaction of a transactional id stands. Numbers and names are Kafka's.
+    /// The state of a transactional id's latest transaction, with Kafka's ids and names.
     TransactionState(
         i8,
         "state of a transaction",
         "Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or CompleteAbort"
     ) {
-        /// The producer has begun none.
+        /// No transaction has started.
         Empty = 0, "Empty";
         /// It is open.
         Ongoing = 1, "Ongoing";
@@ -180,9 +180,9 @@ named_enum! {
         PrepareCommit = 2, "PrepareCommit";
         /// It is aborted, and its markers are being written.
         PrepareAbort = 3, "PrepareAbort";
-        /// It is committed, and all its partitions know.
+        /// It is committed, and all markers are written.
         CompleteCommit = 4, "CompleteCommit";
-        /// It is aborted, and all its partitions know.
+        /// It is aborted, and all markers are written.
         CompleteAbort = 5, "CompleteAbort";
     }
 }

@@ -1,12 +1,12 @@
-//! What somebody may have meant who mistyped a name: the one rule for settings, topics and groups, in brokers, clients and
-//! tools.
+//! "Did you mean" suggestions for mistyped config, topic and group names, shared by the broker,
+//! client and tools.
 
-/// How alike two names must be, from 0 to 1, for one to be taken for the other mistyped.
+/// The minimum similarity, from 0 to 1, for a suggestion.
 const ALIKE: f64 = 0.85;
-/// Settings and topics have no longer names, and a longer one would only cost time.
+/// No config or topic name is longer, so longer input is not worth comparing.
 const LONGEST: usize = 249;
 
-/// The known name that is most like this one, if one is like it: what to ask about after a typing error.
+/// Returns the known name most similar to `name`, if it is close enough to suggest a typo.
 ///
 /// ```
 /// use corelog_protocol::nearest_name;
@@ -21,7 +21,7 @@ pub fn nearest_name<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) ->
     let likeness = |known: &'a str| (strsim::jaro_winkler(name, known), known);
     let (likeness, nearest) = known
         .into_iter()
-        // Who asked for this very one meant no other.
+        // Never suggest the name itself.
         .filter(|known| *known != name)
         .map(likeness)
         .max_by(|(one, _), (other, _)| one.total_cmp(other))?;

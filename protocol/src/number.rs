@@ -74,7 +74,7 @@ pub(crate) use non_negative;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{type_name} must not be negative, found {value}")]
 pub struct NegativeNumber {
-    /// The type that refused the number.
+    /// The type that rejected the number.
     pub type_name: &'static str,
     /// The number found.
     pub value: i64,

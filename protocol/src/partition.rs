@@ -1,4 +1,4 @@
-//! What clients of both dialects ask of a partition, and where they should ask.
+//! Per-partition request arguments and route hints, shared by both protocols.
 
 use crate::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ShardId, Timestamp, TopicId};
 
@@ -25,7 +25,7 @@ pub struct FetchPartition {
     pub last_fetched_epoch: Option<LeaderEpoch>,
     /// Offset of the first record wanted. The batch that holds it comes whole.
     pub fetch_offset: Offset,
-    /// Most bytes of this partition.
+    /// The maximum bytes of this partition.
     pub max_bytes: u32,
 }
 
@@ -34,7 +34,7 @@ pub struct FetchPartition {
 pub enum OffsetQuery {
     /// The log start offset.
     Earliest,
-    /// The end of what the reader may see.
+    /// The high watermark, or the last stable offset with `read_committed`.
     Latest,
     /// The first record whose timestamp is this or later.
     Timestamp(Timestamp),

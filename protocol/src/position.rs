@@ -1,4 +1,4 @@
-//! Where and when in a partition: offsets, leader epochs, timestamps.
+//! Offsets, leader epochs and timestamps.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! Ids, offsets, epochs and codes as serde's values: the numbers that the wire has for them. What is read is
-//! checked as if it came from the wire.
+//! Serde support for ids, offsets, epochs and error codes, using their wire values and the same
+//! validation.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

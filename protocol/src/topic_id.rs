@@ -5,10 +5,9 @@ use std::str::FromStr;
 
 use uuid::Uuid;
 
-/// The identity of a topic, which survives deletion and re-creation under the same name.
+/// A topic's unique id, which distinguishes it from a recreated topic with the same name.
 ///
-/// Written as Kafka writes it: the 16 bytes in base64url without padding, 22 characters
-/// (`org.apache.kafka.common.Uuid`).
+/// Formatted like `org.apache.kafka.common.Uuid`: 16 bytes as 22 characters of unpadded base64url.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(Uuid);
 

@@ -19,7 +19,8 @@ pub type MoveResult = Result<Option<String>, AdminError>;
 pub enum ElectionKind {
     /// Transfers leadership to the first replica, if it is in the ISR. No records are lost.
     Preferred,
-    /// Any live replica of a partition that has no leader. Acknowledged records that it lacks are lost.
+    /// Any live replica of a partition that has no leader. Acknowledged records that it lacks are
+    /// lost.
     Unclean,
 }
 

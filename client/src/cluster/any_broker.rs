@@ -21,7 +21,7 @@ impl Cluster {
         Ok(self.ask_any(request).await?.0)
     }
 
-    /// As [`call_any`](Self::call_any), with the broker that answered.
+    /// Like [`call_any`](Self::call_any), with the broker that responded.
     pub(crate) async fn ask_any<R: Request>(
         &self,
         request: &R,

@@ -1,9 +1,10 @@
-//! ISO 8601 durations of days, hours, minutes and seconds, as Java's `Duration` writes them: `P2DT3H4M5.5S`.
+//! ISO 8601 durations of days, hours, minutes and seconds, as Java's `Duration` writes them:
+//! `P2DT3H4M5.5S`.
 
 use std::time::Duration;
 
-/// Reads an ISO 8601 duration of days, hours, minutes and seconds that is not negative, such as `P2DT3H4M5.5S`; `None` if the
-/// text is not one.
+/// Reads an ISO 8601 duration of days, hours, minutes and seconds that is not negative, such as
+/// `P2DT3H4M5.5S`; `None` if the text is not one.
 pub fn parse_iso_duration(text: &str) -> Option<Duration> {
     let text = text.strip_prefix('P')?;
     let (days, time) = match text.split_once('T') {

@@ -29,15 +29,16 @@ pub(crate) enum KeyHash {
     Crc32,
 }
 
-/// Where a consumer starts when it has no position, or one that the log no longer holds (`auto.offset.reset`).
+/// Where a consumer starts when it has no position, or one that the log no longer holds
+/// (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoOffsetReset {
     /// `earliest`: at the log start offset.
     Earliest,
     /// `latest`: at the end of what is readable.
     Latest,
-    /// `by_duration:` and an ISO 8601 duration, such as `by_duration:PT1H30M`: at the first record that is at most that
-    /// old (KIP-1106).
+    /// `by_duration:` and an ISO 8601 duration, such as `by_duration:PT1H30M`: at the first record
+    /// that is at most that old (KIP-1106).
     ByDuration(Duration),
     /// `none`: nowhere; `poll` returns an error.
     None,

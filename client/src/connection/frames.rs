@@ -73,7 +73,7 @@ fn room_wanted(buffer: &BytesMut, limits: &FrameLimits) -> usize {
             let missing = (FRAME_HEADER_BYTES + header.body_length()).saturating_sub(buffer.len());
             missing.clamp(READ_BYTES, LARGE_READ_BYTES)
         }
-        // `decode_frame` has already refused it.
+        // `decode_frame` has already rejected it.
         Err(_) => READ_BYTES,
     }
 }

@@ -148,7 +148,7 @@ impl Connection {
         }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Response, RequestError> {
         self.call_within(request, self.shared().request_timeout)
             .await

@@ -107,8 +107,8 @@ impl Drop for Subscription {
 }
 
 impl Shared {
-    /// Hands a pushed frame to its subscription. A broker that pushes beyond its credit would grow this client's memory
-    /// without bound, so that is an error.
+    /// Hands a pushed frame to its subscription. A broker that pushes beyond its credit would grow
+    /// this client's memory without bound, so that is an error.
     pub(super) fn dispatch_push(&self, frame: Frame) -> Result<(), ConnectionError> {
         let waiting = self.waiting();
         let Some(inlet) = waiting.subscriptions.get(&frame.header.correlation_id) else {

@@ -12,37 +12,37 @@ use crate::record::TopicPartition;
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// The broker refused it for one topic.
+    /// The request failed for one topic.
     #[error("{topic}: {code}: {message}")]
     Topic {
         /// The topic's name, or its id where it was named by id.
         topic: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// The broker refused it for one broker.
+    /// The request failed for one broker.
     #[error("broker {broker}: {code}: {message}")]
     Broker {
         /// The broker's id, as it was asked for.
         broker: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// The broker refused it for one group.
+    /// The request failed for one group.
     #[error("group {group}: {code}: {message}")]
     Group {
         /// The group's name.
         group: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
-    /// The broker refused it for one partition's offset of a group.
+    /// The request failed for one partition's offset of a group.
     #[error("group {group}: {partition}: {code}: {message}")]
     GroupOffset {
         /// The group's name.
@@ -51,37 +51,37 @@ pub enum AdminError {
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
-    /// The broker refused it for one partition.
+    /// The request failed for one partition.
     #[error("{partition}: {code}: {message}")]
     Partition {
         /// The partition.
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// The broker refused it for one transactional id.
+    /// The request failed for one transactional id.
     #[error("transactional id {transactional_id}: {code}: {message}")]
     Transaction {
         /// The id.
         transactional_id: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
-    /// No answer within `default.api.timeout.ms`.
+    /// No response within `default.api.timeout.ms`.
     #[error("{action} took longer than {} ms: {reason}", .waited.as_millis())]
     Timeout {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
     /// The request was sent but no response arrived, so it may have been executed fully, partly or
@@ -89,7 +89,7 @@ pub enum AdminError {
     /// succeeded, or undo a concurrent change.
     #[error("{action}: the answer was lost, look at what was done before trying again: {reason}")]
     OutcomeUnknown {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// Why no response arrived.
         reason: String,
@@ -100,7 +100,7 @@ pub enum AdminError {
     /// The response omits part of what was requested.
     #[error("the broker's answer to {action} misses {what}")]
     IncompleteAnswer {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// What should have been there.
         what: String,

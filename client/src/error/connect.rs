@@ -69,7 +69,7 @@ pub enum ConnectError {
         servers: String,
         /// How long they were tried.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         last: RequestError,
     },
     /// The producer could not initialize transactions for its `transactional.id`.

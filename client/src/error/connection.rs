@@ -24,7 +24,7 @@ pub enum ConnectionError {
     Socket {
         /// The `host:port` of the broker.
         address: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// The operating system's error.
         source: Arc<io::Error>,
@@ -34,17 +34,17 @@ pub enum ConnectionError {
     SetupTimeout {
         /// The `host:port` of the broker.
         address: String,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
     },
-    /// The broker refused the Hello.
+    /// The broker rejected the Hello.
     #[error("{address}: the broker refused the connection: {code}: {message}")]
     Refused {
         /// The `host:port` of the broker.
         address: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
     /// The address belongs to a different broker or cluster.
@@ -80,7 +80,7 @@ pub enum ConnectionError {
         address: String,
         /// What was being read.
         what: &'static str,
-        /// The decoder's words.
+        /// The decoder's error message.
         reason: String,
     },
     /// The connection closed with a request in flight.
@@ -98,7 +98,7 @@ pub enum ConnectionError {
         address: String,
         /// The request's name.
         request: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
     },
     /// The request exceeds the broker's frame limits.
@@ -147,14 +147,14 @@ pub enum RequestError {
     /// The connection failed.
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    /// The broker answered with an error.
+    /// The broker responded with an error.
     #[error("{request} was refused: {code}: {message}")]
     Broker {
         /// The request's name.
         request: &'static str,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
 }

@@ -67,20 +67,20 @@ pub enum ConsumeError {
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// No answer within `default.api.timeout.ms`.
+    /// No response within `default.api.timeout.ms`.
     #[error("{action} took longer than {} ms: {reason}", .waited.as_millis())]
     Timeout {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
-    /// A request failed for good.
+    /// A request failed permanently.
     #[error(transparent)]
     Request(#[from] RequestError),
     /// The consumer was closed.

@@ -38,7 +38,7 @@ pub enum GroupError {
         group: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
     /// The coordinator returned a fatal error.
@@ -46,11 +46,11 @@ pub enum GroupError {
     Refused {
         /// The group.
         group: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
     /// The coordinator returned a fatal error for one partition.
@@ -58,13 +58,13 @@ pub enum GroupError {
     Partition {
         /// The group.
         group: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// The partition.
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
     /// Not done within `default.api.timeout.ms`.
@@ -72,11 +72,11 @@ pub enum GroupError {
     Timeout {
         /// The group.
         group: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
     /// The queue of pending commits is full.
@@ -87,7 +87,7 @@ pub enum GroupError {
         /// How many wait.
         waiting: usize,
     },
-    /// A request failed for good.
+    /// A request failed permanently.
     #[error(transparent)]
     Request(#[from] RequestError),
     /// A partition cannot be read.

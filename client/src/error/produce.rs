@@ -17,18 +17,18 @@ pub enum ProduceError {
     NoMetadata {
         /// The topic.
         topic: String,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
     /// InitProducerId did not succeed within `max.block.ms`. A producer with
     /// `enable.idempotence=false` needs no id.
     #[error("no producer id within {} ms: {reason}", .waited.as_millis())]
     NoProducerId {
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
     /// The topic has no such partition.
@@ -54,7 +54,7 @@ pub enum ProduceError {
     /// The record cannot be written in Kafka's record format.
     #[error("the record cannot be encoded: {reason}")]
     Unencodable {
-        /// The encoder's words.
+        /// The encoder's error message.
         reason: String,
     },
     /// `buffer.memory` stayed full for `max.block.ms`: records are sent faster than they are
@@ -63,10 +63,11 @@ pub enum ProduceError {
     BufferFull {
         /// `buffer.memory`.
         limit: usize,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
     },
-    /// No acknowledgement within `delivery.timeout.ms` or within `retries`. The record may have been written.
+    /// No acknowledgement within `delivery.timeout.ms` or within `retries`. The record may have
+    /// been written.
     #[error("{partition}: not acknowledged after {attempts} attempts in {} ms: {reason}", .waited.as_millis())]
     DeliveryTimeout {
         /// Where the record was going.
@@ -75,7 +76,7 @@ pub enum ProduceError {
         attempts: u32,
         /// How long ago its batch was opened.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
     /// The broker rejected the batch, and it will not be retried.
@@ -85,7 +86,7 @@ pub enum ProduceError {
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
     /// A single-record batch exceeds the broker's request size limit.
@@ -110,7 +111,7 @@ pub enum ProduceError {
     FlushTimeout {
         /// The number of incomplete batches.
         batches: usize,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
     },
 }

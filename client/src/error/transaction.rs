@@ -32,7 +32,7 @@ pub enum TransactionError {
         transactional_id: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
     /// The coordinator did not respond in time. A commit may have succeeded; call `commit` again to
@@ -41,11 +41,11 @@ pub enum TransactionError {
     Timeout {
         /// `transactional.id`.
         transactional_id: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
     /// Another producer has taken over the transactional id, or the id has expired. This producer
@@ -61,7 +61,7 @@ pub enum TransactionError {
         may_be_committed: bool,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
     /// The request to the coordinator failed with a fatal error. After `commit`, the outcome is
@@ -70,7 +70,7 @@ pub enum TransactionError {
     Refused {
         /// `transactional.id`.
         transactional_id: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// The request's error.
         source: Box<RequestError>,
@@ -117,10 +117,11 @@ pub enum Remedy {
     Retry,
     /// Call [`Producer::abort`](crate::Producer::abort), and redo the work in a new transaction.
     Abort,
-    /// A record can never be written as it is: call [`Producer::abort`](crate::Producer::abort), and do not send that record
-    /// again. The producer can go on with other work.
+    /// A record can never be written as it is: call [`Producer::abort`](crate::Producer::abort),
+    /// and do not send that record again. The producer can go on with other work.
     Discard,
-    /// A commit has begun and not ended: call [`Producer::commit`](crate::Producer::commit), which tells its outcome.
+    /// A commit has begun and not ended: call [`Producer::commit`](crate::Producer::commit), which
+    /// tells its outcome.
     Commit,
     /// The transaction is committed: do not do its work again, and begin the next one.
     GoOn,
@@ -190,7 +191,7 @@ pub enum TransformError {
         partition: TopicPartition,
         /// Its offset.
         offset: Offset,
-        /// What the function returned, or else why its record was refused.
+        /// What the function returned, or else why its record was rejected.
         source: Box<dyn StdError + Send + Sync>,
     },
     /// Too many consecutive transactions were aborted.

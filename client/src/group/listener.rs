@@ -72,7 +72,8 @@ impl Rebalance<'_> {
         self.member.seek(partition, to).await
     }
 
-    /// The positions for a transaction, as [`GroupConsumer::offsets`](crate::GroupConsumer::offsets).
+    /// The positions for a transaction, as
+    /// [`GroupConsumer::offsets`](crate::GroupConsumer::offsets).
     #[must_use]
     pub fn offsets(&self) -> GroupOffsets {
         self.member.offsets()
@@ -81,7 +82,7 @@ impl Rebalance<'_> {
     /// Commits, as [`GroupConsumer::commit`](crate::GroupConsumer::commit).
     ///
     /// # Errors
-    /// As there.
+    /// The same as for that method.
     pub async fn commit(&mut self) -> Result<(), GroupError> {
         self.member.commit().await
     }
@@ -89,7 +90,7 @@ impl Rebalance<'_> {
     /// Commits, as [`GroupConsumer::commit_offsets`](crate::GroupConsumer::commit_offsets).
     ///
     /// # Errors
-    /// As there.
+    /// The same as for that method.
     pub async fn commit_offsets(
         &mut self,
         offsets: &[(TopicPartition, CommittedOffset)],

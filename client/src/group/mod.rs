@@ -222,10 +222,11 @@ impl GroupConsumer {
         Ok(records)
     }
 
-    /// Like [`poll`](Self::poll), with whole batches that are not decoded: up to `limit` of them. The two may be mixed.
+    /// Like [`poll`](Self::poll), with whole batches that are not decoded: up to `limit` of them.
+    /// The two may be mixed.
     ///
     /// # Errors
-    /// As [`poll`](Self::poll).
+    /// See [`poll`](Self::poll).
     pub async fn poll_batches(
         &mut self,
         timeout: Duration,
@@ -394,7 +395,8 @@ impl GroupConsumer {
         self.member.shared.membership().member_id().to_owned()
     }
 
-    /// Stops fetching a partition and returning its records, until [`resume`](Self::resume) or until it is given up.
+    /// Stops fetching a partition and returning its records, until [`resume`](Self::resume) or
+    /// until it is revoked.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -488,7 +490,7 @@ impl GroupConsumer {
     /// Like [`commit_offsets`](Self::commit_offsets), without waiting.
     ///
     /// # Errors
-    /// As [`commit_async`](Self::commit_async), and [`GroupError::NotOwned`].
+    /// Like [`commit_async`](Self::commit_async), and [`GroupError::NotOwned`].
     pub fn commit_offsets_async(
         &self,
         offsets: &[(TopicPartition, CommittedOffset)],

@@ -83,7 +83,7 @@ pub(super) struct SealedBatch {
     pub(super) is_unknown: bool,
     /// It was rejected together with other batches, any of which may have caused the error.
     pub(super) is_suspect: bool,
-    /// What the last attempt met.
+    /// The last attempt's error.
     pub(super) last_failure: Option<String>,
     /// Shared by the parts of one batch.
     reservation: Arc<Reservation>,
@@ -344,7 +344,7 @@ fn size_after(builder: &BatchBuilder, timestamp: Timestamp, record: &ProducerRec
     builder.estimated_size_after(timestamp, record.key, record.value, record.headers)
 }
 
-/// A record that can never be sent is refused at once.
+/// A record that can never be sent is rejected at once.
 fn check_size(
     size: usize,
     settings: &ProducerSettings,

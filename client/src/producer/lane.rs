@@ -572,7 +572,7 @@ impl LaneState {
         (Ok(appended), full)
     }
 
-    /// How large a batch may become: `batch.size`, or less where the broker has refused that.
+    /// How large a batch may become: `batch.size`, or less where the broker has rejected that.
     fn batch_bytes(&self, settings: &ProducerSettings) -> usize {
         settings.batch_bytes.min(self.accepted_bytes)
     }

@@ -127,7 +127,7 @@ pub struct ProducerMetrics {
     pub requests: u64,
     /// Batches sent again.
     pub retries: u64,
-    /// Records that failed for good.
+    /// Records that failed permanently.
     pub errors: u64,
     /// Bytes of `buffer.memory` in use: the queue.
     pub buffered_bytes: usize,

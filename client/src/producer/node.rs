@@ -230,7 +230,8 @@ fn collect(queue: &Arc<NodeQueue>, limits: FrameLimits, shared: &Arc<Shared>) ->
         let Some(lane) = queue.ready().pop_front() else {
             break;
         };
-        // A single batch may exceed `max.request.size`: it was checked uncompressed, and codecs can add to it.
+        // A single batch may exceed `max.request.size`: it was checked uncompressed, and codecs can
+        // add to it.
         match lane.take(
             queue,
             room,

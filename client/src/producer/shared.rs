@@ -55,7 +55,8 @@ pub(super) struct Shared {
     /// Partitions with batches to send but no known leader.
     leaderless: Mutex<Vec<Arc<Lane>>>,
     pub(super) metadata_wanted: Notify,
-    /// The runtime of `Producer::new`: a task started during a caller's `send` must not end with that caller's runtime.
+    /// The runtime of `Producer::new`: a task started during a caller's `send` must not end with
+    /// that caller's runtime.
     runtime: Handle,
     tasks: Mutex<Vec<AbortHandle>>,
 }
@@ -125,7 +126,7 @@ impl TopicLanes {
         self.are_some_led.store(are_some_led, Ordering::Relaxed);
     }
 
-    /// The lane of a partition, if the topic is known to have it.
+    /// The accumulator of a partition, if the topic is known to have it.
     pub(super) fn lane(&self, partition: PartitionIndex) -> Option<&Arc<Lane>> {
         self.lanes.get(usize::try_from(partition.get()).ok()?)
     }
@@ -184,7 +185,7 @@ impl Shared {
         }
     }
 
-    /// The lanes of a topic, if its metadata is known.
+    /// The accumulators of a topic, if its metadata is known.
     pub(super) fn topic(&self, name: &str) -> Option<Arc<TopicLanes>> {
         let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
         topics.get(name).cloned()
@@ -210,7 +211,7 @@ impl Shared {
         Some(done)
     }
 
-    /// Every lane of every topic.
+    /// The accumulators of all topics.
     pub(super) fn lanes(&self) -> Vec<Arc<Lane>> {
         let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
         topics

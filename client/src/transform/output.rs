@@ -15,12 +15,13 @@ pub struct Output {
 }
 
 impl Output {
-    /// Copies a record into a batch, as [`Producer::send`] does. The transform waits for its delivery before it commits.
+    /// Copies a record into a batch, as [`Producer::send`] does. The transform waits for its
+    /// delivery before it commits.
     ///
     /// # Errors
-    /// As [`Producer::send`]. Every error fails the transaction, whether or not the function returns it. The transform aborts
-    /// and goes on, unless the record can never be sent: then it stops with
-    /// [`TransformError::Function`](crate::TransformError::Function).
+    /// As [`Producer::send`]. Every error fails the transaction, whether or not the function
+    /// returns it. The transform aborts and goes on, unless the record can never be sent: then it
+    /// stops with [`TransformError::Function`](crate::TransformError::Function).
     pub async fn send(&self, record: impl RecordToSend) -> Result<(), ProduceError> {
         let sent = self.producer.send(record).await.map(drop);
         if let Err(error) = &sent {

@@ -1,7 +1,8 @@
-//! What stands before every request and response.
+//! Request and response headers.
 //!
-//! Before both stands the frame's length, four bytes, big-endian, which counts what follows. The source is Kafka's
-//! protocol guide ("Request Header", "Response Header"); KIP-482 adds tagged fields to the headers of flexible versions.
+//! Both follow the frame length, a big-endian int32 that excludes itself. See "Request Header" and
+//! "Response Header" in Kafka's protocol guide. KIP-482 adds tagged fields to the headers of
+//! flexible versions.
 
 use super::messages::KafkaApi;
 use super::{ReadError, Reader, WriteError, Writer};
@@ -9,30 +10,30 @@ use super::{ReadError, Reader, WriteError, Writer};
 /// The header of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'a> {
-    /// What is asked for; perhaps no [`KafkaApi`].
+    /// The API key, which may not be a known [`KafkaApi`].
     pub api_key: i16,
-    /// In which version.
+    /// The API version.
     pub api_version: i16,
-    /// What the response is to carry.
+    /// Echoed in the response.
     pub correlation_id: i32,
     /// `client.id`.
     pub client_id: Option<&'a str>,
 }
 
 impl<'a> RequestHeader<'a> {
-    /// Reads a header, and returns it with what follows it.
+    /// Decodes a header, and returns it with the remaining bytes.
     ///
-    /// Of an API or a version that is not known, what stands behind the client id cannot be told.
+    /// For an unknown API or version, the layout after the client id is unknown.
     ///
     /// # Errors
-    /// The bytes are no header.
+    /// The header is malformed.
     pub fn decode(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), ReadError> {
         let mut reader = Reader::new(bytes);
         let header = Self {
             api_key: reader.int16("request_api_key")?,
             api_version: reader.int16("request_api_version")?,
             correlation_id: reader.int32("correlation_id")?,
-            // In the flexible header too it is a text with a fixed-width length.
+            // The client id is never a compact string, even in a flexible header.
             client_id: reader.nullable_text("client_id")?,
         };
         let api = KafkaApi::from_key(header.api_key);
@@ -59,9 +60,10 @@ impl<'a> RequestHeader<'a> {
     }
 }
 
-/// Writes the header of a response.
+/// Writes a response header.
 ///
-/// That of `ApiVersions` never has tagged fields: a client that asks does not know yet what the broker can say (KIP-511).
+/// The `ApiVersions` response header never has tagged fields, because the client does not yet know
+/// which versions the broker supports (KIP-511).
 pub fn encode_response_header(
     writer: &mut Writer,
     api: KafkaApi,

@@ -8,7 +8,7 @@ use crate::record::varint::put_unsigned;
 /// A field that cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// It is longer than its encoding can say.
+    /// The field exceeds its encoding's maximum length.
     #[error("field {field} has length {length}, the format ends at {max}")]
     TooLong {
         /// The field's name, as Kafka's schema spells it.
@@ -31,16 +31,16 @@ pub enum WriteError {
 pub struct Writer {
     out: BytesMut,
     flexible: bool,
-    /// Where bytes belong that are not here.
+    /// The positions at which the sender splices in external bytes.
     gaps: Vec<usize>,
-    /// How many bytes that are, all gaps together.
+    /// The total length of all gaps.
     gap_bytes: usize,
 }
 
 /// The bytes of a frame's length.
 const FRAME_LENGTH_BYTES: usize = 4;
 
-/// Kafka counts a string in an int16, and its own code refuses longer ones in compact form too.
+/// String lengths are int16, and Kafka applies the same limit to compact strings.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 /// One less than an int32 holds, as the compact form writes the length plus one.
 const LENGTH_MAX: usize = i32::MAX as usize - 1;
@@ -51,7 +51,7 @@ impl Writer {
         Self::default()
     }
 
-    /// An empty message that is to become a frame: it has room for its length.
+    /// An empty message with a placeholder for the frame length.
     pub fn frame() -> Self {
         let mut writer = Self::new();
         writer.int32(0);
@@ -77,10 +77,10 @@ impl Writer {
         self.out.freeze()
     }
 
-    /// The frame begun with [`frame`](Self::frame), with its length: the pieces before, between and behind its gaps.
+    /// Fills in the length of a [`frame`](Self::frame), and returns its pieces, split at the gaps.
     ///
     /// # Errors
-    /// The frame is longer than its length can say.
+    /// The frame is too long.
     pub fn finish_frame(mut self) -> Result<Vec<Bytes>, WriteError> {
         let length = self.out.len() - FRAME_LENGTH_BYTES + self.gap_bytes;
         if length > LENGTH_MAX {
@@ -102,10 +102,10 @@ impl Writer {
         Ok(pieces)
     }
 
-    /// Bytes that whoever sends the frame puts in here.
+    /// Writes a length prefix and leaves a gap, which the sender fills with `length` bytes.
     ///
     /// # Errors
-    /// They are more than their length can say.
+    /// `length` is too large.
     pub fn gap(&mut self, field: &'static str, length: usize) -> Result<(), WriteError> {
         self.length(field, Some(length), LENGTH_MAX, Self::int32)?;
         self.gaps.push(self.out.len());
@@ -174,7 +174,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Text that may be null, at most 32,767 bytes.
+    /// A nullable string, at most 32,767 bytes.
     pub fn nullable_string(
         &mut self,
         field: &'static str,
@@ -186,7 +186,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Text, at most 32,767 bytes.
+    /// A string, at most 32,767 bytes.
     pub fn string(&mut self, field: &'static str, value: &str) -> Result<(), WriteError> {
         self.nullable_string(field, Some(value))
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 macro_rules! api_keys {
     ($($(#[$about:meta])* $name:ident = $code:literal,)*) => {
-        /// What a request asks for, and what its response answers.
+        /// The API of a request and its response.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum ApiKey {
@@ -39,37 +39,37 @@ api_keys! {
     CreatePartitions = 9,
     /// Settings of topics and brokers, where they come from and what they mean.
     DescribeConfigs = 10,
-    /// All brokers, the fenced ones too, and the quorum.
+    /// All brokers, including fenced ones, and the quorum.
     DescribeCluster = 12,
-    /// Gives a member of the quorum a vote, or takes it away.
+    /// Adds or removes a quorum voter.
     ChangeVoter = 13,
-    /// Has the cluster forget a broker that is gone for good.
+    /// Unregisters a broker that is permanently gone.
     RemoveBroker = 14,
     /// Appends record batches.
     Produce = 16,
     /// Reads record batches.
     Fetch = 17,
-    /// Has record batches pushed as they become readable.
+    /// Subscribes to record batches, which are pushed as they become readable.
     Subscribe = 18,
     /// Allows a subscription to push more bytes.
     SubscribeCredit = 19,
     /// Ends a subscription.
     Unsubscribe = 20,
-    /// Finds offsets by place or time.
+    /// Looks up offsets by log position or timestamp.
     ListOffsets = 21,
     /// Deletes the oldest records of partitions.
     DeleteRecords = 22,
-    /// Gives a producer the id by which its retries are known.
+    /// Allocates a producer id for idempotence.
     InitProducerId = 23,
-    /// Which shard of which broker looks after a group.
+    /// Finds the broker and shard that coordinate a group.
     FindCoordinator = 32,
     /// Joins, stays in and leaves a group.
     ConsumerGroupHeartbeat = 33,
-    /// Stores how far a group has come.
+    /// Commits a group's offsets.
     OffsetCommit = 34,
-    /// Where a group goes on.
+    /// Fetches a group's committed offsets.
     OffsetFetch = 35,
-    /// Forgets where a group goes on.
+    /// Deletes a group's committed offsets.
     OffsetDelete = 36,
     /// The groups of a broker.
     ListGroups = 37,
@@ -77,9 +77,9 @@ api_keys! {
     DescribeGroups = 38,
     /// Deletes groups without members.
     DeleteGroups = 39,
-    /// Who holds and leads partitions, and how far a broker's replicas reach.
+    /// Replica placement, leaders, and the log offsets of a broker's replicas.
     DescribeReplicas = 40,
-    /// Gives partitions other leaders.
+    /// Elects partition leaders.
     ElectLeaders = 41,
     /// Moves replicas to other brokers.
     Reassign = 42,
@@ -87,23 +87,23 @@ api_keys! {
     DrainBroker = 43,
     /// Raises the cluster's feature level.
     FinalizeUpgrade = 44,
-    /// Changes settings of brokers that run.
+    /// Alters dynamic broker configs.
     AlterBrokerConfigs = 45,
-    /// Which shard of which broker looks after a transactional id.
+    /// Finds the broker and shard that coordinate a transactional id.
     FindTransactionCoordinator = 48,
     /// Makes a producer the owner of a transactional id.
     InitTransactions = 49,
     /// Commits or aborts a transaction.
     EndTransaction = 50,
-    /// Stores how far a group has come, as a part of a transaction.
+    /// Commits a group's offsets within a transaction.
     TransactionOffsetCommit = 51,
-    /// Where a group goes on, unless an open transaction may change that.
+    /// Fetches committed offsets that no open transaction is about to change.
     StableOffsetFetch = 52,
     /// The transactional ids of a broker.
     ListTransactions = 53,
     /// State and partitions of transactions.
     DescribeTransactions = 54,
-    /// The producers that partitions remember, and their open transactions.
+    /// The producer state of partitions, including open transactions.
     DescribeProducers = 55,
     /// Aborts a transaction that is open in a partition.
     AbortTransaction = 56,
@@ -128,7 +128,7 @@ impl fmt::Display for ApiKey {
     }
 }
 
-/// What a frame is to its receiver.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum FrameKind {
@@ -138,7 +138,7 @@ pub enum FrameKind {
     Response = 2,
     /// From the broker: an `ErrorResponse` instead of the response.
     Error = 3,
-    /// From the broker, unasked: subscribed records, or a goodbye.
+    /// From the broker, unsolicited: subscribed records, or Goodbye.
     Push = 4,
 }
 

@@ -1,4 +1,4 @@
-//! Writing frames: header and metadata. The payload follows by a vectored write of its owner.
+//! Encodes a frame's header and metadata. The caller appends the payload with a vectored write.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// An encoder that refuses frames above what the receiver accepts.
+    /// An encoder that rejects frames above what the receiver accepts.
     pub fn new(limits: FrameLimits) -> Self {
         Self {
             builder: FlatBufferBuilder::new(),
@@ -30,7 +30,7 @@ impl Encoder {
         self.limits
     }
 
-    /// Takes other limits, once Hello has told the peer's.
+    /// Sets the peer's limits, as learned from Hello.
     pub fn set_limits(&mut self, limits: FrameLimits) {
         self.limits = limits;
     }

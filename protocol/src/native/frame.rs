@@ -17,10 +17,10 @@ pub const FRAME_MAGIC: u16 = 0xC06E;
 /// The only version of the frame there is.
 pub const FRAME_VERSION: u8 = 1;
 
-/// How much [`decode_frame`] makes room for at a time when the rest of a frame is missing.
+/// The step in which [`decode_frame`] reserves capacity for an incomplete frame.
 const RESERVE_STEP: usize = 64 * 1024;
 
-/// The header as it lies on the wire, little-endian.
+/// The header as laid out on the wire, little-endian.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct RawHeader {
@@ -47,9 +47,9 @@ const _: () = {
 /// The largest frame a side accepts. Hello tells the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameLimits {
-    /// Most bytes of metadata in one frame. Default 1 MiB.
+    /// The maximum bytes of metadata in one frame. Default 1 MiB.
     pub max_metadata: u32,
-    /// Most bytes of payload in one frame. Default 100 MiB.
+    /// The maximum bytes of payload in one frame. Default 100 MiB.
     pub max_payload: u32,
 }
 
@@ -63,11 +63,11 @@ impl Default for FrameLimits {
 }
 
 impl FrameLimits {
-    /// What a client accepts of a reply's metadata: a broker may have hundreds of thousands of partitions and groups to
-    /// tell of. Brokers accept less of a request.
+    /// The metadata limit for responses, which may list hundreds of thousands of partitions or
+    /// groups. The limit for requests is lower.
     pub const REPLY_METADATA_BYTES: u32 = 64 * 1024 * 1024;
 
-    /// The same limits, for the frames that go the other way.
+    /// These limits, with the larger metadata limit for responses.
     #[must_use]
     pub const fn for_replies(self) -> Self {
         Self {
@@ -105,13 +105,13 @@ impl FrameLimits {
 /// at a frame's start: close it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// The peer speaks something else.
+    /// The peer uses a different protocol.
     #[error("frame magic is {found:#06x}, expected {FRAME_MAGIC:#06x}")]
     Magic {
         /// The number found.
         found: u16,
     },
-    /// The peer speaks a version of the frame from another time.
+    /// The frame version is unsupported.
     #[error("frame version is {found}, expected {FRAME_VERSION}")]
     Version {
         /// The number found.
@@ -129,7 +129,7 @@ pub enum FrameError {
         /// The bits found.
         found: u16,
     },
-    /// The metadata is said to be longer than the whole.
+    /// The metadata length exceeds the frame length.
     #[error("frame metadata of {metadata} bytes does not fit the frame's {length}")]
     MetadataBeyondFrame {
         /// Bytes of metadata claimed.
@@ -153,7 +153,7 @@ pub enum FrameError {
         /// [`FrameLimits::max_payload`].
         limit: u32,
     },
-    /// Header or metadata were damaged on the way.
+    /// The header or metadata is corrupt.
     #[error("frame CRC-32C is {found:#010x}, its bytes give {computed:#010x}")]
     Crc {
         /// The checksum in the header.
@@ -168,10 +168,10 @@ pub enum FrameError {
 /// Its CRC also covers the metadata and is checked by [`FrameHeader::verify`] once that is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// What the frame is to its receiver.
+    /// The frame's kind.
     pub kind: FrameKind,
-    /// The number of the API. It may be unknown, which the receiver answers under the
-    /// correlation id instead of closing the connection.
+    /// The API key. If it is unknown, the receiver sends an error response and keeps the connection
+    /// open.
     pub api: u16,
     /// Chosen by the requester, repeated by the reply.
     pub correlation_id: u32,
@@ -314,12 +314,12 @@ pub struct Frame {
 
 /// Splits the next frame off `buffer`, without copying.
 ///
-/// `None` means that more bytes must arrive. Room for them is then reserved in steps that never
-/// exceed what is missing, nor the greater of 64 KiB and the bytes already received: a header
-/// that promises 100 MiB costs its sender the sending of them.
+/// Returns `None` if more bytes are needed. Capacity is then reserved in steps of at most the
+/// missing bytes, and at most the greater of 64 KiB and the bytes already received. A header that
+/// merely claims 100 MiB therefore cannot force a large allocation.
 ///
 /// # Errors
-/// Any [`FrameError`]; the connection is then of no more use.
+/// Any [`FrameError`]. The caller must close the connection.
 pub fn decode_frame(
     buffer: &mut BytesMut,
     limits: &FrameLimits,

@@ -1,29 +1,30 @@
-//! What every message has in common: the traits, the errors and the verified read of its table.
+//! Message traits, decode errors, and FlatBuffers verification.
 
 use flatbuffers::{FlatBufferBuilder, Follow, InvalidFlatbuffer, Verifiable, VerifierOptions};
 
 use super::api::{ApiKey, FrameKind};
 use crate::NegativeNumber;
 
-/// Tables within tables: a response, its topics, their partitions, a hint. The rest is room.
+/// The maximum table nesting. Four levels are used (response, topic, partition, hint); the rest is
+/// headroom.
 const MAX_DEPTH: usize = 8;
-/// The least that a table takes: the offset that leads to it and the offset to its vtable.
+/// The minimum size of a table: its offset and its vtable offset.
 const SMALLEST_TABLE_BYTES: usize = 8;
-/// How far shared parts may be counted again. An encoder shares vtables between tables of one
-/// kind; a table of 20 absent fields counts eleven times the bytes it takes.
+/// Bounds the verifier's apparent size, which counts shared vtables once per use. A table with 20
+/// absent fields appears eleven times its real size.
 const MAX_APPARENT_FACTOR: usize = 16;
 
 /// A message that can be sent.
 pub trait EncodeMessage {
-    /// The API that frames with this message name.
+    /// The API key in this message's frames.
     const API: ApiKey;
-    /// The API that push frames with this message name: that of the request which asked for them.
+    /// The API key in push frames: that of the subscribing request.
     const PUSH_API: ApiKey = Self::API;
 
     /// Writes the table and finishes the buffer with it.
     fn encode(&self, builder: &mut FlatBufferBuilder<'_>);
 
-    /// The API that a frame of this kind names.
+    /// The API key for a frame of this kind.
     fn api(kind: FrameKind) -> ApiKey {
         match kind {
             FrameKind::Push => Self::PUSH_API,
@@ -43,7 +44,7 @@ pub trait Message: EncodeMessage + Sized {
     fn decode(metadata: &[u8]) -> Result<Self, DecodeError>;
 }
 
-/// Why metadata is not the message it should be.
+/// Why a frame's metadata could not be decoded.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes are no valid FlatBuffers table of this kind.
@@ -57,7 +58,7 @@ pub enum DecodeError {
         /// What was found.
         source: NegativeNumber,
     },
-    /// A field holds none of the values it may have.
+    /// A field has an unknown value.
     #[error("field {field} holds {value}, which means nothing here")]
     UnknownValue {
         /// The field's name in the schema.
@@ -65,7 +66,7 @@ pub enum DecodeError {
         /// What was found.
         value: i64,
     },
-    /// Fields that exclude or require each other do not.
+    /// A constraint between fields is violated.
     #[error("{table}: {rule}")]
     Inconsistent {
         /// The table's name in the schema.
@@ -92,9 +93,8 @@ fn first_line(error: &InvalidFlatbuffer) -> String {
 
 /// Verifies `metadata` and returns its root table.
 ///
-/// A buffer can lead many offsets to one table, so that few bytes expand into many tables. No
-/// honest encoder does: the number of tables and the bytes counted with repetition are bounded by
-/// the length.
+/// A malicious buffer can point many offsets at one table, so that a few bytes expand into many
+/// tables. The table count and apparent size are therefore limited in proportion to the length.
 pub(super) fn root<'a, T>(metadata: &'a [u8]) -> Result<T::Inner, DecodeError>
 where
     T: Follow<'a> + Verifiable + 'a,

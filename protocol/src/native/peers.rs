@@ -1,6 +1,7 @@
-//! What the nodes of a cluster say to each other: a greeting, then calls. `docs/peers.md` gives the order.
+//! Inter-node messages: a handshake, then RPCs. `docs/peers.md` gives the sequence.
 //!
-//! These travel in native frames, under numbers that are no [`ApiKey`](super::ApiKey)s: no client is offered them.
+//! They use native frames, with API numbers outside [`ApiKey`](super::ApiKey) so that they are
+//! never offered to clients.
 
 use flatbuffers::FlatBufferBuilder;
 
@@ -17,41 +18,41 @@ fields! {
         pub max_version: u16,
         /// The caller.
         pub from: BrokerId,
-        /// The node meant; none: whoever is there.
+        /// The target node; `None` accepts any.
         pub to: Option<BrokerId>,
-        /// The shard meant; none: the metadata thread.
+        /// The target shard; `None` for the metadata thread.
         pub shard: Option<ShardId>,
         /// The caller's cluster, if it has one yet.
         pub cluster_id: Option<String>,
-        /// Random bytes, which make a proof good for this connection only.
+        /// A random nonce that binds the proof to this connection.
         pub nonce: Vec<u8>,
     }
 
-    /// The answer to [`PeerHello`].
+    /// The response to [`PeerHello`].
     pub struct PeerChallenge: PeerChallengeArgs {
         /// The version of these messages, within the caller's range.
         pub version: u16,
-        /// Random bytes, which make a proof good for this connection only.
+        /// A random nonce that binds the proof to this connection.
         pub nonce: Vec<u8>,
     }
 
-    /// Shows that its sender knows the cluster's secret: first the caller, then the node that it has called.
+    /// Proves knowledge of the cluster secret. The caller sends it first, then the callee.
     pub struct PeerProof: PeerProofArgs {
         /// A keyed hash of the two messages before; empty from a node without a secret.
         pub proof: Vec<u8>,
     }
 
-    /// Stands before a call, which is the frame's payload.
+    /// The header of an RPC request, whose body is the frame's payload.
     pub struct PeerCall: PeerCallArgs {
-        /// What is asked.
+        /// The RPC type.
         pub kind: u16,
-        /// The caller's cluster, which it may have joined since its greeting.
+        /// The caller's cluster, which it may have joined since the handshake.
         pub cluster_id: Option<String>,
         /// CRC-32C of the payload.
         pub body_crc: u32,
     }
 
-    /// Stands before an answer, which is the frame's payload.
+    /// The header of an RPC response, whose body is the frame's payload.
     pub struct PeerAnswer: PeerAnswerArgs {
         /// CRC-32C of the payload.
         pub body_crc: u32,
@@ -60,7 +61,7 @@ fields! {
 
 /// A message between nodes.
 pub trait PeerMessage: Sized {
-    /// The number that frames with this message have for their API.
+    /// The API number in this message's frames.
     const API: u16;
 
     /// The metadata of its frame.

@@ -1,4 +1,4 @@
-//! What can be wrong with a record batch, its records aside.
+//! Batch-level validation errors.
 
 use super::header::{BATCH_HEADER_BYTES, BATCH_MAGIC, BATCH_PREFIX_BYTES};
 
@@ -10,7 +10,7 @@ pub enum BatchError {
     Truncated {
         /// Bytes the batch takes, or its header when that is incomplete.
         needed: usize,
-        /// Bytes there are.
+        /// The bytes available.
         available: usize,
     },
     /// The length field leaves no room for the header, or is negative.
@@ -41,7 +41,7 @@ pub enum BatchError {
         /// The field's value.
         last_offset_delta: i32,
     },
-    /// The batch's bytes do not give its CRC.
+    /// The CRC does not match.
     #[error("record batch CRC-32C is {found:#010x}, its bytes give {computed:#010x}")]
     Crc {
         /// The checksum in the header.

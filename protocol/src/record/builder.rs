@@ -18,11 +18,11 @@ use crate::{Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 /// the rest is room for what a codec adds to bytes that do not compress.
 pub const MAX_BATCH_BYTES: usize = 1024 * 1024 * 1024;
 
-/// The checksum follows the records once this many bytes wait for it: they are still in the
-/// processor's cache then, and in a large batch would not be at its end.
+/// Update the CRC after this many bytes, while they are still in the CPU cache. In a large batch
+/// they would be evicted before `finish`.
 const CHECKSUM_STRIDE: usize = 16 * 1024;
 
-/// Why a record cannot be appended to a batch. The batch is as before.
+/// Why a record cannot be appended to a batch. The batch is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The batch would exceed [`MAX_BATCH_BYTES`].
@@ -39,7 +39,7 @@ pub enum AppendError {
     },
 }
 
-/// Marks a batch as the next one of an idempotent producer.
+/// The producer id, epoch and base sequence of an idempotent batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerStamp {
     /// The producer.
@@ -52,8 +52,7 @@ pub struct ProducerStamp {
     pub transactional: bool,
 }
 
-/// Collects records and turns them into a batch. Reusable: its memory, and the codec's, serves
-/// one batch after the other.
+/// Builds batches from records. Reuses its buffers and codec state across batches.
 pub struct BatchBuilder {
     compressor: Compressor,
     capacity_hint: usize,
@@ -64,15 +63,14 @@ pub struct BatchBuilder {
     base_timestamp: Timestamp,
     max_timestamp: Timestamp,
     count: i32,
-    /// CRC-32C of the records up to `checksummed`, which is a place in `buffer`. Without
-    /// compression only.
+    /// The CRC-32C of the records up to index `checksummed` of `buffer`. Unused with compression.
     records_crc: u32,
     checksummed: usize,
 }
 
 impl BatchBuilder {
-    /// A builder of batches with this codec, which will mostly reach `capacity_hint` bytes.
-    /// Memory is taken with the first record.
+    /// Creates a builder for batches of typically `capacity_hint` bytes. Allocates on the first
+    /// append.
     pub fn new(compression: Compression, capacity_hint: usize) -> Self {
         Self {
             compressor: Compressor::new(compression),
@@ -87,8 +85,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Makes room for a batch of `bytes` bytes and no more, so that appending up to there takes no
-    /// memory. What was appended before is copied if the room it has is smaller.
+    /// Reserves capacity for exactly `bytes`, so that appends up to that size do not allocate.
+    /// Growing copies the existing records.
     pub fn make_room(&mut self, bytes: usize) {
         self.capacity_hint = bytes.clamp(BATCH_HEADER_BYTES, MAX_BATCH_BYTES);
         if self.count > 0 && self.capacity_hint > self.buffer.capacity() {
@@ -98,7 +96,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Bytes of memory that the records take, used or not.
+    /// The capacity of the record buffer, in bytes.
     pub fn capacity(&self) -> usize {
         self.buffer.capacity()
     }
@@ -106,7 +104,7 @@ impl BatchBuilder {
     /// Appends a record and returns its offset relative to the batch's first.
     ///
     /// # Errors
-    /// Any [`AppendError`]; the batch is then as before.
+    /// Any [`AppendError`]; the batch is then unchanged.
     #[inline]
     pub fn append(
         &mut self,
@@ -119,11 +117,11 @@ impl BatchBuilder {
         Ok(appended.expect("any size was allowed"))
     }
 
-    /// As [`BatchBuilder::append`], if `fits` agrees to the [`BatchBuilder::size`] that the batch
-    /// would have with the record. `None` means that it did not, and that the batch is as before.
+    /// Like [`BatchBuilder::append`], if `fits` agrees to the [`BatchBuilder::size`] that the batch
+    /// would have with the record. `None` means that it did not, and that the batch is unchanged.
     ///
     /// # Errors
-    /// Any [`AppendError`]; the batch is then as before.
+    /// Any [`AppendError`]; the batch is then unchanged.
     #[inline]
     pub fn append_if(
         &mut self,
@@ -158,8 +156,8 @@ impl BatchBuilder {
         self.count += 1;
 
         let out = &mut self.buffer;
-        // What stands before the key, and before the value, is written in one piece. All lengths
-        // fit an i32: their sum is below MAX_BATCH_BYTES.
+        // Write the varints before the key, and before the value, in one piece each. All lengths
+        // fit in an i32, since their sum is below `MAX_BATCH_BYTES`.
         let mut numbers = Numbers::default();
         numbers.push(body as i64);
         numbers.push(0);
@@ -225,7 +223,7 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[Header<'_>],
     ) -> usize {
-        // A timestamp that append will refuse takes no more than any other.
+        // For an invalid timestamp, assume the longest encoding.
         let timestamp_delta = self.timestamp_delta(timestamp).unwrap_or(i64::MAX);
         let body = body_length(timestamp_delta, self.count, key, value, headers);
         self.size()
@@ -247,7 +245,8 @@ impl BatchBuilder {
                 let records = &self.buffer[BATCH_HEADER_BYTES..];
                 self.compressed.put_bytes(0, BATCH_HEADER_BYTES);
                 self.compressor.compress(records, &mut self.compressed);
-                // Codecs ask for more room than they use, and the batch may have to wait.
+                // Copy to an exact-size buffer: codecs over-allocate, and the batch may stay
+                // queued.
                 BytesMut::from(&self.compressed[..])
             }
         };
@@ -268,7 +267,7 @@ impl BatchBuilder {
         self.checksummed = BATCH_HEADER_BYTES;
     }
 
-    /// The CRC-32C of a batch whose header is written, from what is known of its records.
+    /// Computes the batch's CRC-32C, reusing the incremental CRC of its records.
     fn checksum(&self, batch: &[u8]) -> u32 {
         if self.checksummed == BATCH_HEADER_BYTES {
             return crc32c::crc32c(&batch[CRC_COVERS_FROM..]);
@@ -329,8 +328,7 @@ impl fmt::Debug for BatchBuilder {
     }
 }
 
-/// Bytes of a record after its length. Saturates instead of wrapping: whatever is too large stays
-/// too large.
+/// The size of a record, excluding its length prefix. Saturates on overflow.
 #[inline]
 fn body_length(
     timestamp_delta: i64,

@@ -1,13 +1,14 @@
-//! The checksums of two pieces and of both together: two of them give the third, without the bytes.
+//! CRC-32C arithmetic: given two of crc(A), crc(B) and crc(AB), derives the third without reading
+//! the data.
 //!
-//! CRC-32C is the remainder of the bytes, read as a polynomial, by a fixed one. Bytes behind a piece
-//! multiply its remainder by x^8 each, so that the remainder of both is the first one's times a power
-//! of x, plus the second one's.
+//! A CRC is the remainder of the data, read as a polynomial, modulo a fixed polynomial. Each
+//! appended byte multiplies the remainder by x^8, so crc(AB) is crc(A) times a power of x, plus
+//! crc(B).
 
 /// CRC-32C's polynomial. The highest bit is the coefficient of x^0, here and below.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// x^8, and each the square of the one before: what 1, 2, 4, … bytes multiply by.
+/// Repeated squares of x^8: the multipliers for appending 1, 2, 4, … bytes.
 const POWERS: [u32; 31] = {
     let mut powers = [1 << 23; 31];
     let mut index = 1;
@@ -18,7 +19,7 @@ const POWERS: [u32; 31] = {
     powers
 };
 
-/// The product's remainder.
+/// Multiplies modulo the polynomial.
 const fn multiply(left: u32, right: u32) -> u32 {
     let (mut product, mut shifted) = (0, right);
     let mut bit = 1 << 31;
@@ -33,38 +34,38 @@ const fn multiply(left: u32, right: u32) -> u32 {
     product
 }
 
-/// After so many bytes, the powers begin anew.
+/// The period of the powers, in bytes.
 const CYCLE: usize = (1 << 31) - 1;
 
-/// The CRC-32C of two pieces, one behind the other, by the CRC-32C of each.
+/// Computes crc(AB) from crc(A) and crc(B).
 ///
 /// # Panics
-/// If the second piece has 2 GiB or more.
+/// If B is 2 GiB or longer.
 #[must_use]
 pub fn join(first: u32, second: u32, second_bytes: usize) -> u32 {
     behind(first, second_bytes) ^ second
 }
 
-/// The CRC-32C of the first piece, by those of both together and of the second.
+/// Computes crc(A) from crc(AB) and crc(B).
 ///
 /// # Panics
-/// If the second piece has 2 GiB or more.
+/// If B is 2 GiB or longer.
 #[must_use]
 pub fn first_piece(both: u32, second: u32, second_bytes: usize) -> u32 {
     assert!(second_bytes <= CYCLE, "batches are smaller");
     behind(both ^ second, CYCLE - second_bytes)
 }
 
-/// The CRC-32C of the second piece, by those of both together and of the first.
+/// Computes crc(B) from crc(AB) and crc(A).
 ///
 /// # Panics
-/// If the second piece has 2 GiB or more.
+/// If B is 2 GiB or longer.
 #[must_use]
 pub fn second_piece(both: u32, first: u32, second_bytes: usize) -> u32 {
     behind(first, second_bytes) ^ both
 }
 
-/// What a piece's remainder is multiplied to by so many bytes behind it.
+/// Multiplies a CRC by x^8 for each of `bytes` appended bytes.
 fn behind(piece: u32, bytes: usize) -> u32 {
     assert!(bytes <= CYCLE, "batches are smaller");
     let ones = (0..POWERS.len()).filter(|index| (bytes >> index) & 1 == 1);

@@ -1,7 +1,7 @@
-//! The codecs, framed as Kafka frames them.
+//! Compression codecs, with Kafka's framing.
 //!
-//! Decompression is bounded by the caller's limit and takes memory as output appears, never by a
-//! size that the compressed bytes claim. Output may be up to twice its own size while it grows.
+//! Decompression is bounded by the caller's limit, and allocates as output is produced, never from
+//! a size claimed by the input. A growing buffer may take up to twice the output's size.
 
 use std::io::{Read, Write};
 
@@ -17,13 +17,13 @@ const XERIAL_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 const XERIAL_MAGIC_BYTES: usize = 8;
 /// snappy-java's default block, which Kafka uses.
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
-/// Snappy's longest copy makes 64 bytes of 3; a claim above this ratio is a lie.
+/// Snappy expands 3 bytes to at most 64, so a higher claimed ratio is invalid.
 const SNAPPY_MAX_EXPANSION: usize = 22;
 /// Kafka's default level (`compression.zstd.level`).
 const ZSTD_LEVEL: i32 = 3;
 /// Gzip's levels; any other number stands for its default, as Kafka's -1 does.
 const GZIP_LEVELS: std::ops::RangeInclusive<i32> = 0..=9;
-/// What zstd's output starts with; it then doubles.
+/// The initial size of zstd's output buffer, which then doubles.
 const ZSTD_FIRST_BYTES: usize = 64 * 1024;
 /// `ZSTD_error_dstSize_tooSmall`, one of the codes that zstd_errors.h declares stable. Codes are
 /// returned negated.
@@ -38,18 +38,18 @@ pub enum CompressionError {
         /// The caller's limit.
         limit: usize,
     },
-    /// Not gzip, or damaged.
+    /// Not gzip, or corrupt.
     #[error("gzip: {0}")]
     Gzip(#[source] std::io::Error),
-    /// Not snappy, or damaged.
+    /// Not snappy, or corrupt.
     #[error("snappy: {0}")]
     Snappy(#[from] snap::Error),
-    /// The framing around snappy's blocks is damaged.
+    /// The framing around snappy's blocks is corrupt.
     #[error("snappy: block of {length} bytes where {available} are left")]
     SnappyBlock {
         /// Bytes of the block, as its framing says.
         length: i32,
-        /// Bytes there are.
+        /// The bytes available.
         available: usize,
     },
     /// Snappy claims an output that its input cannot give.
@@ -60,10 +60,10 @@ pub enum CompressionError {
         /// Bytes of input.
         input: usize,
     },
-    /// Not LZ4, or damaged.
+    /// Not LZ4, or corrupt.
     #[error("lz4: {0}")]
     Lz4(#[from] Lz4FrameError),
-    /// Not zstd, or damaged.
+    /// Not zstd, or corrupt.
     #[error("zstd: {reason}")]
     Zstd {
         /// What zstd says.
@@ -74,7 +74,7 @@ pub enum CompressionError {
 /// Decompresses `input` into `out`, whose contents it replaces.
 ///
 /// # Errors
-/// [`CompressionError::TooLarge`] when more than `limit` bytes would come out, or what is wrong
+/// [`CompressionError::TooLarge`] when more than `limit` bytes would be produced, or what is wrong
 /// with the input. `out` then holds nothing of use.
 pub fn decompress(
     codec: Compression,
@@ -102,7 +102,7 @@ pub fn decompress(
 }
 
 fn decompress_gzip(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), CompressionError> {
-    // One byte more than the limit tells "exactly" from "too much".
+    // Read one extra byte to detect output beyond the limit.
     flate2::bufread::MultiGzDecoder::new(input)
         .take((limit as u64).saturating_add(1))
         .read_to_end(out)
@@ -194,7 +194,7 @@ fn decompress_zstd(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), 
 /// Compresses batches with one codec, keeping the codec's state from one to the next.
 pub(super) struct Compressor {
     codec: Compression,
-    /// How hard gzip and zstd try; the others have one way.
+    /// The level for gzip and zstd. Other codecs ignore it.
     level: Option<i32>,
     snappy: snap::raw::Encoder,
     zstd: Option<zstd_safe::CCtx<'static>>,
@@ -205,7 +205,7 @@ impl Compressor {
         Self::with_level(codec, None)
     }
 
-    /// One that tries as hard as `level` says, in the codec's own numbers.
+    /// `level` uses the codec's own scale.
     pub(super) fn with_level(codec: Compression, level: Option<i32>) -> Self {
         Self {
             codec,

@@ -12,17 +12,17 @@ use crate::{Compression, ProducerEpoch, ProducerId, Timestamp, TransactionOutcom
 /// Size of a marker's batch as Kafka and Corelog write it.
 pub const END_MARKER_BYTES: usize = 78;
 
-/// What another writer's marker may hold once it is decompressed.
+/// The decompression limit for markers written by other implementations.
 const MAX_DECOMPRESSED_BYTES: usize = 4096;
 
 /// Ends the open transaction of one producer in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndMarker {
-    /// Whose transaction it ends.
+    /// The transaction's producer id.
     pub producer_id: ProducerId,
     /// The epoch that the producer has from here on.
     pub producer_epoch: ProducerEpoch,
-    /// Whether the transaction's records count.
+    /// Commit or abort.
     pub outcome: TransactionOutcome,
     /// The epoch of the coordinator that decided; -1 where none did.
     pub coordinator_epoch: i32,
@@ -69,8 +69,9 @@ impl EndMarker {
     }
 }
 
-/// One batch as a part of a producer's transaction, without sequences: what a coordinator writes
-/// in the producer's name. [`BatchView::validate`] refuses it, since no client may send it.
+/// Stamps a batch as part of a producer's transaction, without sequence numbers, for a coordinator
+/// writing on the producer's behalf. [`BatchView::validate`] rejects it, since clients may not send
+/// one.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.

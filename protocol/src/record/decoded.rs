@@ -25,8 +25,8 @@ impl<'a> BatchView<'a> {
     /// The CRC is [`BatchView::verify_crc`]'s to check.
     ///
     /// # Errors
-    /// [`BatchError::UnknownCodec`], or any [`CompressionError`]: above all that more than
-    /// `max_decompressed_bytes` would come out.
+    /// [`BatchError::UnknownCodec`], or any [`CompressionError`], for example if more than
+    /// `max_decompressed_bytes` would be produced.
     pub fn records<'s>(
         &self,
         scratch: &'s mut Vec<u8>,
@@ -93,7 +93,7 @@ impl DecodedBatch {
     /// Uncompressed records stay where they are, shared with `bytes`.
     ///
     /// # Errors
-    /// Any [`ReadBatchError`]: above all that more than `max_decompressed_bytes` would come out.
+    /// Any [`ReadBatchError`], for example if more than `max_decompressed_bytes` would be produced.
     pub fn decode(bytes: &Bytes, max_decompressed_bytes: usize) -> Result<Self, ReadBatchError> {
         let (batch, _) = BatchView::parse(bytes)?;
         batch.verify_crc()?;
@@ -104,7 +104,7 @@ impl DecodedBatch {
     /// want checked: one pass over the bytes less.
     ///
     /// # Errors
-    /// As [`DecodedBatch::decode`], but for the CRC.
+    /// Like [`DecodedBatch::decode`], but for the CRC.
     pub fn decode_verified(
         bytes: &Bytes,
         max_decompressed_bytes: usize,
@@ -112,7 +112,7 @@ impl DecodedBatch {
         let (batch, _) = BatchView::parse(bytes)?;
         let mut decompressed = Vec::new();
         let records = if batch.decompress(max_decompressed_bytes, &mut decompressed)? {
-            // The records may be kept for long, the room in which they grew must not.
+            // The records may be long-lived, so release the spare capacity.
             decompressed.shrink_to_fit();
             Bytes::from(decompressed)
         } else {
@@ -162,10 +162,10 @@ impl DecodedBatch {
         RecordIter::new(self.info, &self.records)
     }
 
-    /// Iterates over the records, borrowed, from where another iteration over this batch stood.
+    /// Resumes a borrowed iteration over this batch at `place`.
     ///
     /// # Panics
-    /// If it was one over another batch, which had more bytes.
+    /// If `place` comes from a different, larger batch.
     pub fn borrowed_records_from(&self, place: RecordPlace) -> RecordIter<'_> {
         RecordIter::resume(self.info, &self.records, place)
     }
@@ -199,7 +199,7 @@ impl DecodedBatch {
         self.last_offset
     }
 
-    /// Where the next batch starts at the earliest: where to read on, whatever records are left.
+    /// The offset to fetch next, even if compaction has removed this batch's last records.
     pub fn next_offset(&self) -> Offset {
         Offset::new(self.last_offset.get() + 1)
     }
@@ -228,7 +228,7 @@ impl DecodedBatch {
 /// One record whose bytes are shared with its batch: it keeps the whole batch in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedRecord {
-    /// Its place in the partition.
+    /// The record's offset.
     pub offset: Offset,
     /// The producer's time, or the leader's for a batch of log append time.
     pub timestamp: Timestamp,

@@ -15,14 +15,14 @@ pub const BATCH_MAGIC: i8 = 2;
 /// Where the CRC's coverage starts: at the attributes. Base offset, length, leader epoch and magic
 /// are left out on purpose, so that a broker can set the first and the third.
 pub const CRC_COVERS_FROM: usize = 21;
-/// Where the base offset stands, 8 bytes.
+/// The position of the base offset, 8 bytes.
 pub const BASE_OFFSET_POSITION: usize = 0;
-/// Where the length stands, 4 bytes.
+/// The position of the length, 4 bytes.
 pub const LENGTH_POSITION: usize = 8;
-/// Where the magic stands, 1 byte.
+/// The position of the magic, 1 byte.
 pub const MAGIC_POSITION: usize = 16;
 
-/// The header as it lies on the wire and on disk, big-endian, unaligned.
+/// The header as laid out on the wire and on disk, big-endian, unaligned.
 #[derive(Clone, Debug, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 pub struct BatchHeader {
@@ -55,9 +55,9 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// The size of the whole batch, when the header is coherent and the batch fits `available`
-    /// bytes: magic, a length that leaves room for the header, offsets in range, and a count that
-    /// the offsets allow. A reader of files learns from it how far the CRC goes before it reads on.
+    /// Validates the magic, length, offset range and record count, and returns the batch size,
+    /// which must fit in `available`. This tells a file reader how much to read before it can check
+    /// the CRC.
     ///
     /// # Errors
     /// [`BatchError::Magic`], `Length`, `Truncated`, `OffsetRange` or `Count`.
@@ -164,7 +164,7 @@ impl Attributes {
         )
     }
 
-    /// The same with the mark that the base timestamp holds the delete horizon set or cleared.
+    /// The same with the delete horizon bit set or cleared.
     #[must_use]
     pub const fn with_delete_horizon(self, delete_horizon: bool) -> Self {
         self.with(DELETE_HORIZON, delete_horizon)

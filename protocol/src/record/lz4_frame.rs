@@ -12,8 +12,8 @@ const VERSION: u8 = 0b01;
 const WINDOW_BYTES: usize = 64 * 1024;
 /// A compressed byte stands for at most this many: a run-length byte of 255.
 const MAX_EXPANSION: usize = 255;
-/// Room is first made for so many times the compressed bytes, and then for so many times that: it is
-/// cleared before it is written, and few blocks expand as far as they could.
+/// The initial ratio of output to input size, and the growth factor. The buffer must be zeroed
+/// first, and few blocks reach the maximum expansion.
 const USUAL_EXPANSION: usize = 4;
 
 /// Why bytes are not an LZ4 frame.
@@ -44,12 +44,12 @@ pub enum Lz4FrameError {
         /// Bytes that the descriptor allows.
         limit: usize,
     },
-    /// A block is damaged.
+    /// A block is corrupt.
     #[error("a block is damaged: {0}")]
     Block(#[from] lz4_flex::block::DecompressError),
 }
 
-/// What became of the output.
+/// Whether the output fit within the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Complete,
@@ -101,7 +101,7 @@ fn read_descriptor(input: &mut &[u8]) -> Result<Descriptor, Lz4FrameError> {
         return Err(Lz4FrameError::Dictionary);
     }
     if flags & (1 << 3) != 0 {
-        // The content's size: only a claim.
+        // Skip the content size, which is untrusted.
         take(input, 8)?;
     }
     // The descriptor's checksum.

@@ -1,4 +1,4 @@
-//! What is changed in a batch in place: its header, and the CRC that follows from it.
+//! In-place updates of a batch's header and CRC.
 
 use zerocopy::{FromBytes, IntoBytes};
 
@@ -20,7 +20,7 @@ pub fn patch_base_offset(batch: &mut [u8], base_offset: Offset, leader_epoch: Le
 
 /// Sets the timestamp type to log append time, the greatest timestamp to `now`, and a new CRC.
 ///
-/// The new CRC would hide damage done before: verify the old one first. `batch` must be exactly
+/// The new CRC would mask existing corruption: verify the old one first. `batch` must be exactly
 /// one batch.
 ///
 /// # Panics
@@ -35,7 +35,7 @@ pub fn patch_log_append_time(batch: &mut [u8], now: Timestamp) {
 
 /// Sets the greatest timestamp, and a new CRC: some clients leave it out.
 ///
-/// The new CRC would hide damage done before: verify the old one first.
+/// The new CRC would mask existing corruption: verify the old one first.
 ///
 /// # Panics
 /// If `batch` is not exactly one batch that parses.
@@ -45,8 +45,8 @@ pub fn patch_max_timestamp(batch: &mut [u8], max_timestamp: Timestamp) {
     write_crc(batch);
 }
 
-/// Sets who produced the batch and its numbers, and a new CRC: for a producer that numbers anew what
-/// the broker did not take.
+/// Sets the producer id, epoch and base sequence, and recomputes the CRC. Producers use it to
+/// restamp unwritten batches after an epoch bump.
 ///
 /// # Panics
 /// If `batch` is not exactly one batch that parses.
@@ -60,7 +60,7 @@ pub fn patch_producer(batch: &mut [u8], stamp: ProducerStamp) {
     write_crc(batch);
 }
 
-/// The attributes of the one batch that this is.
+/// Asserts that `batch` is exactly one batch, and returns its attributes.
 fn check_is_one(batch: &[u8]) -> Attributes {
     let (view, rest) = BatchView::parse(batch).expect("only a batch that was parsed is patched");
     assert!(

@@ -1,4 +1,5 @@
-//! Giving a batch another codec, as a leader does whose topic names one.
+//! Recompresses a batch, as a leader does when the topic's `compression.type` requires another
+//! codec.
 
 use bytes::BytesMut;
 
@@ -10,13 +11,13 @@ use super::records::{RecordsInfo, check_lengths};
 use super::view::BatchView;
 use crate::Compression;
 
-/// Appends `batch` with its records compressed by `codec`, which tries as hard as `level` says, in its own
-/// numbers. Nothing else changes but what follows from it: attributes, length and CRC. The old CRC is
-/// [`BatchView::verify_crc`]'s to check before.
+/// Appends `batch`, recompressed with `codec` at the codec-specific `level`. Only the header's
+/// attributes, length and CRC change. The caller must first check the old CRC with
+/// [`BatchView::verify_crc`].
 ///
 /// # Errors
-/// The records cannot be decompressed, above all because more than `max_decompressed_bytes` would come out,
-/// they are not as many and as long as they say, or the new batch is too large for the format. `out` is then as before.
+/// Decompression fails or exceeds `max_decompressed_bytes`, the record count or lengths are
+/// inconsistent, or the result is too large. `out` is then unchanged.
 pub fn recompress(
     batch: &BatchView<'_>,
     codec: Compression,
@@ -26,7 +27,7 @@ pub fn recompress(
 ) -> Result<(), FilterError> {
     let mut decompressed = Vec::new();
     let plain = batch.plain_records(max_decompressed_bytes, &mut decompressed)?;
-    // Under a new CRC nobody could tell any more that they were damaged before.
+    // Validate first: a new CRC would mask existing corruption.
     check_lengths(plain, &RecordsInfo::of(batch))?;
     let mut compressed = BytesMut::new();
     let records = match codec {
@@ -100,7 +101,7 @@ mod tests {
         }
     }
 
-    /// Text that is worth the trouble: repetitions far apart and not quite alike.
+    /// Data on which the level matters: distant, inexact repetitions.
     fn wordy() -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None, 1024);
         for number in 0..2000_u32 {

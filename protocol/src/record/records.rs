@@ -9,7 +9,7 @@ use crate::{Offset, Timestamp, TimestampType};
 /// One record, its bytes borrowed from the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Its place in the partition.
+    /// The record's offset.
     pub offset: Offset,
     /// The producer's time, or the leader's for a batch of log append time.
     pub timestamp: Timestamp,
@@ -104,7 +104,7 @@ pub enum RecordProblem {
         /// The number found.
         length: i32,
     },
-    /// The record, or the last one of the batch, is followed by bytes that belong to nothing.
+    /// There are unexpected bytes after the record or at the end of the batch.
     #[error("{count} bytes follow it that belong to nothing")]
     TrailingBytes {
         /// How many.
@@ -176,17 +176,17 @@ impl RecordsInfo {
 }
 
 impl BatchView<'_> {
-    /// Whether uncompressed records can be read, and fill the batch, as many as it says. Only lengths and offsets are
-    /// looked at: a leader has no time for more.
+    /// Checks that uncompressed records match the header's count and exactly fill the batch.
+    /// Validates only lengths and offsets, to stay cheap on the produce path.
     ///
     /// # Errors
-    /// The first record that cannot be read, or bytes that are left.
+    /// The first malformed record, or trailing bytes.
     pub fn check_lengths(&self) -> Result<(), RecordError> {
         check_lengths(self.records_bytes(), &RecordsInfo::of(self))
     }
 }
 
-/// As [`BatchView::check_lengths`], of plain records.
+/// Like [`BatchView::check_lengths`], of plain records.
 pub(super) fn check_lengths(mut plain: &[u8], info: &RecordsInfo) -> Result<(), RecordError> {
     let mut least_delta = 0;
     for index in 0..info.count {
@@ -240,7 +240,7 @@ pub struct RecordIter<'a> {
     failed: bool,
 }
 
-/// Where an iteration over a batch's records stands, so that another one can go on there.
+/// A saved position from which to resume iterating over a batch's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordPlace {
     bytes_left: usize,
@@ -249,7 +249,7 @@ pub struct RecordPlace {
 }
 
 impl<'a> RecordIter<'a> {
-    /// Where this iteration stands. It means nothing after an error.
+    /// The current position. Invalid after an error.
     #[inline]
     pub fn place(&self) -> RecordPlace {
         RecordPlace {
@@ -259,7 +259,7 @@ impl<'a> RecordIter<'a> {
         }
     }
 
-    /// Goes on over the same records.
+    /// Resumes an iteration over the same records.
     pub(super) fn resume(info: RecordsInfo, records: &'a [u8], place: RecordPlace) -> Self {
         Self {
             info,
@@ -342,8 +342,8 @@ impl<'a> Iterator for RecordIter<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        // Not only the count that the header claims: a caller may reserve by it. One more is the
-        // error that can end the iteration.
+        // Cap the untrusted count by the remaining bytes, since callers may allocate from this
+        // hint. Add one for a final error.
         let records = self.info.count.saturating_sub(self.index) as usize;
         let most = records.min(self.rest.len() / SMALLEST_RECORD_BYTES);
         (0, Some(most + 1))

@@ -2,9 +2,9 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// Most bytes of a 32-bit varint.
+/// The maximum bytes of a 32-bit varint.
 pub(crate) const MAX_VARINT_BYTES: usize = 5;
-/// Most bytes of a 64-bit varint.
+/// The maximum bytes of a 64-bit varint.
 pub(super) const MAX_VARLONG_BYTES: usize = 10;
 
 /// How many bytes [`put_varint`] writes.
@@ -16,7 +16,8 @@ pub(super) fn varint_length(value: i32) -> usize {
 /// How many bytes [`put_varlong`] writes.
 #[inline]
 pub(super) fn varlong_length(value: i64) -> usize {
-    // Seven bits a byte, rounded up. 9/64 is as good as 1/7 up to 64 bits, and a shift instead of a division.
+    // Seven bits a byte, rounded up. 9/64 is as good as 1/7 up to 64 bits, and a shift instead of a
+    // division.
     let bits = 64 - (zigzag(value) | 1).leading_zeros() as usize;
     (bits * 9 + 64) / 64
 }
@@ -53,8 +54,8 @@ pub(crate) fn put_unsigned(out: &mut BytesMut, value: u64) {
     out.put_slice(&bytes[..=length]);
 }
 
-/// Up to six varints that are written in one piece: where there are many records, looking at the
-/// output's capacity for each number costs more than the numbers do.
+/// Buffers up to six varints for a single write. A capacity check per varint would cost more than
+/// encoding it.
 #[derive(Default)]
 pub(super) struct Numbers {
     bytes: [u8; 32],
@@ -89,7 +90,7 @@ fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64
 }
 
-/// What a varint can be instead of a number.
+/// A malformed varint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VarintError {
     /// The bytes end within it.

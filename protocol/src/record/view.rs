@@ -1,4 +1,4 @@
-//! A record batch as it lies in a buffer: its header read in place, its records untouched.
+//! A zero-copy view of a record batch, which reads the header without decoding the records.
 
 use zerocopy::FromBytes;
 
@@ -64,14 +64,15 @@ impl<'a> BatchView<'a> {
         }
     }
 
-    /// Everything a leader checks of a producer's batch without decoding its records: the CRC,
-    /// at least one record, consecutive offsets, a known codec, no mark that only a broker sets,
-    /// timestamps in range, and producer fields that fit together.
+    /// Performs the leader's checks that need no record decoding: the CRC, at least one record,
+    /// consecutive offsets, a known codec, no broker-only attributes, valid timestamps and
+    /// consistent producer fields.
     ///
-    /// Whether a transactional batch is welcome is for the caller to say.
+    /// The caller decides whether a transactional batch is allowed.
     ///
     /// # Errors
-    /// The first [`BatchError`] found; the CRC comes first, so that damage is reported as damage.
+    /// The first [`BatchError`] found. The CRC is checked first, so that corruption is reported as
+    /// such.
     #[inline]
     pub fn validate(&self) -> Result<(), BatchError> {
         self.verify_crc()?;
@@ -230,8 +231,8 @@ impl<'a> BatchView<'a> {
         Timestamp::new(self.header.base_timestamp.get())
     }
 
-    /// When the tombstones in the batch may go (KIP-534): compaction puts it where the base
-    /// timestamp was, which the records' deltas then count from.
+    /// When the batch's tombstones may be removed (KIP-534). Compaction stores this in the base
+    /// timestamp.
     #[inline]
     pub fn delete_horizon(&self) -> Option<Timestamp> {
         let horizon = Timestamp::new(self.header.base_timestamp.get());
@@ -244,8 +245,8 @@ impl<'a> BatchView<'a> {
         Timestamp::new(self.header.max_timestamp.get())
     }
 
-    /// False when the greatest timestamp lies before the first, as with clients that leave it out: Sarama
-    /// before 1.45.1 is one.
+    /// False when the greatest timestamp lies before the first, as with clients that leave it out:
+    /// Sarama before 1.45.1 is one.
     #[inline]
     pub fn has_max_timestamp(&self) -> bool {
         self.max_timestamp() >= self.base_timestamp()

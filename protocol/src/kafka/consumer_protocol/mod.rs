@@ -17,14 +17,14 @@ const NEWEST_VERSION: i16 = 3;
 const STRING_BYTES_MIN: usize = 2;
 const TOPIC_BYTES_MIN: usize = STRING_BYTES_MIN + 4;
 
-/// What a member wants, and what it has.
+/// A member's subscription and owned partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerSubscription {
     /// Topics to consume.
     pub topics: Vec<String>,
     /// For the assignor.
     pub user_data: Option<Bytes>,
-    /// What the member has; versions 1 and up.
+    /// The partitions that the member owns; versions 1 and up.
     pub owned_partitions: Vec<TopicPartitionNames>,
     /// The generation in which it got them; versions 2 and up, `None` without (wire: -1).
     pub generation_id: Option<i32>,
@@ -32,7 +32,7 @@ pub struct ConsumerSubscription {
     pub rack_id: Option<String>,
 }
 
-/// What a member got.
+/// A member's assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerAssignment {
     /// Its partitions.
@@ -41,7 +41,7 @@ pub struct ConsumerAssignment {
     pub user_data: Option<Bytes>,
 }
 
-/// Partitions of one topic, which is named.
+/// Partitions of one topic, identified by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicPartitionNames {
     /// The topic's name.
@@ -54,7 +54,7 @@ impl ConsumerSubscription {
     /// Writes a version from 0 to 3; fields that the version does not have are left out.
     ///
     /// # Errors
-    /// When a text is longer than Kafka's 32,767 bytes.
+    /// A string exceeds Kafka's limit of 32,767 bytes.
     ///
     /// # Panics
     /// For another version.
@@ -79,7 +79,7 @@ impl ConsumerSubscription {
     /// Reads the blob.
     ///
     /// # Errors
-    /// Names the field that is damaged.
+    /// A field is malformed.
     pub fn decode(blob: &[u8]) -> Result<Self, ReadError> {
         let mut blob = Reader::new(blob);
         let version = read_version(&mut blob)?;
@@ -105,7 +105,7 @@ impl ConsumerAssignment {
     /// Writes a version from 0 to 3, which differ in nothing but their number.
     ///
     /// # Errors
-    /// When a text is longer than Kafka's 32,767 bytes.
+    /// A string exceeds Kafka's limit of 32,767 bytes.
     ///
     /// # Panics
     /// For another version.
@@ -119,7 +119,7 @@ impl ConsumerAssignment {
     /// Reads the blob.
     ///
     /// # Errors
-    /// Names the field that is damaged.
+    /// A field is malformed.
     pub fn decode(blob: &[u8]) -> Result<Self, ReadError> {
         let mut blob = Reader::new(blob);
         read_version(&mut blob)?;

@@ -16,7 +16,7 @@ const MEMBER_BYTES_MIN: usize = 6 + 2 * 4 + 1;
 /// A group that its members have synced, or that is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMetadata {
-    /// `consumer`, or what other protocol its members speak; empty where nobody ever joined.
+    /// `consumer`, or another protocol type. Empty if no member has ever joined.
     pub protocol_type: String,
     /// The generation.
     pub generation: i32,
@@ -37,20 +37,19 @@ pub struct ClassicMember {
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub group_instance_id: Option<String>,
-    /// The client's name for itself.
+    /// The member's `client.id`.
     pub client_id: String,
     /// The client's address.
     pub client_host: String,
-    /// How long the member may take to join again. Version 0 has none: its members had the session
-    /// timeout for it.
+    /// The rebalance timeout. Version 0 lacks it, and uses the session timeout.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent.
+    /// The session timeout.
     pub session_timeout_ms: i32,
-    /// What it said for the chosen protocol: a
+    /// The member's metadata for the selected protocol: a
     /// [`ConsumerSubscription`](crate::kafka::ConsumerSubscription) for consumers.
     pub subscription: Bytes,
-    /// What the leader gave it: a [`ConsumerAssignment`](crate::kafka::ConsumerAssignment) for
-    /// consumers.
+    /// The assignment from the group leader: a
+    /// [`ConsumerAssignment`](crate::kafka::ConsumerAssignment) for consumers.
     pub assignment: Bytes,
 }
 

@@ -8,7 +8,7 @@ use crate::{PartitionIndex, Timestamp, TopicId};
 
 const METADATA_HASH_TAG: u32 = 0;
 const CLASSIC_MEMBER_METADATA_TAG: u32 = 0;
-/// How a structure that may be null begins inside of a tagged field.
+/// The first byte of a nullable struct in a tagged field.
 const NULL: u8 = 0;
 const PRESENT: u8 = 1;
 /// The smallest string: its length.
@@ -18,7 +18,7 @@ const PROTOCOL_BYTES_MIN: usize = 3;
 /// The smallest topic: its id, no partitions, no tagged fields.
 const TOPIC_PARTITIONS_BYTES_MIN: usize = 16 + 1 + 1;
 
-/// The state of a group that is in no member's records.
+/// Group-level state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupMetadata {
     /// Raised by every change of members, subscriptions or topics.
@@ -27,14 +27,14 @@ pub struct ConsumerGroupMetadata {
     pub metadata_hash: i64,
 }
 
-/// What a member said of itself.
+/// A member's metadata and subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerGroupMember {
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
     /// The rack it runs in.
     pub rack_id: Option<String>,
-    /// The client's name for itself.
+    /// The member's `client.id`.
     pub client_id: String,
     /// The client's address.
     pub client_host: String,
@@ -42,7 +42,7 @@ pub struct ConsumerGroupMember {
     pub subscribed_topic_names: Vec<String>,
     /// Topics by a regular expression.
     pub subscribed_topic_regex: Option<String>,
-    /// How long it may take to give up partitions; -1: not known.
+    /// The time allowed for revoking partitions; -1 if unknown.
     pub rebalance_timeout_ms: i32,
     /// The assignor it asks for.
     pub server_assignor: Option<String>,
@@ -58,11 +58,11 @@ pub struct ConsumerGroupMember {
 pub struct ClassicProtocol {
     /// The assignor's name.
     pub name: String,
-    /// What the member says for it.
+    /// The member's metadata for this assignor.
     pub metadata: Bytes,
 }
 
-/// For which group epoch the target assignment is.
+/// The epoch of the target assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TargetAssignmentMetadata {
     /// The group epoch.
@@ -78,32 +78,32 @@ pub struct TopicPartitions {
     pub partitions: Vec<PartitionIndex>,
 }
 
-/// Where a member stands on its way from one epoch to the next: Kafka's `MemberState`.
+/// A member's reconciliation state: Kafka's `MemberState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum MemberState {
-    /// It has what its epoch gives it.
+    /// The member has fully reconciled its assignment.
     Stable = 0,
-    /// It must give up partitions before its epoch rises.
+    /// The member must revoke partitions before its epoch is bumped.
     UnrevokedPartitions = 1,
-    /// It waits for partitions that others have yet to give up.
+    /// The member is waiting for others to revoke partitions.
     UnreleasedPartitions = 2,
     /// A state of a later version.
     Unknown = 127,
 }
 
-/// The partitions that a member has.
+/// A member's current assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CurrentMemberAssignment {
-    /// What its next heartbeat must say; -2 for a static member that is away.
+    /// The epoch expected in the next heartbeat; -2 for a static member that has temporarily left.
     pub member_epoch: i32,
-    /// What it may still say when the reply that raised the epoch was lost.
+    /// Also accepted, in case the response that bumped the epoch was lost.
     pub previous_member_epoch: i32,
-    /// How far it has come.
+    /// The reconciliation state.
     pub state: MemberState,
-    /// What it has.
+    /// The assigned partitions.
     pub assigned_partitions: Vec<TopicPartitions>,
-    /// What it was told to give up and may still have.
+    /// The partitions that it must revoke, and may still own.
     pub partitions_pending_revocation: Vec<TopicPartitions>,
 }
 
@@ -118,7 +118,7 @@ pub struct RegularExpression {
     pub timestamp: Timestamp,
 }
 
-/// A value that has its version and waits for its fields.
+/// Returns a writer with the version prefix already written.
 fn version_0() -> Writer {
     let mut value = Writer::new();
     value.int16(0);
@@ -173,7 +173,7 @@ impl ConsumerGroupMember {
         )?;
         value.int32(self.rebalance_timeout_ms);
         value.nullable_string("ServerAssignor", self.server_assignor.as_deref())?;
-        // Without the field, Kafka takes the member for one of the classic protocol.
+        // Always write the field: if it is absent, Kafka treats the member as a classic one.
         let field = match &self.classic_protocols {
             Some(protocols) => encode_classic(self.classic_session_timeout_ms, protocols)?,
             None => Bytes::from_static(&[NULL]),

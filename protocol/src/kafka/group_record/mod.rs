@@ -1,8 +1,8 @@
-//! The records of `__consumer_offsets`: what group coordinators remember.
+//! The records of `__consumer_offsets`, which persist group coordinator state.
 //!
-//! A key is an int16, the record's type, and a body that is never flexible. A value is an int16,
-//! its version, and a body; a record without value, a tombstone, deletes what its key names.
-//! `docs/consumer_offsets.md` shows every field.
+//! A key is an int16 record type followed by a non-flexible body. A value is an int16 version
+//! followed by a body; a tombstone deletes its key. `docs/consumer_offsets.md` documents every
+//! field.
 
 mod classic_group;
 mod consumer_group;
@@ -22,7 +22,7 @@ pub use consumer_group::{
 };
 pub use offset_commit::OffsetCommit;
 
-/// The types of records, as their keys begin.
+/// The record type at the start of each key.
 mod record_type {
     pub(super) const LEGACY_OFFSET_COMMIT: i16 = 0;
     pub(super) const OFFSET_COMMIT: i16 = 1;
@@ -64,13 +64,13 @@ pub enum GroupRecord {
         /// Its epoch.
         value: Option<ConsumerGroupMetadata>,
     },
-    /// What a member of a consumer group said of itself.
+    /// The metadata and subscription of a consumer group member.
     ConsumerGroupMember {
         /// The group.
         group_id: String,
         /// The member.
         member_id: String,
-        /// What it said.
+        /// Its metadata.
         value: Option<ConsumerGroupMember>,
     },
     /// The group epoch for which the target assignment was computed.
@@ -80,7 +80,7 @@ pub enum GroupRecord {
         /// The epoch.
         value: Option<TargetAssignmentMetadata>,
     },
-    /// The partitions that a member shall have.
+    /// A member's target assignment.
     TargetAssignmentMember {
         /// The group.
         group_id: String,
@@ -89,7 +89,7 @@ pub enum GroupRecord {
         /// The partitions.
         value: Option<Vec<TopicPartitions>>,
     },
-    /// The partitions that a member has, and how far it has come on its way to its target.
+    /// A member's current assignment and reconciliation state.
     CurrentMemberAssignment {
         /// The group.
         group_id: String,
@@ -112,14 +112,14 @@ pub enum GroupRecord {
 /// The bytes of a record: its key, and its value unless it is a tombstone.
 pub type EncodedGroupRecord = (Bytes, Option<Bytes>);
 
-/// What a key and a value were.
+/// The result of decoding a key and value.
 #[expect(
     clippy::large_enum_variant,
     reason = "nearly all are records, which a box would only cost an allocation each"
 )]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DecodedGroupRecord {
-    /// A record that coordinators of this version keep.
+    /// A record type that this version uses.
     Record(GroupRecord),
     /// Kafka 4.0's `ConsumerGroupPartitionMetadata`, which the metadata hash replaced (KIP-1101).
     /// Its value is not read.
@@ -137,10 +137,10 @@ pub enum DecodedGroupRecord {
 /// A key or value that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupRecordError {
-    /// The key is not as its type says.
+    /// The key is malformed.
     #[error("the key of a record of __consumer_offsets is damaged: {0}")]
     Key(#[source] ReadError),
-    /// The value is not as its version says.
+    /// The value is malformed.
     #[error(
         "the value of a record of type {record_type} of __consumer_offsets is damaged: {error}"
     )]
@@ -170,7 +170,7 @@ impl GroupRecord {
     /// The record's bytes, in the versions that Kafka 4 writes.
     ///
     /// # Errors
-    /// When a text is longer than Kafka's 32,767 bytes.
+    /// A string exceeds Kafka's limit of 32,767 bytes.
     pub fn encode(&self) -> Result<EncodedGroupRecord, WriteError> {
         use record_type::*;
         match self {
@@ -245,7 +245,7 @@ impl GroupRecord {
     /// [`GroupRecord::OffsetCommit`], which is written as type 1.
     ///
     /// # Errors
-    /// When the bytes are not what the key's type and the value's version say.
+    /// The key or value is malformed.
     pub fn decode(
         key: &[u8],
         value: Option<&[u8]>,
@@ -355,7 +355,7 @@ fn group_of(mut key: Reader<'_>) -> Result<String, GroupRecordError> {
     Ok(group_id)
 }
 
-/// A key of the group's id and one more text.
+/// Reads a key that consists of the group id and one more string.
 fn pair_of(
     mut key: Reader<'_>,
     second: &'static str,
@@ -366,7 +366,7 @@ fn pair_of(
     Ok((group_id, text))
 }
 
-/// The bytes of a value, and whose they are.
+/// An encoded value and its record type.
 struct Value<'a> {
     record_type: i16,
     value: Option<&'a [u8]>,

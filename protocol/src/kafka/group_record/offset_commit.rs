@@ -12,18 +12,18 @@ const TOPIC_ID_TAG: u32 = 0;
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetCommit {
-    /// The next offset that the group wants to read. Some clients commit what stands for the beginning (-2)
-    /// or the end (-1).
+    /// The next offset to consume. Some clients commit the sentinels for earliest (-2) or latest
+    /// (-1).
     pub offset: i64,
     /// Leader epoch of the last record read. Version 1 does not hold it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What the committer wanted to remember.
+    /// Application-defined metadata.
     pub metadata: String,
     /// When it was committed.
     pub commit_timestamp: Timestamp,
     /// When it expires, for clients before Kafka 2.1; `None`: as the broker's settings say.
     pub expire_timestamp: Option<Timestamp>,
-    /// The topic that had the key's name; zero where nobody said.
+    /// The topic id at commit time; zero if unknown.
     pub topic_id: TopicId,
 }
 

@@ -22,7 +22,7 @@ fn hex(lines: &str) -> Vec<u8> {
         .collect()
 }
 
-/// The record has these bytes, and these bytes are the record.
+/// Checks encoding and decoding against these bytes.
 #[track_caller]
 fn golden(record: GroupRecord, key: &str, value: &str) {
     let (key, value) = (hex(key), hex(value));
@@ -689,7 +689,7 @@ proptest! {
         }
     }
 
-    /// What a flipped bit leaves readable is at most as large as what it was read from.
+    /// If a corrupted record still decodes, its size is bounded by that of the input.
     #[test]
     fn a_flipped_bit_never_panics(record in any_record(), at: prop::sample::Index, bit in 0u32..8) {
         let (key, value) = record.encode().unwrap();

@@ -1,23 +1,23 @@
-//! The types that fields of messages have.
+//! Encoding and decoding of message field types.
 
 use crate::TopicId;
 use crate::kafka::{ReadError, Reader, WriteError, Writer};
 
-/// A type of fields.
+/// A type that can be a message field.
 pub(crate) trait Field<'a>: Sized {
-    /// What one takes at least.
+    /// The minimum encoded size.
     fn least_bytes(version: i16, flexible: bool) -> usize;
 
-    /// Reads one.
+    /// Decodes the field.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The field is malformed.
     fn read(reader: &mut Reader<'a>, name: &'static str, version: i16) -> Result<Self, ReadError>;
 
-    /// Writes one.
+    /// Encodes the field.
     ///
     /// # Errors
-    /// It is too long.
+    /// The field is too long.
     fn write(
         &self,
         writer: &mut Writer,
@@ -25,7 +25,7 @@ pub(crate) trait Field<'a>: Sized {
         version: i16,
     ) -> Result<(), WriteError>;
 
-    /// True for the null that some fields are in some versions only.
+    /// Whether the value is null, for fields that are nullable only in some versions.
     fn is_null(&self) -> bool {
         false
     }
@@ -75,8 +75,8 @@ impl Field<'_> for u16 {
     }
 }
 
-/// What has a length, and then bytes. A length takes one byte at least, and in versions that are not
-/// flexible as many as it says here.
+/// Implements `Field` for length-prefixed types. The prefix takes `$bytes` in non-flexible
+/// versions, and at least one byte in flexible ones.
 macro_rules! lengths {
     ($($type:ty, $bytes:literal, $read:ident, $write:ident $(, $is_null:path)?;)*) => {$(
         impl<'a> Field<'a> for $type {
@@ -109,12 +109,12 @@ lengths! {
 /// Record batches in a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Records<'a> {
-    /// There are none, and not even their place.
+    /// Null records.
     #[default]
     Null,
-    /// These.
+    /// Records stored inline.
     Here(&'a [u8]),
-    /// So many bytes, which stay where they are until the response is sent: see [`Writer::gap`].
+    /// This many bytes, spliced in without a copy when the response is sent: see [`Writer::gap`].
     Apart(usize),
 }
 
@@ -189,7 +189,7 @@ impl<'a, T: Field<'a>> Field<'a> for Option<Vec<T>> {
     }
 }
 
-/// A structure that may be null: a byte before it says so.
+/// A nullable struct, prefixed with a presence byte.
 impl<'a, T: Field<'a>> Field<'a> for Option<Box<T>> {
     fn least_bytes(_version: i16, _flexible: bool) -> usize {
         1

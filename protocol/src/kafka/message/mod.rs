@@ -1,10 +1,11 @@
-//! Messages of Kafka's wire protocol, declared field by field with the versions that have them.
+//! Macros that declare versioned Kafka protocol messages.
 //!
-//! A declaration is that of Kafka's JSON schema: the fields in its order, each with its versions, its default, the versions
-//! in which it may be null, and its tag, if it is a tagged field (KIP-482). [`message!`] makes a struct of it that is read
-//! and written in every version of the message. A field that a version lacks is read as its default, and left out.
+//! A declaration mirrors Kafka's JSON schema: the fields in order, each with its versions, default,
+//! nullable versions and tag (KIP-482). [`message!`] generates a struct that can be encoded and
+//! decoded in every version. A field absent from a version decodes as its default, and is not
+//! encoded.
 //!
-//! Texts and bytes are borrowed from what is read. What is allocated for arrays is bounded by the length of the message.
+//! Strings and bytes borrow from the input. Array allocations are bounded by the message length.
 
 mod field;
 #[cfg(test)]
@@ -17,36 +18,36 @@ pub use field::Records;
 
 use super::{ReadError, Reader, WriteError, Writer};
 
-/// A request or a response: what stands behind its header.
+/// The body of a request or response.
 pub trait KafkaMessage<'a>: Sized {
     /// The versions that can be read and written.
     const VERSIONS: std::ops::RangeInclusive<i16>;
     /// The first version with tagged fields, and with lengths as varints.
     const FLEXIBLE_FROM: i16;
 
-    /// Reads a message. Bytes behind its last field mean nothing, as for Kafka's brokers: librdkafka 2.16 sends some behind
-    /// a Metadata request for all topics.
+    /// Decodes a message. Like Kafka's brokers, ignores trailing bytes: librdkafka 2.16 sends some
+    /// after a Metadata request for all topics.
     ///
     /// # Errors
-    /// A field that is damaged or not there.
+    /// A field is malformed or missing.
     ///
     /// # Panics
-    /// If [`VERSIONS`](Self::VERSIONS) lacks the version.
+    /// If `version` is outside [`VERSIONS`](Self::VERSIONS).
     fn decode(bytes: &'a [u8], version: i16) -> Result<Self, ReadError>;
 
-    /// Writes the message behind what is there.
+    /// Appends the message to `writer`.
     ///
     /// # Errors
-    /// A field that the version cannot say.
+    /// A field cannot be represented in this version.
     ///
     /// # Panics
-    /// If [`VERSIONS`](Self::VERSIONS) lacks the version.
+    /// If `version` is outside [`VERSIONS`](Self::VERSIONS).
     fn encode(&self, writer: &mut Writer, version: i16) -> Result<(), WriteError>;
 
-    /// The message alone.
+    /// Encodes the message into a new buffer, without a header.
     ///
     /// # Errors
-    /// As [`encode`](Self::encode).
+    /// See [`encode`](Self::encode).
     fn to_bytes(&self, version: i16) -> Result<Bytes, WriteError> {
         let mut writer = Writer::new();
         self.encode(&mut writer, version)?;
@@ -54,7 +55,8 @@ pub trait KafkaMessage<'a>: Sized {
     }
 }
 
-/// Declares structs of fields: `name: Type [versions]`, then `null [versions]`, `= default` and `tag N` where it has them.
+/// Declares structs of fields: `name: Type [versions]`, then `null [versions]`, `= default` and
+/// `tag N` where it has them.
 macro_rules! fields {
     ($(
         $(#[$attribute:meta])*
@@ -232,12 +234,12 @@ macro_rules! message {
 
 pub(super) use {fields, message};
 
-/// The elements of arrays take at most this many bytes for each byte of their message. Nothing that a client has a reason
-/// to send takes as much; a message of nothing but empty elements would take more.
+/// The memory budget for decoded arrays, per byte of input. Legitimate requests stay below it; a
+/// message of only empty elements would exceed it.
 const MEMORY_PER_BYTE: usize = 32;
-/// What even the shortest message may take.
+/// The minimum budget, for short messages.
 const MEMORY_FLOOR: usize = 64 * 1024;
-/// What no message may take, however long it is.
+/// The maximum budget, for any message.
 const MEMORY_MAX: usize = 64 * 1024 * 1024;
 
 pub(super) fn decode<'a, M: KafkaMessage<'a> + Field<'a>>(

@@ -1,4 +1,4 @@
-//! Random contents of messages.
+//! Random message generation for tests.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -6,12 +6,12 @@ use rand::{Rng, SeedableRng};
 use crate::TopicId;
 use crate::kafka::Records;
 
-/// What can be made up.
+/// A type that can be randomly generated.
 pub(in crate::kafka) trait Sample: Sized {
-    /// Anything that the version can say.
+    /// A random value that is valid in `version`.
     fn sample(random: &mut Random, version: i16) -> Self;
 
-    /// Null, where it is one of the values.
+    /// The null value, if the type is nullable.
     fn null() -> Option<Self> {
         None
     }
@@ -31,7 +31,7 @@ impl Random {
         }
     }
 
-    /// Turns bits, and writes lengths that nothing has.
+    /// Flips bits and writes implausible lengths.
     pub(in crate::kafka) fn damage(&mut self, bytes: &mut [u8]) {
         if bytes.is_empty() {
             return;
@@ -46,7 +46,7 @@ impl Random {
         }
     }
 
-    /// Of these numbers, rather the small ones; the large ones show where lengths take more bytes.
+    /// Usually small; occasionally up to `most`, to cover multi-byte lengths.
     fn count(&mut self, most: usize) -> usize {
         let most = if self.0.random_ratio(1, 20) { most } else { 3 };
         self.0.random_range(0..=most)

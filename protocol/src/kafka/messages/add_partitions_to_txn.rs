@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn. Versions 4 and 5 are what Kafka's brokers say among themselves.
+//! AddPartitionsToTxn. Versions 4 and 5 are omitted: Kafka uses them only between brokers.
 
 use crate::kafka::message::{fields, message};
 

@@ -1,6 +1,7 @@
-//! Damaged messages of every kind and version: no decoder panics, and none takes more memory than its input can justify.
+//! Fuzzes every message and version: no decoder may panic, or allocate out of proportion to its
+//! input.
 //!
-//! `CORELOG_TEST_FUZZ_SECONDS` has it go on for so long, with other damage at each start.
+//! Set `CORELOG_TEST_FUZZ_SECONDS` to run for that long with a fresh seed.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::{Duration, Instant};
@@ -19,11 +20,11 @@ mod damage;
 
 use counting_allocator::measure;
 
-/// What a reader may take for elements, twice: a list that grows is there twice for a moment.
+/// The memory allowed per input byte, doubled because a growing `Vec` briefly has two allocations.
 const FACTOR: usize = 2 * 16;
 /// For a few elements, and the text of an error.
 const SLACK: usize = 2 * 64 * 1024;
-/// Rounds over all messages and versions where nobody asks for seconds.
+/// The default number of passes over all messages and versions.
 const ROUNDS: u32 = 30;
 
 #[test]
@@ -69,7 +70,7 @@ fn damaged(whole: &[u8], random: &mut StdRng) -> Vec<u8> {
     }
 }
 
-/// The message up to somewhere, and from there on the same few bytes again and again behind a large count.
+/// A random prefix of the message, followed by a large count and a repeated byte pattern.
 fn many_elements(whole: &[u8], random: &mut StdRng) -> Vec<u8> {
     let mut bytes = whole[..random.random_range(0..=whole.len())].to_vec();
     let count = random.random_range(1..1 << 22);
@@ -99,7 +100,7 @@ fn attempt(decoder: &Decoder, version: i16, bytes: &[u8]) -> bool {
     if let Some(error) = &error {
         assert!(!error.contains('\n'), "one line: {error}");
     }
-    // A stranger's first bytes are read as a header, whatever they are.
+    // The first bytes from any client are decoded as a header, so fuzz that too.
     let (header, taken) = measure(|| RequestHeader::decode(bytes).is_ok());
     assert!(
         taken.peak_bytes <= SLACK,

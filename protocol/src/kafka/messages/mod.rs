@@ -1,7 +1,7 @@
-//! The messages that Kafka's clients and tools send, and their answers.
+//! Kafka protocol requests and responses.
 //!
-//! The source is the JSON schemas of Apache Kafka 4 (`clients/src/main/resources/common/message`), whose names the structs
-//! and fields carry. Versions that Kafka 4 no longer speaks are left out.
+//! Structs and fields are named after the JSON schemas of Apache Kafka 4
+//! (`clients/src/main/resources/common/message`). Versions that Kafka 4 has removed are omitted.
 #![allow(missing_docs, reason = "the fields are those of Kafka's schemas")]
 #![allow(
     elided_lifetimes_in_paths,
@@ -71,7 +71,7 @@ mod tests;
 
 macro_rules! apis {
     ($($name:ident = $key:literal, $request:ident, $response:ident;)*) => {
-        /// What can be asked for.
+        /// The supported Kafka APIs.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum KafkaApi {
@@ -113,10 +113,11 @@ macro_rules! apis {
                 }
             }
 
-            /// The versions that a broker says it takes: those that can be read.
+            /// The versions advertised in ApiVersions.
             ///
-            /// Of Produce the lowest is 0, although no version below 3 is taken, as Kafka 4 has it: librdkafka takes a
-            /// broker that starts higher for one that cannot decompress (KAFKA-18659).
+            /// As in Kafka 4, Produce is advertised from version 0 although versions below 3 are
+            /// rejected. Otherwise librdkafka assumes that the broker does not support compression
+            /// (KAFKA-18659).
             #[must_use]
             pub fn advertised_versions(self) -> std::ops::RangeInclusive<i16> {
                 let taken = self.versions();

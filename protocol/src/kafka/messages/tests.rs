@@ -1,5 +1,5 @@
-//! Every message in every version, against the crate `kafka-protocol`: what we write, it reads and writes again, byte for
-//! byte; and what it has written, we read as what it was.
+//! Checks every message and version against the `kafka-protocol` crate. It must re-encode our bytes
+//! identically, and we must decode its output to the original value.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::{Buf, BytesMut};
@@ -43,8 +43,7 @@ where
     }
 }
 
-/// # Panics
-/// Damaged bytes make it panic; an error is what they should make.
+/// Checks that corrupt input never causes a panic.
 fn damage<'a, M>(name: &str)
 where
     M: KafkaMessage<'a> + Sample,
@@ -56,7 +55,7 @@ where
             let mut damaged: Vec<u8> = bytes.to_vec();
             random.damage(&mut damaged);
             let damaged: &'a [u8] = Vec::leak(damaged);
-            // Whatever comes of it, it comes.
+            // Any result is fine, as long as it does not panic.
             let _ = M::decode(damaged, version);
             for end in 0..bytes.len().min(64) {
                 let cut: &'a [u8] = Vec::leak(bytes[..end].to_vec());
@@ -69,7 +68,7 @@ where
     }
 }
 
-/// What a message is read by.
+/// A type-erased decoder of one message.
 pub(super) struct Decoder {
     pub(super) name: &'static str,
     pub(super) versions: std::ops::RangeInclusive<i16>,
@@ -85,7 +84,7 @@ macro_rules! messages {
             $(compare::<$message, oracle::$message>(stringify!($message));)*
         }
 
-        /// All decoders; they answer with the error's text.
+        /// All decoders. Each returns its error message, if any.
         pub(super) const DECODERS: &[Decoder] = &[$(Decoder {
             name: stringify!($message),
             versions: <$message as KafkaMessage<'_>>::VERSIONS,

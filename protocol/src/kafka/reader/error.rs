@@ -1,4 +1,4 @@
-//! What can be wrong with Kafka's primitive types.
+//! Errors from decoding Kafka's primitive types.
 
 /// Why a field could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,7 +20,7 @@ pub enum ReadProblem {
     Truncated {
         /// Bytes the field takes.
         needed: usize,
-        /// Bytes there are.
+        /// The bytes available.
         available: usize,
     },
     /// A length or count is below -1, which is the only negative one that has a meaning.
@@ -38,7 +38,7 @@ pub enum ReadProblem {
         count: usize,
         /// Bytes of the smallest element.
         element_bytes: usize,
-        /// Bytes there are.
+        /// The bytes available.
         available: usize,
     },
     /// An array's elements would take more memory than a message of this size may.
@@ -53,7 +53,7 @@ pub enum ReadProblem {
     /// The text is not UTF-8.
     #[error("is not UTF-8")]
     NotUtf8,
-    /// The text is longer than Kafka's are in either encoding.
+    /// The string exceeds Kafka's length limit.
     #[error("has {length} bytes, a text has at most 32767")]
     TooLong {
         /// The length found.
@@ -74,7 +74,7 @@ pub enum ReadProblem {
         /// The tag found.
         tag: u32,
     },
-    /// The message ended before its bytes did.
+    /// There are bytes after the last field.
     #[error("{extra} bytes follow the last field")]
     Trailing {
         /// Bytes left over.

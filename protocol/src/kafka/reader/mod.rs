@@ -11,7 +11,8 @@ use crate::record::varint::{MAX_VARINT_BYTES, VarintError, take_unsigned};
 
 pub use error::{ReadError, ReadProblem};
 
-/// Counted for each element of an array at least: however short it is, something is answered about it.
+/// The minimum memory charged per array element, since even a tiny one produces an entry in the
+/// response.
 const ANSWERED_BYTES: usize = 64;
 
 /// Takes fields off the front of a message.
@@ -25,7 +26,7 @@ pub struct Reader<'a> {
     /// Position of the end of `rest` in the whole message.
     end: usize,
     flexible: bool,
-    /// What the elements of arrays may still take.
+    /// The remaining memory budget for arrays.
     memory: usize,
 }
 
@@ -40,8 +41,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bounds what all arrays read from here on may take together. An element can be much larger in memory than in
-    /// the bytes.
+    /// Limits the total memory of all arrays read from now on. A decoded element can be much larger
+    /// than its encoding.
     pub const fn limit_memory(&mut self, bytes: usize) {
         self.memory = bytes;
     }
@@ -180,17 +181,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Text that may be null.
+    /// A nullable string.
     pub fn nullable_string(&mut self, field: &'static str) -> Result<Option<String>, ReadError> {
         Ok(self.nullable_text(field)?.map(str::to_owned))
     }
 
-    /// Text.
+    /// A string.
     pub fn string(&mut self, field: &'static str) -> Result<String, ReadError> {
         self.text(field).map(str::to_owned)
     }
 
-    /// Text that may be null, borrowed.
+    /// A nullable string, borrowed.
     pub fn nullable_text(&mut self, field: &'static str) -> Result<Option<&'a str>, ReadError> {
         let position = self.position();
         let Some(length) = self.length(field, |r, f| r.int16(f).map(i32::from))? else {
@@ -209,7 +210,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Text, borrowed.
+    /// A string, borrowed.
     pub fn text(&mut self, field: &'static str) -> Result<&'a str, ReadError> {
         let position = self.position();
         self.nullable_text(field)?
@@ -231,7 +232,7 @@ impl<'a> Reader<'a> {
             .ok_or(Self::error_at(position, field, ReadProblem::Null))
     }
 
-    /// Bytes that may be null, copied: what they came in may be much larger than they are.
+    /// Nullable bytes, copied so that they do not keep a large input buffer alive.
     pub fn nullable_bytes(&mut self, field: &'static str) -> Result<Option<Bytes>, ReadError> {
         Ok(self.nullable_slice(field)?.map(Bytes::copy_from_slice))
     }
@@ -244,7 +245,7 @@ impl<'a> Reader<'a> {
     }
 
     /// An array that may be null. `element_bytes` is the size of the smallest element: a count that
-    /// the bytes left cannot hold is refused before anything is reserved.
+    /// the bytes left cannot hold is rejected before anything is reserved.
     pub fn nullable_array<T>(
         &mut self,
         field: &'static str,
@@ -332,12 +333,12 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The tagged fields of a structure of which we know none.
+    /// Skips all tagged fields.
     pub fn skip_tagged_fields(&mut self) -> Result<(), ReadError> {
         self.tagged_fields(|_, _| Ok(false))
     }
 
-    /// Refuses bytes after the last field of `what`.
+    /// Rejects bytes after the last field of `what`.
     pub fn finish(self, what: &'static str) -> Result<(), ReadError> {
         match self.rest.len() {
             0 => Ok(()),

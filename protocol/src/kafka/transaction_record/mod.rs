@@ -1,7 +1,7 @@
-//! The records of `__transaction_state`: what coordinators of transactions remember.
+//! The records of `__transaction_state`, which persist transaction coordinator state.
 //!
-//! The key names a transactional id, and the value is all that is known of it; a record without value, a
-//! tombstone, says that the id is forgotten. `docs/transaction_state.md` shows every field.
+//! The key is a transactional id, and the value is its complete state; a tombstone deletes the id.
+//! `docs/transaction_state.md` documents every field.
 
 #[cfg(test)]
 mod tests;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::{ReadError, ReadProblem, Reader, WriteError, Writer};
 use crate::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TransactionState};
 
-/// The only type of record, as its key begins.
+/// The only record type, at the start of each key.
 const RECORD_TYPE: i16 = 0;
 /// The version of values that is written, and the first with tagged fields.
 const NEWEST_VERSION: i16 = 1;
@@ -30,32 +30,34 @@ pub struct TransactionRecord {
     pub value: Option<TransactionValue>,
 }
 
-/// Where a transactional id stands: Kafka's `TransactionLogValue`.
+/// The state of a transactional id: Kafka's `TransactionLogValue`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionValue {
-    /// The producer that has the id. While a transaction is being ended: that of its markers.
+    /// The producer id. While a transaction is completing, the id to write in its markers.
     pub producer_id: ProducerId,
     /// Its epoch.
     pub producer_epoch: ProducerEpoch,
     /// The producer id before the epoch was last raised. Version 0 does not hold it.
     pub previous_producer_id: Option<ProducerId>,
-    /// The producer id once the markers are written, where the epochs are used up. Version 0 does not hold it.
+    /// The producer id to use after the markers are written, if the epoch is exhausted. Absent in
+    /// version 0.
     pub next_producer_id: Option<ProducerId>,
     /// How long a transaction may stay open.
     pub timeout_ms: i32,
-    /// Where the latest transaction stands.
+    /// The state of the latest transaction.
     pub state: TransactionState,
     /// The partitions of a transaction that is open or being ended.
     pub topics: Vec<TransactionTopic>,
-    /// When this value came about.
+    /// The time of the last update.
     pub updated: Timestamp,
     /// When the latest transaction began.
     pub started: Option<Timestamp>,
-    /// Kafka's `transaction.version`: from 2 on, the end of a transaction raises the epoch (KIP-890).
+    /// Kafka's `transaction.version`: from 2 on, the end of a transaction raises the epoch
+    /// (KIP-890).
     pub client_version: i16,
 }
 
-/// The partitions that a transaction has of one topic.
+/// A transaction's partitions in one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionTopic {
     /// The topic's name.
@@ -68,10 +70,10 @@ pub struct TransactionTopic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionRecordError {
-    /// The key is not as its type says.
+    /// The key is malformed.
     #[error("the key of a record of __transaction_state is damaged: {0}")]
     Key(#[source] ReadError),
-    /// The value is not as its version says.
+    /// The value is malformed.
     #[error("the value of a record of __transaction_state is damaged: {0}")]
     Value(#[from] ReadError),
     /// The value has a version that we do not know, so a newer broker wrote it.
@@ -95,7 +97,7 @@ impl TransactionRecord {
     /// The key, and the value unless it is a tombstone, as Kafka 4 writes them.
     ///
     /// # Errors
-    /// When a text is longer than Kafka's 32,767 bytes.
+    /// A string exceeds Kafka's limit of 32,767 bytes.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), WriteError> {
         let mut key = Writer::new();
         key.int16(RECORD_TYPE);
@@ -107,7 +109,7 @@ impl TransactionRecord {
     /// Reads a record's key and value. `None` for a type of record that a later version has added.
     ///
     /// # Errors
-    /// When the bytes are not what the key's type and the value's version say.
+    /// The key or value is malformed.
     pub fn decode(
         key: &[u8],
         value: Option<&[u8]>,

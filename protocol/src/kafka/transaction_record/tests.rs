@@ -78,7 +78,7 @@ fn decode(value: &[u8]) -> Result<TransactionValue, TransactionRecordError> {
     Ok(record.unwrap().value.unwrap())
 }
 
-/// The value has these bytes, and these bytes are the value.
+/// Checks encoding and decoding against these bytes.
 #[track_caller]
 fn golden(value: TransactionValue, bytes: &[&str]) {
     let (key, encoded) = record(Some(value.clone())).encode().unwrap();

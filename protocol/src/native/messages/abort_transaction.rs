@@ -1,4 +1,4 @@
-//! AbortTransaction: an operator ends a transaction that holds a partition's readers back (KIP-664).
+//! AbortTransaction: lets an operator abort a hanging transaction (KIP-664).
 
 use crate::native::table::fields;
 use crate::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
@@ -16,15 +16,15 @@ fields! {
         pub producer_id: ProducerId,
         /// The epoch of the open transaction.
         pub producer_epoch: ProducerEpoch,
-        /// Of the producer's last marker in the partition, as DescribeProducers tells it.
+        /// The coordinator epoch of the producer's last marker, from DescribeProducers.
         pub coordinator_epoch: Option<i32>,
     }
 
-    /// Without an error, the transaction is aborted.
+    /// On success, the transaction is aborted.
     pub struct AbortTransactionResponse: AbortTransactionResponseArgs {
         /// Why it was not aborted.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 }

@@ -26,11 +26,11 @@ fields! {
     pub struct ConfigChange: ConfigChangeArgs {
         /// The key.
         pub name: String,
-        /// The new value; none: back to the default.
+        /// The new value; `None` restores the default.
         pub value: Option<String>,
     }
 
-    /// What became of each topic, in the request's order.
+    /// The result for each topic, in request order.
     pub struct AlterTopicConfigsResponse: AlterTopicConfigsResponseArgs {
         /// The topics.
         pub topics: Vec<AlteredTopic>,
@@ -42,7 +42,7 @@ fields! {
         pub name: String,
         /// Why it was not changed.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 }

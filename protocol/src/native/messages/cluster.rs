@@ -1,12 +1,12 @@
-//! DescribeCluster, ChangeVoter, RemoveBroker, FinalizeUpgrade and AlterBrokerConfigs: the brokers and the quorum, as an
-//! operator sees and changes them.
+//! Cluster administration: DescribeCluster, ChangeVoter, RemoveBroker, FinalizeUpgrade and
+//! AlterBrokerConfigs.
 
 use super::ConfigChange;
 use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode};
 
 fields! {
-    /// Asks for all brokers, the fenced ones too, and for the quorum. It is answered without a controller as well.
+    /// Describes all brokers, including fenced ones, and the quorum. Works without a controller.
     #[derive(Copy, Default)]
     pub struct DescribeClusterRequest: DescribeClusterRequestArgs {}
 
@@ -14,11 +14,12 @@ fields! {
     pub struct DescribeClusterResponse: DescribeClusterResponseArgs {
         /// The cluster.
         pub cluster_id: String,
-        /// Whose view of the quorum this is: the controller's, or without one that of the broker that was asked.
+        /// The node that reported this view: the controller or, if there is none, the responding
+        /// broker.
         pub seen_by: BrokerId,
-        /// The voter that decides about metadata. There is none while most voters cannot reach each other.
+        /// The active controller. `None` while no majority of voters is connected.
         pub controller: Option<BrokerId>,
-        /// Rises with every election.
+        /// The Raft term.
         pub term: u64,
         /// Entries of the metadata log that are committed.
         pub committed: u64,
@@ -40,7 +41,8 @@ fields! {
         pub shards: u16,
         /// Its `broker.rack`.
         pub rack: Option<String>,
-        /// True if it leads nothing and gets no new partitions: it has stopped, is silent, or is starting.
+        /// Whether it is fenced (stopped, unresponsive or starting), and so leads nothing and gets
+        /// no new partitions.
         pub fenced: bool,
     }
 
@@ -48,21 +50,21 @@ fields! {
     pub struct QuorumMember: QuorumMemberArgs {
         /// Its `broker.id`.
         pub id: BrokerId,
-        /// True if it votes; the others only learn what was decided.
+        /// True for a voter, false for an observer.
         pub voter: bool,
         /// Where the other nodes reach it, as `host:port`.
         pub address: Option<String>,
         /// Entries of the metadata log that it holds, where that is known.
         pub holds: Option<u64>,
-        /// Milliseconds since it was heard; none if it never was.
+        /// Milliseconds since the last contact; `None` if there was none.
         pub silent_ms: Option<u64>,
-        /// The version of the program that it runs, if it was heard.
+        /// Its software version, if known.
         pub version: Option<String>,
-        /// Why it does not vouch for its shards, in its own words.
+        /// The shard or disk fault that the node reports, if any.
         pub trouble: Option<String>,
     }
 
-    /// Gives a member of the quorum a vote, or takes it away.
+    /// Adds or removes a quorum voter.
     #[derive(Copy)]
     pub struct ChangeVoterRequest: ChangeVoterRequestArgs {
         /// The member.
@@ -71,31 +73,31 @@ fields! {
         pub votes: bool,
     }
 
-    /// Without an error, the change is committed.
+    /// On success, the change is committed.
     pub struct ChangeVoterResponse: ChangeVoterResponseArgs {
-        /// Why the controller refused.
+        /// The controller's error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 
-    /// Has the cluster forget a broker that is gone for good.
+    /// Unregisters a broker that is permanently gone.
     #[derive(Copy)]
     pub struct RemoveBrokerRequest: RemoveBrokerRequestArgs {
         /// The broker.
         pub id: BrokerId,
-        /// Partitions of which it has the only complete replica go on with what another has, or begin anew, empty.
-        /// Otherwise they are a reason to refuse.
+        /// Partitions whose only complete replica is on this broker continue from another replica,
+        /// or restart empty. If false, such partitions cause the request to be rejected.
         pub abandon_partitions: bool,
     }
 
-    /// Without an error, the broker is forgotten.
+    /// On success, the broker is unregistered.
     pub struct RemoveBrokerResponse: RemoveBrokerResponseArgs {
-        /// Why the controller refused.
+        /// The controller's error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// How many partitions were given up.
+        /// The number of abandoned partitions.
         pub abandoned: u32,
     }
 
@@ -108,28 +110,28 @@ fields! {
         pub validate_only: bool,
     }
 
-    /// Without an error, the cluster is at the level.
+    /// On success, the cluster is at the level.
     pub struct FinalizeUpgradeResponse: FinalizeUpgradeResponseArgs {
-        /// Why the controller refused.
+        /// The controller's error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 
-    /// Changes settings that brokers take while they run: all of them or none. Keys not named keep their values.
+    /// Alters dynamic broker configs atomically. Other keys keep their values.
     #[derive(Default)]
     pub struct AlterBrokerConfigsRequest: AlterBrokerConfigsRequestArgs {
-        /// The broker; none: all that do not set something else themselves.
+        /// The broker; `None` for the cluster-wide defaults.
         pub broker: Option<BrokerId>,
         /// The changes.
         pub changes: Vec<ConfigChange>,
     }
 
-    /// Without an error, the settings are in force.
+    /// On success, the settings are in force.
     pub struct AlterBrokerConfigsResponse: AlterBrokerConfigsResponseArgs {
-        /// Why the controller refused.
+        /// The controller's error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 }

@@ -1,4 +1,5 @@
-//! Messages about the connection itself: the answer to Hello, ApiVersions, Goodbye and the error reply.
+//! Messages about the connection itself: the response to Hello, ApiVersions, Goodbye and the error
+//! reply.
 
 use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
 
@@ -11,11 +12,11 @@ fields! {
     pub struct ErrorResponse: ErrorResponseArgs {
         /// What is wrong.
         pub code: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub message: String,
     }
 
-    /// What the connection has come to.
+    /// The negotiated connection parameters.
     pub struct HelloResponse: HelloResponseArgs {
         /// The version of the messages, within the client's range.
         pub version: u16,
@@ -29,9 +30,9 @@ fields! {
         pub shard: ShardId,
         /// How many shards the broker has.
         pub shards: u16,
-        /// Most bytes of metadata that the broker accepts in one frame.
+        /// The maximum bytes of metadata that the broker accepts in one frame.
         pub max_frame_metadata: u32,
-        /// Most bytes of payload that the broker accepts in one frame.
+        /// The maximum bytes of payload that the broker accepts in one frame.
         pub max_frame_payload: u32,
     }
 
@@ -49,7 +50,7 @@ fields! {
 
     /// Pushed before the broker closes the connection.
     pub struct GoodbyePush: GoodbyePushArgs {
-        /// Why, for a person.
+        /// A human-readable reason.
         pub reason: String,
     }
 }
@@ -87,8 +88,8 @@ impl Element for ApiVersion {
     }
 }
 
-/// Not a [`Message`](crate::native::Message): the frame names the API that it answers, whichever
-/// that is.
+/// Not a [`Message`](crate::native::Message), because its frame carries the API key of the failed
+/// request.
 impl ErrorResponse {
     /// Writes the table and finishes the buffer with it.
     pub fn encode(&self, builder: &mut FlatBufferBuilder<'_>) {

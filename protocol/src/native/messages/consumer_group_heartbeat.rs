@@ -5,49 +5,50 @@ use crate::native::table::fields;
 use crate::{ErrorCode, RouteHint};
 
 fields! {
-    /// A sign of life of a group's member, and what it has to say. What is `None` is as said before.
+    /// A group member's heartbeat. `None` means that a field is unchanged.
     #[derive(Default)]
     pub struct ConsumerGroupHeartbeatRequest: ConsumerGroupHeartbeatRequestArgs {
         /// The group.
         pub group: String,
-        /// The member's own id, which it draws at random and keeps as long as it lives.
+        /// A random id that the client generates, and keeps for its lifetime.
         pub member_id: String,
-        /// The epoch that the last heartbeat was answered with;
+        /// The epoch that the last heartbeat response returned;
         /// [`JOIN_EPOCH`](Self::JOIN_EPOCH), [`LEAVE_EPOCH`](Self::LEAVE_EPOCH) and
         /// [`LEAVE_FOR_NOW_EPOCH`](Self::LEAVE_FOR_NOW_EPOCH) have meanings of their own.
         pub member_epoch: i32,
-        /// The name of a static member, which its next incarnation takes over.
+        /// `group.instance.id`, for a static member.
         pub instance_id: Option<String>,
-        /// Where the member is.
+        /// The member's `client.rack`.
         pub rack_id: Option<String>,
-        /// How long the member may take to give up partitions.
+        /// The time allowed for revoking partitions.
         pub rebalance_timeout_ms: Option<u32>,
         /// The topics subscribed to.
         pub topic_names: Option<Vec<String>>,
-        /// A regular expression over the names of further topics; empty: none any more.
+        /// The subscription regex. An empty string clears it.
         pub topic_pattern: Option<String>,
         /// The assignor that the member wants.
         pub assignor: Option<String>,
         /// The partitions that the member has.
         pub owned: Option<Vec<TopicPartitions>>,
-        /// How long the answer may wait until there is something to tell the member, in milliseconds. The coordinator answers
-        /// earlier when the member sends another heartbeat, and may answer at once.
+        /// The long-poll timeout: how long the coordinator may hold the response while it has no
+        /// update. It responds early if the member sends another heartbeat, and may always respond
+        /// immediately.
         pub wait_ms: u32,
     }
 
-    /// What the coordinator wants of the member.
+    /// The member's epoch and assignment.
     pub struct ConsumerGroupHeartbeatResponse: ConsumerGroupHeartbeatResponseArgs {
-        /// Why the heartbeat was refused.
+        /// Why the heartbeat was rejected.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// The epoch that the next heartbeat says.
+        /// The epoch to send in the next heartbeat.
         pub member_epoch: i32,
         /// When the next heartbeat is due.
         pub heartbeat_interval_ms: u32,
-        /// How long the member may be silent before it is taken for dead.
+        /// The session timeout.
         pub session_timeout_ms: u32,
-        /// The partitions that the member should have; none: as before.
+        /// The member's new assignment; `None` if unchanged.
         pub assignment: Option<Vec<TopicPartitions>>,
         /// Where the next request should go.
         pub hint: Option<RouteHint>,
@@ -64,7 +65,7 @@ impl ConsumerGroupHeartbeatRequest {
 }
 
 impl ConsumerGroupHeartbeatResponse {
-    /// The answer to a heartbeat that changed nothing.
+    /// An error response.
     pub fn refused(error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             error,

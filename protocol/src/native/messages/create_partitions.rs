@@ -15,16 +15,16 @@ fields! {
         pub topics: Vec<MorePartitions>,
     }
 
-    /// One topic that shall have more partitions.
+    /// A topic to add partitions to.
     #[derive(Default)]
     pub struct MorePartitions: MorePartitionsArgs {
         /// Its name.
         pub name: String,
-        /// Number of partitions that it shall have in all. Not checked by the codec.
+        /// The new total partition count. Not validated by the codec.
         pub count: i32,
     }
 
-    /// What became of each topic, in the request's order.
+    /// The result for each topic, in request order.
     pub struct CreatePartitionsResponse: CreatePartitionsResponseArgs {
         /// The topics.
         pub topics: Vec<AlteredTopic>,

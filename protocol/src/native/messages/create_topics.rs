@@ -24,35 +24,35 @@ fields! {
     pub struct NewTopic: NewTopicArgs {
         /// Its name.
         pub name: String,
-        /// Number of partitions; none: the broker's default. Not checked by the codec.
+        /// Number of partitions; `None` means the broker's default. Not checked by the codec.
         pub partitions: Option<i32>,
-        /// Replicas of each; none: the broker's default. Not checked by the codec.
+        /// Replicas of each; `None` means the broker's default. Not checked by the codec.
         pub replication_factor: Option<i16>,
         /// Configuration keys and values.
         pub configs: Vec<(String, String)>,
     }
 
-    /// What became of each topic, in the request's order.
+    /// The result for each topic, in request order.
     pub struct CreateTopicsResponse: CreateTopicsResponseArgs {
         /// The topics.
         pub topics: Vec<CreatedTopic>,
     }
 
-    /// One topic that was created or refused.
+    /// One topic that was created or rejected.
     pub struct CreatedTopic: CreatedTopicArgs {
         /// Its name.
         pub name: String,
-        /// Its id; zero if it was refused.
+        /// Its id; zero if it was rejected.
         pub id: TopicId,
-        /// Why it was refused.
+        /// Why it was rejected.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// Number of partitions.
         pub partitions: i32,
         /// Replicas of each.
         pub replication_factor: i16,
-        /// The configuration in force.
+        /// The effective configuration.
         pub configs: Vec<ConfigEntry>,
     }
 }

@@ -1,4 +1,5 @@
-//! What a broker adds to its answer to DescribeReplicas: damaged replicas, elections that wait, and its quarantine.
+//! Extensions to the DescribeReplicas response: corrupt replicas, pending elections, and
+//! quarantined data.
 
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
@@ -7,26 +8,27 @@ use crate::native::table::{Argument, Field, ListIfAny, Place, Table, fields};
 use crate::native::{DecodeError, tables};
 use crate::{BrokerId, PartitionIndex, TopicId};
 
-/// The whole answer to DescribeReplicas. Its table begins with the fields of [`DescribeReplicasResponse`], so either type
-/// reads the bytes of the other. An older broker's answer reads as one without damage.
+/// The full DescribeReplicas response. Its table starts with the fields of
+/// [`DescribeReplicasResponse`], so each type can decode the other. An older broker's response
+/// decodes with empty extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicasWithDamage {
     /// The part that every broker sends.
     pub replicas: DescribeReplicasResponse,
-    /// What the broker keeps for an operator to look at, if anything. Told only `with_logs`.
+    /// The broker's quarantined data, if any. Reported only with `with_logs`.
     pub quarantine: Option<Quarantine>,
-    /// Only the partitions that await replicas, or whose replica on this broker is damaged.
+    /// Only the partitions that await replicas, or whose replica on this broker is corrupt.
     pub damage: Vec<PartitionDamage>,
 }
 
 fields! {
-    /// The folders in a broker's `quarantine` that stay until an operator removes them. They may hold the last copy of
-    /// acknowledged records.
+    /// The directories in a broker's `quarantine`, which remain until an operator removes them.
+    /// They may hold the last copy of acknowledged records.
     #[derive(Default)]
     #[non_exhaustive]
     pub struct Quarantine: QuarantineArgs {
-        /// Where they lie, on the broker's machine.
+        /// The path of the quarantine directory on the broker.
         pub path: String,
         /// How many there are.
         pub count: u32,
@@ -34,7 +36,7 @@ fields! {
         pub folders: Vec<String>,
     }
 
-    /// The replicas of one partition that are awaited or damaged.
+    /// The replicas of one partition that are awaited or corrupt.
     #[non_exhaustive]
     pub struct PartitionDamage: PartitionDamageArgs {
         /// Its topic.
@@ -43,13 +45,14 @@ fields! {
         pub index: PartitionIndex,
         /// The replicas whose logs an election waits for, while the partition has no leader.
         pub awaited: Vec<BrokerId>,
-        /// The replicas that are damaged, or cannot be opened. A broker tells of its own only, and only `with_logs`.
+        /// Replicas that are corrupt or cannot be opened. A broker reports only its own, and only
+        /// with `with_logs`.
         pub damaged: Vec<BrokerId>,
     }
 }
 
 impl PartitionDamage {
-    /// Of a partition with no replica awaited or damaged.
+    /// Creates an entry with no awaited or corrupt replicas.
     pub fn new(topic_id: TopicId, index: PartitionIndex) -> Self {
         Self {
             topic_id,

@@ -1,4 +1,4 @@
-//! DeleteGroups: forgetting groups that have no members, and their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use crate::ErrorCode;
 use crate::native::table::fields;
@@ -11,7 +11,7 @@ fields! {
         pub groups: Vec<String>,
     }
 
-    /// What became of each group, in the request's order.
+    /// The result for each group, in request order.
     pub struct DeleteGroupsResponse: DeleteGroupsResponseArgs {
         /// The groups.
         pub groups: Vec<DeletedGroup>,
@@ -23,7 +23,7 @@ fields! {
         pub group: String,
         /// Why it was not deleted.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 }

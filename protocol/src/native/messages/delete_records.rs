@@ -1,4 +1,4 @@
-//! DeleteRecords: moving the start of logs forward.
+//! DeleteRecords: advances log start offsets.
 
 use flatbuffers::FlatBufferBuilder;
 
@@ -25,17 +25,17 @@ fields! {
         pub partition: PartitionIndex,
         /// The leader epoch that the client knows.
         pub leader_epoch: Option<LeaderEpoch>,
-        /// Which records go.
+        /// Which records to delete.
         pub until: DeleteUntil as DeleteUntil(before),
     }
 
-    /// What became of each deletion, in the request's order.
+    /// The result for each deletion, in request order.
     pub struct DeleteRecordsResponse: DeleteRecordsResponseArgs {
         /// The partitions.
         pub partitions: Vec<DeleteRecordsPartitionResponse>,
     }
 
-    /// The answer about one partition.
+    /// The result for one partition.
     pub struct DeleteRecordsPartitionResponse: DeleteRecordsPartitionResponseArgs {
         /// The topic.
         pub topic_id: TopicId,
@@ -43,9 +43,9 @@ fields! {
         pub partition: PartitionIndex,
         /// Why nothing was deleted.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// The first offset that is left; none if the partition is not there to tell.
+        /// The new log start offset; `None` if the partition is unavailable.
         pub log_start_offset: Option<Offset>,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
@@ -55,7 +55,7 @@ fields! {
 }
 
 impl DeleteRecordsPartitionResponse {
-    /// The answer for a partition that could not be asked.
+    /// An error result for one partition.
     pub fn refused(
         topic_id: TopicId,
         partition: PartitionIndex,

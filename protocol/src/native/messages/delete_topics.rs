@@ -14,7 +14,7 @@ fields! {
         pub topics: Vec<TopicSelector>,
     }
 
-    /// What became of each topic, in the request's order.
+    /// The result for each topic, in request order.
     pub struct DeleteTopicsResponse: DeleteTopicsResponseArgs {
         /// The topics.
         pub topics: Vec<DeletedTopic>,
@@ -28,7 +28,7 @@ fields! {
         pub id: Option<TopicId>,
         /// Why it was not deleted.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 }

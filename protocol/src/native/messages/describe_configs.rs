@@ -8,21 +8,21 @@ fields! {
     /// Asks for settings.
     #[derive(Default)]
     pub struct DescribeConfigsRequest: DescribeConfigsRequestArgs {
-        /// Whose.
+        /// The resources to describe.
         pub resources: Vec<ConfigResource>,
     }
 
-    /// One owner of settings.
+    /// A topic or broker.
     pub struct ConfigResource: ConfigResourceArgs {
-        /// What it is.
+        /// The resource type.
         pub kind: ConfigResourceKind,
         /// A topic's name, or a broker's id in decimal digits.
         pub name: String,
-        /// The settings asked for; none: all of them.
+        /// The settings asked for; `None` for all.
         pub keys: Option<Vec<String>>,
     }
 
-    /// The settings of each resource, in the request's order.
+    /// The settings of each resource, in request order.
     pub struct DescribeConfigsResponse: DescribeConfigsResponseArgs {
         /// The resources.
         pub resources: Vec<ConfigResourceDescription>,
@@ -30,33 +30,33 @@ fields! {
 
     /// The settings of one resource.
     pub struct ConfigResourceDescription: ConfigResourceDescriptionArgs {
-        /// What it is.
+        /// The resource type.
         pub kind: ConfigResourceKind,
         /// A topic's name, or a broker's id in decimal digits.
         pub name: String,
-        /// Why there is no more to say of it.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// Its settings.
         pub configs: Vec<ConfigDescription>,
     }
 
-    /// Everything about one setting.
+    /// The description of one setting.
     pub struct ConfigDescription: ConfigDescriptionArgs {
-        /// Kafka's key, or ours.
+        /// The config key.
         pub name: String,
-        /// The value in force.
+        /// The effective value.
         pub value: String,
         /// Where it comes from.
         pub source: ConfigSource,
         /// True when it cannot be changed while the broker runs.
         pub read_only: bool,
-        /// What values are made of.
+        /// The value's type.
         pub value_type: ConfigType,
-        /// The value without any setting.
+        /// The default value.
         pub default_value: String,
-        /// What it does, for a person.
+        /// A description of the config.
         pub documentation: String,
     }
 }
@@ -88,7 +88,7 @@ impl ConfigResource {
 }
 
 choices! {
-    /// What can have settings.
+    /// The type of a config resource.
     pub enum ConfigResourceKind {
         /// A topic.
         Topic = topic,
@@ -96,13 +96,13 @@ choices! {
         Broker = broker,
     }
 
-    /// What values of a setting are made of. All are sent as text.
+    /// The type of a config value. All values are sent as strings.
     pub enum ConfigType {
         /// `true` or `false`.
         Boolean = boolean,
         /// Any text.
         Text = text,
-        /// Texts with commas between them.
+        /// A comma-separated list.
         List = list,
         /// An integer of 16 bits.
         Short = integer_16,

@@ -5,36 +5,36 @@ use crate::ErrorCode;
 use crate::native::table::fields;
 
 fields! {
-    /// Asks for everything about groups.
+    /// Describes groups.
     #[derive(Default)]
     pub struct DescribeGroupsRequest: DescribeGroupsRequestArgs {
         /// The groups.
         pub groups: Vec<String>,
     }
 
-    /// The groups asked for, in the request's order.
+    /// The groups asked for, in request order.
     pub struct DescribeGroupsResponse: DescribeGroupsResponseArgs {
         /// The groups.
         pub groups: Vec<GroupDescription>,
     }
 
-    /// Everything about one group.
+    /// The description of one group.
     pub struct GroupDescription: GroupDescriptionArgs {
         /// Its name.
         pub group: String,
-        /// Why there is no more to say of it.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// Which protocol its members speak.
         pub kind: GroupKind,
-        /// How far it has come.
+        /// The group's state.
         pub state: GroupState,
         /// Its epoch; a classic group's generation.
         pub epoch: i32,
         /// The epoch for which the members' targets were computed; a classic group's generation.
         pub assignment_epoch: i32,
-        /// Who computed them; a classic group's assignment protocol, empty while it has none.
+        /// The assignor. For a classic group, the selected protocol, or empty if there is none.
         pub assignor: String,
         /// Its members.
         pub members: Vec<GroupMember>,
@@ -45,11 +45,11 @@ fields! {
     pub struct GroupMember: GroupMemberArgs {
         /// Its id.
         pub member_id: String,
-        /// The name of a static member.
+        /// `group.instance.id`, for a static member.
         pub instance_id: Option<String>,
-        /// Where it is.
+        /// The member's `client.rack`.
         pub rack_id: Option<String>,
-        /// What its program calls itself.
+        /// The member's `client.id`.
         pub client_id: String,
         /// The address of its connection.
         pub client_host: String,
@@ -59,15 +59,15 @@ fields! {
         pub topic_names: Vec<String>,
         /// A regular expression over the names of further topics.
         pub topic_pattern: Option<String>,
-        /// The partitions that it has.
+        /// The current assignment.
         pub assigned: Vec<TopicPartitions>,
-        /// The partitions that it should have.
+        /// The target assignment.
         pub target: Vec<TopicPartitions>,
     }
 }
 
 impl GroupDescription {
-    /// The answer about a group of which there is no more to say.
+    /// An error result for one group.
     pub fn refused(group: String, error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             group,

@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers that partitions remember (KIP-664).
+//! DescribeProducers: the producer state of partitions (KIP-664).
 
 use super::group_parts::TopicPartitions;
 use crate::native::table::fields;
@@ -14,7 +14,7 @@ fields! {
         pub topics: Vec<TopicPartitions>,
     }
 
-    /// The producers, partition by partition in the request's order.
+    /// The producers, partition by partition in request order.
     pub struct DescribeProducersResponse: DescribeProducersResponseArgs {
         /// The partitions.
         pub partitions: Vec<PartitionProducers>,
@@ -28,24 +28,24 @@ fields! {
         pub partition: PartitionIndex,
         /// Why they are not described.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The producers.
         pub producers: Vec<ProducerDescription>,
     }
 
-    /// What a partition remembers of one producer.
+    /// One producer's state in a partition.
     #[derive(Copy)]
     pub struct ProducerDescription: ProducerDescriptionArgs {
         /// The producer.
         pub producer_id: ProducerId,
         /// The highest epoch seen of it.
         pub producer_epoch: ProducerEpoch,
-        /// Of its last record; none: it has written nothing under this epoch.
+        /// The last sequence number; `None` if it has written nothing in this epoch.
         pub last_sequence: Option<Sequence>,
-        /// Of its last batch or marker.
+        /// The timestamp of its last batch or marker.
         pub last_timestamp: Option<Timestamp>,
-        /// Of the coordinator that wrote its last marker.
+        /// The coordinator epoch of its last marker.
         pub coordinator_epoch: Option<i32>,
         /// The first offset of its open transaction.
         pub open_since: Option<Offset>,

@@ -1,29 +1,30 @@
-//! DescribeReplicas: who holds and leads each partition, what is on the move, and how far the answering broker's replicas
-//! reach.
+//! DescribeReplicas: replica placement, leaders, reassignments, and the log offsets of the
+//! responding broker's replicas.
 
 use super::parts::TopicSelector;
 use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 fields! {
-    /// Asks one broker for the replicas of topics. It is answered without a controller as well.
+    /// Requests one broker's view of the replicas. Works without a controller.
     #[derive(Default)]
     pub struct DescribeReplicasRequest: DescribeReplicasRequestArgs {
-        /// The topics; none: all of them.
+        /// The topics; `None` for all.
         pub topics: Option<Vec<TopicSelector>>,
-        /// True to be told how far the broker's own replicas reach.
+        /// Whether to include the log offsets of the broker's own replicas.
         pub with_logs: bool,
     }
 
     /// The replicas, as the metadata of one broker has them.
     pub struct DescribeReplicasResponse: DescribeReplicasResponseArgs {
-        /// The broker that answers.
+        /// The responding broker.
         pub broker: BrokerId,
-        /// What all brokers may write and send. Level 2 has replication.
+        /// The cluster's feature level, which selects disk and wire formats. Level 2 adds
+        /// replication.
         pub feature_level: u16,
         /// Size of the file system with its data, where that is known.
         pub disk_bytes: Option<u64>,
-        /// What is free of it.
+        /// Its free space.
         pub disk_free_bytes: Option<u64>,
         /// The registered brokers, by id.
         pub brokers: Vec<BrokerStanding>,
@@ -31,31 +32,31 @@ fields! {
         pub topics: Vec<TopicReplicas>,
     }
 
-    /// What decides whether a broker gets leaders and replicas.
+    /// The broker state that affects leader election and replica placement.
     pub struct BrokerStanding: BrokerStandingArgs {
         /// The broker.
         pub id: BrokerId,
-        /// True if it has stopped, is silent, or is starting.
+        /// Whether it is fenced: stopped, unresponsive or starting.
         pub fenced: bool,
-        /// True if it gives up what it leads, and gets nothing new.
+        /// Whether it is draining: it transfers its leaderships, and is assigned nothing new.
         pub draining: bool,
         /// Its `broker.rack`.
         pub rack: Option<String>,
-        /// The highest feature level that its program knows.
+        /// The highest feature level that it supports.
         pub highest_feature_level: u16,
     }
 
     /// The replicas of one topic.
     pub struct TopicReplicas: TopicReplicasArgs {
-        /// Why there is no more to say of the topic.
+        /// The error code.
         pub error: ErrorCode,
         /// Its name; empty if it was asked for by an id that is unknown.
         pub name: String,
         /// Its id; zero if it was asked for by a name that is unknown.
         pub id: TopicId,
-        /// True for a topic of the cluster's own.
+        /// Whether this is an internal topic.
         pub internal: bool,
-        /// True if its settings name replicas that catch up under a throttle.
+        /// Whether its config lists throttled replicas.
         pub throttled: bool,
         /// Its partitions, by index.
         pub partitions: Vec<PartitionReplicas>,
@@ -63,44 +64,46 @@ fields! {
 
     /// The replicas of one partition.
     pub struct PartitionReplicas: PartitionReplicasArgs {
-        /// Its number.
+        /// The partition index.
         pub index: PartitionIndex,
         /// The broker that leads it.
         pub leader: Option<BrokerId>,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
-        /// With fewer replicas in sync, it takes no produce at `acks=all`.
+        /// The minimum ISR size for `acks=all` produces.
         pub min_in_sync: u16,
-        /// The brokers that hold it, the preferred leader first. During a move: the old ones and the new ones.
+        /// The brokers that hold it, the preferred leader first. During a move: the old ones and
+        /// the new ones.
         pub replicas: Vec<BrokerId>,
-        /// Those of them that keep up.
+        /// The ISR.
         pub in_sync: Vec<BrokerId>,
-        /// Those that do not keep up, and still hold all that was acknowledged (KIP-966).
+        /// The ELR: replicas outside the ISR that still have all acknowledged records (KIP-966).
         pub eligible: Vec<BrokerId>,
-        /// Those that a move adds.
+        /// The replicas that a reassignment is adding.
         pub adding: Vec<BrokerId>,
-        /// Those that go when the move is complete.
+        /// The replicas to remove when the reassignment completes.
         pub removing: Vec<BrokerId>,
-        /// Who led it last, while no replica is known to hold all that was acknowledged.
+        /// The last leader, set while no replica is known to have all acknowledged records.
         pub last_known_leader: Option<BrokerId>,
-        /// To whom the leader is asked to hand over.
+        /// The target of a pending leader transfer.
         pub successor: Option<BrokerId>,
-        /// The epoch of a leader that may have lacked acknowledged records, until all replicas follow it.
+        /// The epoch of a leader that may have lacked acknowledged records, until all replicas
+        /// follow it.
         pub recovering_since: Option<LeaderEpoch>,
-        /// How far replicas reach. A broker tells of its own only.
+        /// Per-replica log offsets. A broker reports only its own.
         pub logs: Vec<ReplicaLog>,
     }
 
-    /// How far one replica reaches.
+    /// The offsets and size of one replica's log.
     #[derive(Copy)]
     pub struct ReplicaLog: ReplicaLogArgs {
         /// The broker that holds it.
         pub broker: BrokerId,
-        /// Offset of the first record kept.
+        /// The log start offset.
         pub log_start_offset: Offset,
-        /// End of what it knows to be committed.
+        /// The replica's high watermark.
         pub high_watermark: Offset,
-        /// End of its log.
+        /// The log end offset.
         pub log_end_offset: Offset,
         /// The newest leader epoch that its log knows.
         pub last_epoch: Option<LeaderEpoch>,

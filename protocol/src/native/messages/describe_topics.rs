@@ -5,10 +5,10 @@ use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ShardId, TopicId};
 
 fields! {
-    /// Asks for everything about topics.
+    /// Describes topics.
     #[derive(Default)]
     pub struct DescribeTopicsRequest: DescribeTopicsRequestArgs {
-        /// The topics; none: all of them.
+        /// The topics; `None` for all.
         pub topics: Option<Vec<TopicSelector>>,
     }
 
@@ -18,27 +18,27 @@ fields! {
         pub topics: Vec<TopicDescription>,
     }
 
-    /// Everything about one topic.
+    /// The description of one topic.
     pub struct TopicDescription: TopicDescriptionArgs {
-        /// Why there is no more to say of the topic.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// Its name; empty if it was asked for by an id that is unknown.
         pub name: String,
         /// Its id; zero if it was asked for by a name that is unknown.
         pub id: TopicId,
-        /// True for a topic of the cluster's own.
+        /// Whether this is an internal topic.
         pub internal: bool,
-        /// The configuration in force.
+        /// The effective configuration.
         pub configs: Vec<ConfigEntry>,
         /// Its partitions.
         pub partitions: Vec<PartitionDescription>,
     }
 
-    /// Everything about one partition.
+    /// The description of one partition.
     pub struct PartitionDescription: PartitionDescriptionArgs {
-        /// Its number.
+        /// The partition index.
         pub index: PartitionIndex,
         /// The broker that leads it.
         pub leader: Option<BrokerId>,
@@ -46,17 +46,17 @@ fields! {
         pub leader_shard: ShardId,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
-        /// The brokers that should hold it.
+        /// The assigned replicas.
         pub replicas: Vec<BrokerId>,
-        /// Those of them that keep up.
+        /// The ISR.
         pub in_sync_replicas: Vec<BrokerId>,
-        /// Offset of the first record kept.
+        /// The log start offset.
         pub log_start_offset: Offset,
-        /// End of what readers may see.
+        /// The high watermark.
         pub high_watermark: Offset,
-        /// End of what readers of committed records may see.
+        /// The last stable offset.
         pub last_stable_offset: Offset,
-        /// End of the log.
+        /// The log end offset.
         pub log_end_offset: Offset,
         /// Bytes of record batches kept.
         pub size_bytes: u64,

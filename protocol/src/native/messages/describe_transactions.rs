@@ -11,7 +11,7 @@ fields! {
         pub transactional_ids: Vec<String>,
     }
 
-    /// The descriptions, in the request's order.
+    /// The descriptions, in request order.
     pub struct DescribeTransactionsResponse: DescribeTransactionsResponseArgs {
         /// One per id.
         pub transactions: Vec<TransactionDescription>,
@@ -23,9 +23,9 @@ fields! {
         pub transactional_id: String,
         /// Why it is not described.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// How far the transaction has come.
+        /// The transaction's state.
         pub state: TransactionState,
         /// The id's producer.
         pub producer_id: ProducerId,
@@ -33,9 +33,9 @@ fields! {
         pub producer_epoch: ProducerEpoch,
         /// How long a transaction may be open, in milliseconds.
         pub timeout_ms: u32,
-        /// When the transaction began; none: none is open.
+        /// The start time; `None` if no transaction is open.
         pub started: Option<Timestamp>,
-        /// The partitions in which it has not ended yet.
+        /// The partitions that have no marker yet.
         pub topics: Vec<TransactionTopic>,
     }
 
@@ -49,7 +49,7 @@ fields! {
 }
 
 impl TransactionDescription {
-    /// The answer for an id that cannot be described.
+    /// An error result for one id.
     pub fn refused(
         transactional_id: String,
         error: ErrorCode,

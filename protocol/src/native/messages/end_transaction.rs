@@ -4,9 +4,9 @@ use crate::native::table::fields;
 use crate::{ErrorCode, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome};
 
 fields! {
-    /// Ends the transaction of this epoch. A repetition gets the same answer.
+    /// Ends the transaction of this epoch. A retry gets the same response.
     pub struct EndTransactionRequest: EndTransactionRequestArgs {
-        /// Whose transaction.
+        /// The transactional id.
         pub transactional_id: String,
         /// The producer.
         pub producer_id: ProducerId,
@@ -16,11 +16,11 @@ fields! {
         pub outcome: TransactionOutcome,
     }
 
-    /// Without an error, the outcome is durable.
+    /// On success, the outcome is durable.
     pub struct EndTransactionResponse: EndTransactionResponseArgs {
         /// Why the transaction did not end as asked.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The producer id of the next transaction: another one when the epochs are used up.
         pub producer_id: ProducerId,
@@ -32,7 +32,7 @@ fields! {
 }
 
 impl EndTransactionResponse {
-    /// The answer to a request that was refused.
+    /// A response with a top-level error.
     pub fn refused(error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             error,

@@ -1,4 +1,4 @@
-//! Fetch: reading by request. The response's table is also that of a subscription's pushes.
+//! Fetch. Subscription pushes use the same response table.
 
 use bytes::Bytes;
 use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
@@ -23,9 +23,9 @@ fields! {
     pub struct FetchRequest: FetchRequestArgs {
         /// How long the broker may wait for `min_bytes`, in milliseconds.
         pub max_wait_ms: u32,
-        /// How many bytes are worth a reply before that time is over.
+        /// The broker responds early once this many bytes are available.
         pub min_bytes: u32,
-        /// Most bytes of payload; the first batch comes whole, whatever its size.
+        /// The maximum bytes of payload; the first batch comes whole, whatever its size.
         pub max_bytes: u32,
         /// Which records may be read.
         pub isolation: IsolationLevel,
@@ -33,14 +33,14 @@ fields! {
         pub partitions: Vec<FetchPartition>,
     }
 
-    /// The batches read. The payload is those of the partitions, one after the other in the order of
-    /// the list. A push frame of a subscription carries the same table.
+    /// The batches read. The payload is those of the partitions, one after the other in the order
+    /// of the list. A push frame of a subscription carries the same table.
     pub struct FetchResponse: FetchResponseArgs {
         /// The partitions.
         pub partitions: Vec<FetchPartitionResponse>,
     }
 
-    /// The batches of one partition, and where its log stands.
+    /// One partition's batches and log offsets.
     pub struct FetchPartitionResponse: FetchPartitionResponseArgs {
         /// The topic.
         pub topic_id: TopicId,
@@ -48,19 +48,20 @@ fields! {
         pub partition: PartitionIndex,
         /// Why nothing was read.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// End of what readers may see.
+        /// The high watermark.
         pub high_watermark: Offset,
-        /// End of what readers of committed records may see.
+        /// The last stable offset.
         pub last_stable_offset: Offset,
-        /// Offset of the first record kept.
+        /// The log start offset.
         pub log_start_offset: Offset,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
-        /// The client's log diverges from the leader's, whose last common epoch ends at this offset.
+        /// The client's log diverges from the leader's, whose last common epoch ends at this
+        /// offset.
         pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
-        /// Transactions that were aborted within the batches, for a reader of committed records.
+        /// The aborted transactions that overlap the batches, for `read_committed`.
         pub aborted: Vec<AbortedTransaction>,
         /// A replica closer to the client.
         pub preferred_replica: Option<BrokerId>,
@@ -102,7 +103,7 @@ impl FetchResponse {
 }
 
 impl FetchPartitionResponse {
-    /// The answer for a partition that could not be read.
+    /// An error result for one partition.
     pub fn refused(
         topic_id: TopicId,
         partition: PartitionIndex,
@@ -127,7 +128,7 @@ impl FetchPartitionResponse {
     }
 }
 
-/// The epoch and the end of it, where the client's log diverges.
+/// The diverging epoch and its end offset.
 impl Table for (LeaderEpoch, Offset) {
     type Stored<'a> = tables::EpochEnd<'a>;
 

@@ -1,4 +1,4 @@
-//! FindCoordinator: which shard of which broker looks after a group.
+//! FindCoordinator: finds the broker and shard that coordinate a group.
 
 use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode, ShardId};
@@ -11,19 +11,19 @@ fields! {
         pub groups: Vec<String>,
     }
 
-    /// The coordinators, in the request's order.
+    /// The coordinators, in request order.
     pub struct FindCoordinatorResponse: FindCoordinatorResponseArgs {
         /// One per group.
         pub coordinators: Vec<Coordinator>,
     }
 
-    /// Who looks after one group.
+    /// The coordinator of one group.
     pub struct Coordinator: CoordinatorArgs {
         /// The group.
         pub group: String,
-        /// Why there is nobody.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The broker.
         pub broker: BrokerId,

@@ -1,4 +1,4 @@
-//! FindTransactionCoordinator: which shard of which broker looks after a transactional id.
+//! FindTransactionCoordinator: finds the broker and shard that coordinate a transactional id.
 
 use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode, ShardId};
@@ -11,19 +11,19 @@ fields! {
         pub transactional_ids: Vec<String>,
     }
 
-    /// The coordinators, in the request's order.
+    /// The coordinators, in request order.
     pub struct FindTransactionCoordinatorResponse: FindTransactionCoordinatorResponseArgs {
         /// One per id.
         pub coordinators: Vec<TransactionCoordinator>,
     }
 
-    /// Who looks after one transactional id.
+    /// The coordinator of one transactional id.
     pub struct TransactionCoordinator: TransactionCoordinatorArgs {
         /// The id.
         pub transactional_id: String,
-        /// Why there is nobody.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The broker.
         pub broker: BrokerId,

@@ -16,13 +16,13 @@ fields! {
         pub partitions: Vec<PartitionIndex>,
     }
 
-    /// What became of one partition's offset.
+    /// The result for one partition's offset.
     pub struct OffsetPartitionError: OffsetPartitionErrorArgs {
         /// The partition.
         pub partition: PartitionIndex,
         /// Why nothing changed.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
     }
 }
@@ -38,7 +38,7 @@ choices! {
         Classic = classic,
     }
 
-    /// How far a group has come.
+    /// The state of a group.
     #[derive(Default)]
     pub enum GroupState {
         /// It has no members; committed offsets may be left.
@@ -48,19 +48,18 @@ choices! {
         Assigning = assigning,
         /// Members move to the new assignment.
         Reconciling = reconciling,
-        /// Every member has what it should have.
+        /// Every member has its target assignment.
         Stable = stable,
         /// A classic group that waits for its members to join again.
         PreparingRebalance = preparing_rebalance,
         /// A classic group that waits for its leader's assignment.
         CompletingRebalance = completing_rebalance,
-        /// It is being forgotten.
+        /// The group is being deleted.
         Dead = dead,
     }
 }
 
-/// A member of a group, and the epoch that it believes to be in: what fences those that were left
-/// behind.
+/// A member id and epoch, used to fence stale members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemberEpoch {
     /// The member.

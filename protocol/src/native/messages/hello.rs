@@ -19,11 +19,11 @@ pub struct HelloRequest {
     pub client_id: String,
     /// Name and version of the client's software.
     pub client_software: String,
-    /// The cluster that the client believes to reach.
+    /// The cluster id that the client expects.
     pub cluster_id: Option<String>,
-    /// The broker that the client believes to reach.
+    /// The broker id that the client expects.
     pub broker_id: Option<BrokerId>,
-    /// The shard that should serve the connection; none: any.
+    /// The shard that should serve the connection; `None` means any.
     pub shard: Option<ShardId>,
     /// How the client authenticates itself.
     pub auth_mechanism: Option<String>,
@@ -31,8 +31,8 @@ pub struct HelloRequest {
     pub auth_token: Vec<u8>,
 }
 
-/// The same frame, of a client that may say where it is. Its fetches and subscriptions are then served by a replica in
-/// that rack, where one is in sync.
+/// Hello with an optional `client.rack`. Fetches and subscriptions are then served by an in-sync
+/// replica in that rack, if there is one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HelloFromRack {
     /// All but the rack.

@@ -1,4 +1,4 @@
-//! InitProducerId: the id by which the broker tells a retry from a new record (KIP-98).
+//! InitProducerId: allocates a producer id, which lets the broker deduplicate retries (KIP-98).
 
 use flatbuffers::FlatBufferBuilder;
 
@@ -11,16 +11,15 @@ fields! {
     /// Asks for a producer id.
     #[derive(Copy, Default)]
     pub struct InitProducerIdRequest: InitProducerIdRequestArgs {
-        /// The id and epoch that the producer has, which then keeps its id and gets the next epoch;
-        /// none: a new id.
+        /// The current id and epoch, to bump the epoch. `None` allocates a new id.
         pub current: Option<(ProducerId, ProducerEpoch)> as Current(producer_id, producer_epoch),
     }
 
     /// The producer's id and epoch.
     pub struct InitProducerIdResponse: InitProducerIdResponseArgs {
-        /// Why there is none.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The id.
         pub producer_id: ProducerId,

@@ -12,16 +12,16 @@ fields! {
         pub transactional_id: String,
         /// How long a transaction may be open before the coordinator aborts it, in milliseconds.
         pub timeout_ms: u32,
-        /// The id and epoch of a producer that goes on, and is refused if another has taken over;
-        /// none: a new producer, which takes over.
+        /// An existing producer's id and epoch; the request fails if it has been fenced. `None` for
+        /// a new producer, which fences the previous one.
         pub current: Option<(ProducerId, ProducerEpoch)> as Current(producer_id, producer_epoch),
     }
 
     /// The id and epoch of the producer's next transaction.
     pub struct InitTransactionsResponse: InitTransactionsResponseArgs {
-        /// Why there are none.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The id.
         pub producer_id: ProducerId,
@@ -33,7 +33,7 @@ fields! {
 }
 
 impl InitTransactionsResponse {
-    /// The answer to a request that was refused.
+    /// A response with a top-level error.
     pub fn refused(error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             error,

@@ -13,7 +13,7 @@ fields! {
     pub struct ListGroupsResponse: ListGroupsResponseArgs {
         /// Why groups may be missing here: some coordinator could not be asked.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The groups, in order of their names.
         pub groups: Vec<ListedGroup>,
@@ -25,7 +25,7 @@ fields! {
         pub group: String,
         /// Which protocol its members speak.
         pub kind: GroupKind,
-        /// How far it has come.
+        /// The group's state.
         pub state: GroupState,
     }
 }

@@ -1,4 +1,4 @@
-//! ListOffsets: finding offsets by place or time.
+//! ListOffsets: looks up offsets by log position or timestamp.
 
 use flatbuffers::FlatBufferBuilder;
 
@@ -12,13 +12,13 @@ use crate::{
 fields! {
     /// Asks for offsets.
     pub struct ListOffsetsRequest: ListOffsetsRequestArgs {
-        /// Which records count.
+        /// The isolation level.
         pub isolation: IsolationLevel,
         /// Where to look.
         pub partitions: Vec<ListOffsetsPartition>,
     }
 
-    /// One question about one partition.
+    /// The query for one partition.
     #[derive(Copy)]
     pub struct ListOffsetsPartition: ListOffsetsPartitionArgs {
         /// The topic.
@@ -27,27 +27,27 @@ fields! {
         pub partition: PartitionIndex,
         /// The leader epoch that the client knows.
         pub leader_epoch: Option<LeaderEpoch>,
-        /// The question.
+        /// The offset to look up.
         pub query: OffsetQuery as OffsetQuery(place, timestamp),
     }
 
-    /// The offsets found, in the request's order.
+    /// The offsets found, in request order.
     pub struct ListOffsetsResponse: ListOffsetsResponseArgs {
         /// The partitions.
         pub partitions: Vec<ListOffsetsPartitionResponse>,
     }
 
-    /// The answer about one partition.
+    /// The result for one partition.
     pub struct ListOffsetsPartitionResponse: ListOffsetsPartitionResponseArgs {
         /// The topic.
         pub topic_id: TopicId,
         /// The partition.
         pub partition: PartitionIndex,
-        /// Why there is no answer.
+        /// The error code.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// The offset; none if no record is that late.
+        /// The offset; `None` if no record is at or after the timestamp.
         pub offset: Option<Offset>,
         /// The record's timestamp, when asked by timestamp.
         pub timestamp: Option<Timestamp>,
@@ -59,7 +59,7 @@ fields! {
 }
 
 impl ListOffsetsPartitionResponse {
-    /// The answer for a partition that could not be asked.
+    /// An error result for one partition.
     pub fn refused(
         topic_id: TopicId,
         partition: PartitionIndex,

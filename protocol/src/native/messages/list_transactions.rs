@@ -22,7 +22,7 @@ fields! {
     pub struct ListTransactionsResponse: ListTransactionsResponseArgs {
         /// Why ids may be missing here: some coordinator could not be asked.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// In order of their ids.
         pub transactions: Vec<ListedTransaction>,
@@ -34,7 +34,7 @@ fields! {
         pub transactional_id: String,
         /// Its producer.
         pub producer_id: ProducerId,
-        /// How far its latest transaction has come.
+        /// The state of its latest transaction.
         pub state: TransactionState,
     }
 }

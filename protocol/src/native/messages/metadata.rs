@@ -8,15 +8,16 @@ fields! {
     /// Asks about topics.
     #[derive(Default)]
     pub struct MetadataRequest: MetadataRequestArgs {
-        /// The topics; none: all of them.
+        /// The topics; `None` for all.
         pub topics: Option<Vec<TopicSelector>>,
     }
 
-    /// The cluster as the answering broker knows it.
+    /// The cluster as the responding broker knows it.
     pub struct MetadataResponse: MetadataResponseArgs {
         /// The cluster.
         pub cluster_id: String,
-        /// A broker that takes commands for the controller. DescribeCluster tells the controller itself.
+        /// A broker that forwards commands to the controller. DescribeCluster returns the active
+        /// controller.
         pub controller: Option<BrokerId>,
         /// How far the broker has applied the metadata log.
         pub metadata_offset: i64,
@@ -42,7 +43,7 @@ fields! {
 
     /// One topic.
     pub struct TopicMetadata: TopicMetadataArgs {
-        /// Why there is no more to say of the topic.
+        /// The error code.
         pub error: ErrorCode,
         /// Its name; empty if it was asked for by an id that is unknown.
         pub name: String,
@@ -50,7 +51,7 @@ fields! {
         pub id: TopicId,
         /// What an acknowledgement means on this topic.
         pub durability: Durability,
-        /// True for a topic of the cluster's own.
+        /// Whether this is an internal topic.
         pub internal: bool,
         /// Its partitions.
         pub partitions: Vec<PartitionMetadata>,
@@ -60,7 +61,7 @@ fields! {
     pub struct PartitionMetadata: PartitionMetadataArgs {
         /// Why the partition cannot be used now.
         pub error: ErrorCode,
-        /// Its number.
+        /// The partition index.
         pub index: PartitionIndex,
         /// The broker that leads it.
         pub leader: Option<BrokerId>,
@@ -68,9 +69,9 @@ fields! {
         pub leader_shard: ShardId,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
-        /// The brokers that should hold it.
+        /// The assigned replicas.
         pub replicas: Vec<BrokerId>,
-        /// Those of them that keep up.
+        /// The ISR.
         pub in_sync_replicas: Vec<BrokerId>,
     }
 }

@@ -1,9 +1,8 @@
-//! One plain struct per message, over the FlatBuffers tables of `schema/*.fbs`, which declare the same
-//! fields.
+//! One plain struct per message, mirroring the FlatBuffers tables in `schema/*.fbs`.
 //!
-//! Absent values are `Option`s, ids and offsets their own types; what a table holds beyond what a
-//! type allows is a [`DecodeError`](super::DecodeError). Fields that only a success can fill (an
-//! offset, a leader epoch) are zero next to an error code.
+//! Absent values are `Option`s, and ids and offsets are newtypes. A value outside its type's range
+//! is a [`DecodeError`](super::DecodeError). In an error response, fields such as offsets and
+//! leader epochs are zero.
 
 mod abort_transaction;
 mod alter_topic_configs;
@@ -87,8 +86,8 @@ pub use crate::{DeleteUntil, FetchPartition, OffsetQuery, RouteHint};
 
 use super::table::messages;
 
-// Produce's request is read in place, and Fetch's response is also pushed to subscribers: their files
-// say how.
+// Produce's request is read in place, and Fetch's response is also pushed to subscribers: their
+// files say how.
 messages! {
     Hello: HelloRequest, HelloFromRack, HelloResponse;
     ApiVersions: ApiVersionsRequest, ApiVersionsResponse;

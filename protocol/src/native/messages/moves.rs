@@ -1,14 +1,14 @@
-//! ElectLeaders, Reassign and DrainBroker. An answer says that the controller has recorded a move; DescribeReplicas shows how
-//! far it is.
+//! ElectLeaders, Reassign and DrainBroker. A response means that the controller has recorded the
+//! operation; DescribeReplicas shows its progress.
 
 use crate::native::table::fields;
 use crate::{BrokerId, ErrorCode, PartitionIndex};
 
 fields! {
-    /// Has partitions led by their preferred replicas, or gives a leader to those that have none.
+    /// Triggers preferred or unclean leader elections.
     #[derive(Default)]
     pub struct ElectLeadersRequest: ElectLeadersRequestArgs {
-        /// True to have partitions without a leader led by a replica that may lack acknowledged records.
+        /// Whether leaderless partitions may elect a replica that lacks acknowledged records.
         pub unclean: bool,
         /// True to check the request and change nothing.
         pub validate_only: bool,
@@ -16,27 +16,27 @@ fields! {
         pub partitions: Vec<Election>,
     }
 
-    /// One partition that is to get another leader.
+    /// A partition to elect a leader for.
     pub struct Election: ElectionArgs {
         /// Its topic's name.
         pub topic: String,
-        /// Its number.
+        /// The partition index.
         pub partition: PartitionIndex,
-        /// Who is to lead after an unclean election; none: the controller chooses.
+        /// The leader for an unclean election; `None` lets the controller choose.
         pub leader: Option<BrokerId>,
     }
 
-    /// What became of each partition, in the request's order.
+    /// The result for each partition, in request order.
     pub struct ElectLeadersResponse: ElectLeadersResponseArgs {
         /// The partitions.
         pub partitions: Vec<MoveOutcome>,
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     pub struct MoveOutcome: MoveOutcomeArgs {
         /// Why nothing was changed.
         pub error: ErrorCode,
-        /// The particulars, for a person. Without an error: a warning.
+        /// The error message or, on success, a warning.
         pub message: Option<String>,
     }
 
@@ -49,23 +49,24 @@ fields! {
         pub partitions: Vec<Reassignment>,
     }
 
-    /// Where one partition is to be.
+    /// The target replicas of one partition.
     pub struct Reassignment: ReassignmentArgs {
         /// Its topic's name.
         pub topic: String,
-        /// Its number.
+        /// The partition index.
         pub partition: PartitionIndex,
-        /// The brokers, the preferred leader first; none: the move under way is given up.
+        /// The brokers, preferred leader first. `None` cancels the current reassignment.
         pub replicas: Option<Vec<BrokerId>>,
     }
 
-    /// What became of each partition, in the request's order.
+    /// The result for each partition, in request order.
     pub struct ReassignResponse: ReassignResponseArgs {
         /// The partitions.
         pub partitions: Vec<MoveOutcome>,
     }
 
-    /// Has a broker give up what it leads and get nothing new, or ends that.
+    /// Starts or ends a drain. A draining broker transfers its leaderships, and is assigned nothing
+    /// new.
     #[derive(Copy)]
     pub struct DrainBrokerRequest: DrainBrokerRequestArgs {
         /// The broker.
@@ -78,11 +79,11 @@ fields! {
         pub validate_only: bool,
     }
 
-    /// Without an error, the drain has begun or ended.
+    /// On success, the drain has begun or ended.
     pub struct DrainBrokerResponse: DrainBrokerResponseArgs {
         /// Why nothing was changed.
         pub error: ErrorCode,
-        /// The particulars, for a person. Without an error: a warning.
+        /// The error message or, on success, a warning.
         pub message: Option<String>,
     }
 }

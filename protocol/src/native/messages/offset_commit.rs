@@ -1,4 +1,4 @@
-//! OffsetCommit: how far a group has come.
+//! OffsetCommit: commits a group's offsets.
 
 use super::group_parts::{MemberEpoch, OffsetPartitionError};
 use crate::native::table::{NotIfEmpty, fields};
@@ -10,9 +10,9 @@ fields! {
     pub struct OffsetCommitRequest: OffsetCommitRequestArgs {
         /// The group.
         pub group: String,
-        /// Who commits; none: nobody of the group, which must have no members then.
+        /// The committing member. If `None`, the group must be empty.
         pub member: Option<MemberEpoch> as MemberEpoch(member_id, member_epoch),
-        /// What.
+        /// The partitions, grouped by topic.
         pub topics: Vec<OffsetCommitTopic>,
     }
 
@@ -28,19 +28,19 @@ fields! {
     pub struct OffsetCommitPartition: OffsetCommitPartitionArgs {
         /// The partition.
         pub partition: PartitionIndex,
-        /// Where the group goes on: the offset after that of the last record processed.
+        /// The next offset to consume: the last processed offset plus one.
         pub offset: Offset,
         /// The leader epoch of the last record processed.
         pub leader_epoch: Option<LeaderEpoch>,
-        /// Whatever the member wants to find there again.
+        /// Application-defined metadata.
         pub metadata: String as NotIfEmpty(metadata),
     }
 
-    /// What became of each offset, in the request's order.
+    /// The result for each offset, in request order.
     pub struct OffsetCommitResponse: OffsetCommitResponseArgs {
         /// Why nothing was committed; `topics` is empty then.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The topics.
         pub topics: Vec<OffsetCommitTopicResponse>,
@@ -48,7 +48,7 @@ fields! {
         pub hint: Option<RouteHint>,
     }
 
-    /// The answer about one topic.
+    /// The result for one topic.
     pub struct OffsetCommitTopicResponse: OffsetCommitTopicResponseArgs {
         /// The topic.
         pub topic_id: TopicId,
@@ -58,7 +58,7 @@ fields! {
 }
 
 impl OffsetCommitResponse {
-    /// The answer to a request that was refused as a whole.
+    /// A response with a top-level error.
     pub fn refused(error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             error,

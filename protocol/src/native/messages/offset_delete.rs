@@ -1,4 +1,4 @@
-//! OffsetDelete: forgetting where a group goes on.
+//! OffsetDelete: deletes a group's committed offsets.
 
 use super::group_parts::OffsetPartitionError;
 use crate::native::table::fields;
@@ -10,7 +10,7 @@ fields! {
     pub struct OffsetDeleteRequest: OffsetDeleteRequestArgs {
         /// The group.
         pub group: String,
-        /// What.
+        /// The partitions, grouped by topic.
         pub topics: Vec<OffsetDeleteTopic>,
     }
 
@@ -22,11 +22,11 @@ fields! {
         pub partitions: Vec<PartitionIndex>,
     }
 
-    /// What became of each offset, in the request's order.
+    /// The result for each offset, in request order.
     pub struct OffsetDeleteResponse: OffsetDeleteResponseArgs {
         /// Why nothing was deleted; `topics` is empty then.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The topics.
         pub topics: Vec<OffsetDeleteTopicResponse>,
@@ -34,7 +34,7 @@ fields! {
         pub hint: Option<RouteHint>,
     }
 
-    /// The answer about one topic.
+    /// The result for one topic.
     pub struct OffsetDeleteTopicResponse: OffsetDeleteTopicResponseArgs {
         /// The topic.
         pub name: String,
@@ -44,7 +44,7 @@ fields! {
 }
 
 impl OffsetDeleteResponse {
-    /// The answer to a request that was refused as a whole.
+    /// A response with a top-level error.
     pub fn refused(error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             error,

@@ -1,4 +1,4 @@
-//! OffsetFetch: where a group goes on.
+//! OffsetFetch: fetches a group's committed offsets.
 
 use super::group_parts::{MemberEpoch, TopicPartitions};
 use crate::native::table::{NotIfEmpty, fields};
@@ -10,17 +10,17 @@ fields! {
     pub struct OffsetFetchRequest: OffsetFetchRequestArgs {
         /// The group.
         pub group: String,
-        /// Who asks; none: anybody, who is not checked.
+        /// The requesting member. `None` skips the membership check.
         pub member: Option<MemberEpoch> as MemberEpoch(member_id, member_epoch),
-        /// The partitions; none: all that have an offset.
+        /// The partitions; `None` means all that have an offset.
         pub topics: Option<Vec<TopicPartitions>>,
     }
 
-    /// The offsets: in the request's order, or all that there are.
+    /// The offsets: in request order, or all that there are.
     pub struct OffsetFetchResponse: OffsetFetchResponseArgs {
         /// Why nothing was looked up; `topics` is empty then.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// The topics.
         pub topics: Vec<OffsetFetchTopicResponse>,
@@ -30,7 +30,7 @@ fields! {
 
     /// The offsets of one topic's partitions.
     pub struct OffsetFetchTopicResponse: OffsetFetchTopicResponseArgs {
-        /// The topic; zero if it is gone and its offsets are not.
+        /// The topic id; zero if the topic was deleted but its offsets remain.
         pub topic_id: TopicId,
         /// Its name; empty if the id is unknown.
         pub name: String,
@@ -44,9 +44,9 @@ fields! {
         pub partition: PartitionIndex,
         /// Why it was not looked up.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
-        /// Where the group goes on; none: nothing was committed.
+        /// The committed offset, if any.
         pub offset: Option<Offset>,
         /// The leader epoch of the last record processed.
         pub leader_epoch: Option<LeaderEpoch>,
@@ -56,7 +56,7 @@ fields! {
 }
 
 impl OffsetFetchResponse {
-    /// The answer to a request that was refused as a whole.
+    /// A response with a top-level error.
     pub fn refused(error: ErrorCode, error_message: Option<String>) -> Self {
         Self {
             error,

@@ -47,9 +47,9 @@ fields! {
 fields! {
     /// One configuration key of a topic and its value in force.
     pub struct ConfigEntry: ConfigEntryArgs {
-        /// Kafka's key, or ours.
+        /// The config key.
         pub name: String,
-        /// The value in force.
+        /// The effective value.
         pub value: String,
         /// Where it comes from.
         pub source: ConfigSource,

@@ -1,4 +1,4 @@
-//! Produce: the way of every record into the log, read without copying or allocating.
+//! Produce. The request is decoded in place, without copying or allocating.
 
 use bytes::Bytes;
 use flatbuffers::{FlatBufferBuilder, ForwardsUOffset, Vector};
@@ -25,13 +25,13 @@ fields! {
         pub length: u32,
     }
 
-    /// What became of each partition's batches, in the request's order.
+    /// The result for each partition's batches, in request order.
     pub struct ProduceResponse: ProduceResponseArgs {
         /// The partitions.
         pub partitions: Vec<ProducePartitionResponse>,
     }
 
-    /// What became of one partition's batches.
+    /// The result for one partition's batches.
     pub struct ProducePartitionResponse: ProducePartitionResponseArgs {
         /// The topic.
         pub topic_id: TopicId,
@@ -39,7 +39,7 @@ fields! {
         pub partition: PartitionIndex,
         /// Why nothing was appended.
         pub error: ErrorCode,
-        /// The particulars, for a person.
+        /// A human-readable error message.
         pub error_message: Option<String>,
         /// Offset of the first record.
         pub base_offset: Offset,
@@ -47,9 +47,9 @@ fields! {
         pub last_offset: Offset,
         /// The timestamp that the leader set, on a topic of log append time.
         pub log_append_time: Option<Timestamp>,
-        /// Offset of the first record kept.
+        /// The log start offset.
         pub log_start_offset: Offset,
-        /// End of what readers may see.
+        /// The high watermark.
         pub high_watermark: Offset,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
@@ -66,11 +66,11 @@ fields! {
 /// The payload is the partitions' batches, one partition after the other in the order of the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceRequest<'a> {
-    /// When the request is answered.
+    /// When the broker acknowledges the request.
     pub acks: Acks,
     /// How long the broker may wait for replicas, in milliseconds.
     pub timeout_ms: u32,
-    /// The transaction's producer.
+    /// The transactional id, if any.
     pub transactional_id: Option<&'a str>,
     /// Where the payload's bytes go.
     pub partitions: &'a [ProducePartition],
@@ -99,7 +99,7 @@ impl ProduceRequest<'_> {
     /// Verifies the table in a frame's metadata and reads it in place, without allocating.
     ///
     /// # Errors
-    /// Any [`DecodeError`], also of a single partition: the whole request is then refused.
+    /// Any [`DecodeError`], also of a single partition: the whole request is then rejected.
     #[inline]
     pub fn decode(metadata: &[u8]) -> Result<ProduceRequestView<'_>, DecodeError> {
         let table = root::<tables::ProduceRequest<'_>>(metadata)?;
@@ -125,11 +125,11 @@ impl ProduceRequest<'_> {
 /// A verified produce request, still in the frame's bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceRequestView<'a> {
-    /// When the request is answered.
+    /// When the broker acknowledges the request.
     pub acks: Acks,
     /// How long the broker may wait for replicas, in milliseconds.
     pub timeout_ms: u32,
-    /// The transaction's producer.
+    /// The transactional id, if any.
     pub transactional_id: Option<&'a str>,
     partitions: Vector<'a, ForwardsUOffset<tables::ProducePartition<'a>>>,
     payload_length: u64,
@@ -173,7 +173,7 @@ impl<'a> ProduceRequestView<'a> {
 }
 
 impl ProducePartitionResponse {
-    /// The answer for a partition whose batches were refused.
+    /// An error result for one partition.
     pub fn refused(
         topic_id: TopicId,
         partition: PartitionIndex,

@@ -1,4 +1,5 @@
-//! StableOffsetFetch: where a group goes on, unless an open transaction may change that (KIP-447).
+//! StableOffsetFetch: fetches committed offsets that no open transaction is about to change
+//! (KIP-447).
 
 use super::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use crate::native::table::same_tables;

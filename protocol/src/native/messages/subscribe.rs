@@ -4,11 +4,13 @@ use crate::native::table::fields;
 use crate::{FetchPartition, IsolationLevel};
 
 fields! {
-    /// Has record batches pushed, under this request's correlation id, as they become readable.
+    /// Subscribes to record batches, which are pushed, under this request's correlation id, as they
+    /// become readable.
     pub struct SubscribeRequest: SubscribeRequestArgs {
         /// Bytes of payload that may be pushed before more is granted.
         pub credit_bytes: u64,
-        /// Most bytes of payload in one push; the first batch comes whole, whatever its size.
+        /// The maximum bytes of payload in one push; the first batch comes whole, whatever its
+        /// size.
         pub max_push_bytes: u32,
         /// Which records may be read.
         pub isolation: IsolationLevel,

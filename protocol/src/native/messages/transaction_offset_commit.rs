@@ -1,4 +1,4 @@
-//! TransactionOffsetCommit: offsets of a group that count once a transaction commits (KIP-447).
+//! TransactionOffsetCommit: group offsets that take effect when a transaction commits (KIP-447).
 
 use super::group_parts::MemberEpoch;
 use super::offset_commit::{OffsetCommitResponse, OffsetCommitTopic};
@@ -8,7 +8,7 @@ use crate::{ProducerEpoch, ProducerId};
 fields! {
     /// Adds offsets of a group to the transaction of this epoch, and opens it if it is not open.
     pub struct TransactionOffsetCommitRequest: TransactionOffsetCommitRequestArgs {
-        /// Whose transaction.
+        /// The transactional id.
         pub transactional_id: String,
         /// The producer.
         pub producer_id: ProducerId,
@@ -16,14 +16,14 @@ fields! {
         pub producer_epoch: ProducerEpoch,
         /// The group.
         pub group: String,
-        /// Who has read up to these offsets; none: nobody of the group, and nothing is checked.
+        /// The consuming member. `None` skips the membership check.
         pub member: Option<MemberEpoch> as MemberEpoch(member_id, member_epoch),
-        /// What.
+        /// The partitions, grouped by topic.
         pub topics: Vec<OffsetCommitTopic>,
     }
 }
 
 same_tables! {
-    /// What became of each offset, in the request's order.
+    /// The result for each offset, in request order.
     pub struct TransactionOffsetCommitResponse(OffsetCommitResponse);
 }

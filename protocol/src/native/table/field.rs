@@ -1,4 +1,4 @@
-//! The types that fields of tables have.
+//! Conversions between Rust field types and FlatBuffers table fields.
 
 use flatbuffers::{FlatBufferBuilder, Follow, ForwardsUOffset, Vector, WIPOffset};
 
@@ -11,14 +11,14 @@ use crate::{
     TransactionState,
 };
 
-/// A type of fields.
+/// A type that can be a table field.
 pub(crate) trait Field: Sized {
-    /// What the table's reader gives.
+    /// The type that the generated accessor returns.
     type Found<'a>;
-    /// A number, or the place of what was written for the field before its table: see [`Argument`].
+    /// A scalar, or the offset of data written before the table: see [`Argument`].
     type Written<'a>;
 
-    /// Writes what cannot stand in the table itself.
+    /// Writes any out-of-line data.
     fn write<'a>(&self, builder: &mut FlatBufferBuilder<'a>) -> Self::Written<'a>;
 
     /// Reads and checks a value.
@@ -28,16 +28,16 @@ pub(crate) trait Field: Sized {
     fn read(found: Self::Found<'_>, place: &'static Place) -> Result<Self, DecodeError>;
 }
 
-/// Where a value stands, for errors about it.
+/// Identifies a field in error messages.
 pub(crate) struct Place {
     /// The table's name in the schema.
     pub(crate) table: &'static str,
-    /// The field's.
+    /// The field's name.
     pub(crate) field: &'static str,
 }
 
 impl Place {
-    /// The field holds none of the values it may have.
+    /// The field has an unknown value.
     pub(crate) fn unknown(&self, value: impl Into<i64>) -> DecodeError {
         DecodeError::UnknownValue {
             field: self.field,
@@ -45,7 +45,7 @@ impl Place {
         }
     }
 
-    /// Fields that exclude or require each other do not.
+    /// A constraint between fields is violated.
     pub(crate) fn inconsistent(&self, rule: &'static str) -> DecodeError {
         DecodeError::Inconsistent {
             table: self.table,
@@ -54,8 +54,8 @@ impl Place {
     }
 }
 
-/// What the table's writer takes for a [`Field::Written`]: it takes as optional what the schema
-/// requires, and structures by reference.
+/// Converts a [`Field::Written`] for flatc's `Args` structs, which take required fields as `Option`
+/// and structs by reference.
 pub(crate) trait Argument<'a, T> {
     fn of(written: &'a Self) -> T;
 }
@@ -88,7 +88,7 @@ impl<'a> Argument<'a, Option<&'a tables::TopicId>> for Option<tables::TopicId> {
     }
 }
 
-/// Types that stand in the table: what they are there, and the ways there and back.
+/// Implements `Field` for inline types, given the stored type and both conversions.
 macro_rules! values {
     ($($type:ty: $stored:ty, |$value:ident| $write:expr, |$found:ident, $place:ident| $read:expr;)*) => {$(
         impl Field for $type {
@@ -193,7 +193,7 @@ impl NotIfEmpty {
     }
 }
 
-/// Bytes are always written; where there are none to read, they are empty.
+/// Always written. An absent field decodes as empty.
 impl Field for Vec<u8> {
     type Found<'a> = Option<Vector<'a, u8>>;
     type Written<'a> = WIPOffset<Vector<'a, u8>>;
@@ -239,9 +239,9 @@ impl<T: Table> Field for T {
     }
 }
 
-/// A type of which there are vectors.
+/// A type that can be a vector element.
 pub(crate) trait Element: Sized {
-    /// What the vector holds: a value, or the way to it.
+    /// The stored element: a value or an offset.
     type Stored<'a>: Follow<'a> + 'a;
 
     /// Writes a vector, and before it what it points to.
@@ -260,7 +260,7 @@ pub(crate) trait Element: Sized {
     ) -> Result<Self, DecodeError>;
 }
 
-/// The verifier has walked a vector before it is read, so its length is that of bytes which are there.
+/// The verifier has checked the vector, so its length is safe to allocate for.
 impl<T: Element> Field for Vec<T> {
     type Found<'a> = Vector<'a, T::Stored<'a>>;
     type Written<'a> = WIPOffset<Vector<'a, T::Stored<'a>>>;
@@ -276,7 +276,8 @@ impl<T: Element> Field for Vec<T> {
     }
 }
 
-/// A vector that is left out when it is empty, so that it can be added to a table that was released without it.
+/// A vector that is left out when it is empty, so that it can be added to a table that was released
+/// without it.
 pub(crate) struct ListIfAny;
 
 impl ListIfAny {
@@ -296,7 +297,7 @@ impl ListIfAny {
     }
 }
 
-/// Writes elements that stand outside of their vector, and then the vector.
+/// Writes out-of-line elements, then the vector of their offsets.
 #[inline]
 fn write_offsets<'a, T, S: 'a>(
     elements: &[T],
@@ -366,7 +367,7 @@ numbers_in_vectors! {
     ProducerId: i64;
 }
 
-/// Enums that are declared elsewhere, value by value as the schema names them.
+/// Maps enums declared elsewhere to the schema's enums.
 macro_rules! named_values {
     ($($type:ident { $($variant:ident = $value:ident,)* })*) => {
         values! {$(

@@ -1,12 +1,11 @@
-//! Messages of the native protocol, declared field by field.
+//! Macros that declare native protocol messages.
 //!
-//! A declaration is that of a table in `schema/*.fbs`: [`fields!`] makes a struct of it that is
-//! written into such a table and read from it. How a field is written and what is checked when it is
-//! read follows from its type, by [`Field`]. [`choices!`] does the same for the schema's enums, and
-//! [`messages!`] says which tables are messages, and of which API.
+//! [`fields!`] generates a struct that converts to and from a table in `schema/*.fbs`. Each field's
+//! encoding and validation come from its [`Field`] impl. [`choices!`] does the same for enums, and
+//! [`messages!`] associates tables with APIs.
 //!
-//! A new message is a table in the schema, from which `schema/regenerate.sh` makes flatc's code, a
-//! declaration in `messages`, and its name in the list there.
+//! To add a message, add its table to the schema, run `schema/regenerate.sh`, declare it in
+//! `messages`, and add it to the list there.
 
 mod field;
 
@@ -42,14 +41,14 @@ pub(super) fn decode<T: Table>(metadata: &[u8]) -> Result<T, DecodeError> {
     T::read(root::<T::Stored<'_>>(metadata)?)
 }
 
-/// Declares structs, each with the name of its table. Behind the colon stands what flatc's code makes
-/// the table from, so that a declaration which lacks one of the schema's fields does not compile.
+/// Declares structs named after their tables. The type after the colon is flatc's `Args` struct, so
+/// omitting a schema field is a compile error.
 ///
-/// Most fields are those of the table, with its names. One that is not says by what type it is written
-/// and read, and as which fields: `member: Option<MemberEpoch> as MemberEpoch(member_id, member_epoch)`.
-/// That type has the functions `write` and `read` of a [`Field`].
+/// A field normally maps to the table field of the same name. Otherwise, name a codec type and the
+/// table fields: `member: Option<MemberEpoch> as MemberEpoch(member_id, member_epoch)`. The codec
+/// has `write` and `read` functions like those of a [`Field`].
 ///
-/// `impl` instead of `pub struct` is for structs that are declared elsewhere.
+/// Use `impl` instead of `pub struct` for a struct declared elsewhere.
 macro_rules! fields {
     ($(
         $(#[$attribute:meta])*
@@ -69,7 +68,7 @@ macro_rules! fields {
         fields!(@fields $name $arguments [] $($field,)*);
     };
 
-    // Says for each field by what type and into which fields of the table it is written.
+    // Normalizes each field to its codec type and table fields.
     (@fields $name:ident $arguments:ident [$($done:tt)*] $field:ident, $($rest:tt)*) => {
         fields!(@fields $name $arguments [$($done)* $field [$crate::native::table::Field] ($field)] $($rest)*);
     };
@@ -112,7 +111,7 @@ macro_rules! fields {
     };
 }
 
-/// Declares messages that are the table of another API's message, under an API of their own.
+/// Declares messages that reuse another message's table with a different API key.
 macro_rules! same_tables {
     ($($(#[$attribute:meta])* pub struct $name:ident($inner:ident);)*) => {$(
         $(#[$attribute])*
@@ -136,7 +135,7 @@ macro_rules! same_tables {
     )*};
 }
 
-/// Declares enums, each with the name of the schema's, value by value.
+/// Declares enums that mirror the schema's enums of the same name.
 macro_rules! choices {
     ($(
         $(#[$attribute:meta])*

@@ -1,9 +1,8 @@
-//! Taking records out of a batch, as compaction does.
+//! Removes records from a batch, for compaction.
 //!
-//! What is left keeps its bytes: base offset, last offset delta and base timestamp stay, so the
-//! records' deltas still count from the same place, and an uncompressed batch is its old records
-//! side by side. Only a delete horizon (KIP-534) changes the records: it takes the place of the base
-//! timestamp, and their deltas count from it.
+//! The base offset, last offset delta and base timestamp are preserved, so retained records are
+//! copied byte for byte. The exception is a delete horizon (KIP-534): it replaces the base
+//! timestamp, so the timestamp deltas are rewritten.
 
 #[cfg(test)]
 mod tests;
@@ -41,22 +40,22 @@ pub enum FilterError {
 /// What [`Filter::select`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Survivors {
-    /// Records that stay.
+    /// The number of retained records.
     pub kept: u32,
-    /// Records that go.
+    /// The number of removed records.
     pub removed: u32,
-    /// Among those that stay is one without a value.
+    /// Whether any retained record is a tombstone.
     pub tombstones: bool,
     /// Greatest timestamp of those that stay.
     max_timestamp: Option<Timestamp>,
 }
 
-/// Takes records out of one batch after the other and keeps its memory for the next.
+/// Filters batches, reusing its buffers.
 #[derive(Default)]
 pub struct Filter {
     /// The records of a compressed batch.
     decompressed: Vec<u8>,
-    /// Runs of records that stay, as places in the uncompressed records.
+    /// The byte ranges of retained records, within the uncompressed data.
     runs: Vec<Range<usize>>,
     survivors: Option<Survivors>,
     plain: BytesMut,
@@ -65,7 +64,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// A filter without memory.
+    /// Creates a filter without allocating.
     pub fn new() -> Self {
         Self::default()
     }
@@ -83,11 +82,11 @@ impl Filter {
         *self = Self::default();
     }
 
-    /// Asks of every record whether it stays. The CRC is [`BatchView::verify_crc`]'s to check.
+    /// Selects the records for which `stays` returns true. The caller must check the CRC with
+    /// [`BatchView::verify_crc`].
     ///
     /// # Errors
-    /// The batch or one of its records cannot be read, above all because more than
-    /// `max_decompressed_bytes` would come out.
+    /// The batch or a record is malformed, or the output exceeds `max_decompressed_bytes`.
     pub fn select(
         &mut self,
         batch: &BatchView<'_>,
@@ -125,14 +124,14 @@ impl Filter {
         Ok(found)
     }
 
-    /// Appends the batch that was last selected from, with what stays of it; with a horizon, that
-    /// one takes the place of the base timestamp.
+    /// Appends the most recently selected batch with only its retained records. A `horizon`
+    /// replaces the base timestamp.
     ///
     /// # Errors
-    /// [`FilterError::TooLarge`]; `out` is then as before.
+    /// [`FilterError::TooLarge`]; `out` is then unchanged.
     ///
     /// # Panics
-    /// If nothing was selected, or nothing stays: [`empty_batch`] is for that.
+    /// If `select` was not called, or retained no records. Use [`empty_batch`] for the latter.
     pub fn write(
         &mut self,
         batch: &BatchView<'_>,
@@ -149,7 +148,7 @@ impl Filter {
             Compression::None => batch.records_bytes(),
             _ => &self.decompressed,
         };
-        // A delta that does not fit, which no clock makes, leaves the tombstones without a horizon.
+        // Skip the horizon if a delta would overflow, which no realistic timestamp causes.
         let horizon = horizon.filter(|horizon| {
             self.runs
                 .iter()
@@ -207,8 +206,8 @@ impl Filter {
     }
 }
 
-/// Appends what is left of a batch when all its records are gone: its header, which still says whose
-/// it was and which offsets it had. As Kafka's `DefaultRecordBatch.writeEmptyHeader`.
+/// Appends a header-only batch that preserves the producer state and offset range, like Kafka's
+/// `DefaultRecordBatch.writeEmptyHeader`.
 pub fn empty_batch(batch: &BatchView<'_>, out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + BATCH_HEADER_BYTES, 0);
@@ -235,8 +234,8 @@ fn compressor(known: &mut Vec<Compressor>, codec: Compression) -> &mut Compresso
     &mut known[index]
 }
 
-/// Gives, for each record of a run, its timestamp's delta from the horizon and the bytes behind the
-/// delta. `None` when a delta does not fit.
+/// Calls `each` with every record's timestamp delta from `horizon`, and the bytes after the delta.
+/// Returns `None` on overflow.
 fn shift_all(
     run: &[u8],
     batch: &BatchView<'_>,
@@ -255,7 +254,7 @@ fn shift_all(
     Some(())
 }
 
-/// A record with another delta: length, attributes, which are unused, delta, and what follows.
+/// Writes a record with a new timestamp delta.
 fn put_shifted(out: &mut BytesMut, delta: i64, rest: &[u8]) {
     let length = 1 + varlong_length(delta) + rest.len();
     put_varint(out, i32::try_from(length).unwrap_or(i32::MAX));
