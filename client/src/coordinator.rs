@@ -220,7 +220,7 @@ impl Coordinator {
             message,
         };
         let (error, message, broker, shard) = found.ok_or_else(|| {
-            let what = "the broker's answer leaves it out";
+            let what = "the broker's response omits it";
             refused(ErrorCode::CoordinatorNotAvailable, what.to_owned())
         })?;
         if error != ErrorCode::None {

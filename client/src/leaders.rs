@@ -249,7 +249,7 @@ async fn ask_leader<I: Inquiry>(
         .zip(ids)
         .map(|(name, id)| {
             let answer = match answers.remove(&id) {
-                None => Answer::Again("the broker's answer leaves it out".to_owned()),
+                None => Answer::Again("the broker's response omits it".to_owned()),
                 Some(answer) if answer.error == ErrorCode::None => {
                     cluster.troubles().served(&name);
                     Answer::Found(answer.found)

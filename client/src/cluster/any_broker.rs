@@ -99,7 +99,7 @@ impl Cluster {
         if others.is_empty() {
             return None;
         }
-        debug!(%broker, "another broker is asked");
+        debug!(%broker, "switching to another broker");
         let left = self.control.leave(broker, &others, &self.settings);
         left.await.ok()
     }

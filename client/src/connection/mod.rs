@@ -350,7 +350,7 @@ impl Shared {
                     None => debug!(
                         address = self.address,
                         correlation_id = frame.header.correlation_id,
-                        "reply to a request that nobody waits for"
+                        "response with an unknown correlation id"
                     ),
                 }
                 Ok(())

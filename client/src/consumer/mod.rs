@@ -149,7 +149,7 @@ impl Consumer {
                     for partition in partitions {
                         crate::leaders::check_exists(&image, partition)?;
                     }
-                    "the brokers do not tell all topics".to_owned()
+                    "the metadata omits some topics".to_owned()
                 }
                 Ok(Err(error)) if error.is_retriable() => error.to_string(),
                 Ok(Err(error)) => return Err(error.into()),

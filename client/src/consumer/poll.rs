@@ -118,7 +118,7 @@ impl Poller {
             let result = match self.open_next(shared) {
                 Ok(false) => return Ok(()),
                 Ok(true) => {
-                    let portion = self.open.as_mut().expect("a portion was just opened");
+                    let portion = self.open.as_mut().expect("a fetch was just opened");
                     let result = take(portion, limit - taken.len(), taken);
                     if result.is_ok() {
                         portion.pass_hidden();
@@ -321,7 +321,7 @@ impl OpenPortion {
 
     /// Stops the partition at the unreadable batch.
     fn fail(&self, shared: &Shared, error: ConsumeError) -> Failure {
-        debug_assert!(!error.is_retriable(), "damage does not mend itself");
+        debug_assert!(!error.is_retriable(), "corruption is not retriable");
         let generation = shared
             .assignment()
             .stop_at_position(&self.partition, self.generation);

@@ -87,7 +87,7 @@ pub enum AdminError {
     /// The request was sent but no response arrived, so it may have been executed fully, partly or
     /// not at all. It is not retried automatically: a retry could fail because the first attempt
     /// succeeded, or undo a concurrent change.
-    #[error("{action}: the answer was lost, look at what was done before trying again: {reason}")]
+    #[error("{action}: the response was lost; check the outcome before trying again: {reason}")]
     OutcomeUnknown {
         /// The operation.
         action: &'static str,
@@ -98,7 +98,7 @@ pub enum AdminError {
     #[error(transparent)]
     Request(#[from] RequestError),
     /// The response omits part of what was requested.
-    #[error("the broker's answer to {action} misses {what}")]
+    #[error("the broker's response to {action} omits {what}")]
     IncompleteAnswer {
         /// The operation.
         action: &'static str,

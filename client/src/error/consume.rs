@@ -40,7 +40,7 @@ pub enum ConsumeError {
     },
     /// Records that this consumer had read were truncated after a leader change.
     #[error(
-        "{partition}: the log was cut back to {end_offset} while this consumer was at {position}"
+        "{partition}: the log was truncated to {end_offset} while this consumer was at {position}"
     )]
     LogTruncated {
         /// The partition.

@@ -22,7 +22,7 @@ pub enum GroupError {
         group: String,
     },
     /// A commit included a partition that this member does not own, or no longer owns.
-    #[error("group {group}: {partition} is not this member's: {reason}")]
+    #[error("group {group}: {partition} is not assigned to this member: {reason}")]
     NotOwned {
         /// The group.
         group: String,
@@ -32,7 +32,7 @@ pub enum GroupError {
         reason: String,
     },
     /// The coordinator fenced this member. `poll` rejoins the group.
-    #[error("group {group}: this member was put out: {code}: {message}")]
+    #[error("group {group}: this member was fenced: {code}: {message}")]
     Fenced {
         /// The group.
         group: String,

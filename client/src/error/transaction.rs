@@ -19,7 +19,7 @@ pub enum TransactionError {
     NotWritten(Box<ProduceError>),
     /// The group coordinator rejected the transaction's offsets, usually because the partitions
     /// were reassigned.
-    #[error("the transaction must be aborted, since its offsets were not taken: {0}")]
+    #[error("the transaction must be aborted, since its offsets were rejected: {0}")]
     OffsetsRefused(Box<GroupError>),
     /// The coordinator aborted the transaction, after `transaction.timeout.ms` or at an operator's
     /// request.

@@ -232,7 +232,7 @@ impl Attempt<'_> {
         if response.error != ErrorCode::None {
             return self.refused(response.error, response.error_message);
         }
-        let mut reason = "the coordinator's answer leaves partitions out".to_owned();
+        let mut reason = "the coordinator's response omits partitions".to_owned();
         for topic in response.topics {
             for answer in topic.partitions {
                 let id = IdPartition {

@@ -24,7 +24,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 let Some(answer) = answer(&shared, &request).await else {
                     trace!(
                         member = request.member_id,
-                        "heartbeat given up: there is news"
+                        "heartbeat cancelled to send changes"
                     );
                     continue;
                 };
@@ -46,7 +46,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                         false
                     }
                     Err(error) => {
-                        warn!(group = request.group, %error, "the member is out of its group");
+                        warn!(group = request.group, %error, "heartbeat failed with a fatal error");
                         membership.fail(error.into());
                         true
                     }

@@ -336,7 +336,7 @@ impl Membership {
             _ if self.is_leaving() && !code.is_retriable() => self.departed(),
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => {
                 self.holdings.lose(format!(
-                    "the coordinator put the member out: {code}: {message}"
+                    "the coordinator fenced the member: {code}: {message}"
                 ));
                 self.join(now);
             }

@@ -105,7 +105,7 @@ pub struct GroupConsumer {
 }
 
 /// A pending commit. Dropping it does not cancel the commit.
-#[must_use = "nobody hears of a commit that failed; drop it if that is meant"]
+#[must_use = "await it to see commit errors, or drop it to ignore them"]
 pub struct PendingCommit {
     outcome: Outcome,
 }
@@ -589,7 +589,7 @@ impl GroupConsumer {
                     group: settings.group_id.clone(),
                     action: "leaving",
                     waited: start.elapsed(),
-                    reason: "the coordinator has not answered: it will take the member for dead"
+                    reason: "the coordinator has not answered: the member's session will time out"
                         .to_owned(),
                 });
             }

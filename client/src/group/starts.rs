@@ -76,7 +76,7 @@ async fn find_some(
             return Vec::new();
         }
         Err(Unfetched::Never(error)) => {
-            warn!(%error, "committed offsets are not to be had");
+            warn!(%error, "committed offsets cannot be fetched");
             shared.change(|membership| membership.fail(error));
             return Vec::new();
         }

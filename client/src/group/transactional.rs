@@ -259,7 +259,7 @@ impl GroupOffsets {
         for (topic_id, partition, _) in named {
             let Some(answer) = answers.remove(&(*topic_id, partition.partition)) else {
                 return Err(NotTaken::Again(format!(
-                    "the coordinator's answer leaves {partition} out"
+                    "the coordinator's response omits {partition}"
                 )));
             };
             if answer.error != ErrorCode::None {

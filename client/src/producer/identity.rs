@@ -113,7 +113,7 @@ impl Shared {
                 };
                 match shared.ask_for_identity(current).await {
                     Ok(identity) => {
-                        debug!(id = %identity.id, epoch = %identity.epoch, "the producer goes on");
+                        debug!(id = %identity.id, epoch = %identity.epoch, "bumped the producer epoch");
                         shared.identity.set(identity);
                         shared.identity.is_raising.store(false, Ordering::Release);
                         for lane in shared.lanes() {

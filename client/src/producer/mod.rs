@@ -441,7 +441,7 @@ impl Producer {
                             shared.cluster.troubles().refused(&name, &why);
                             why
                         }
-                        None => "the broker does not mention it".to_owned(),
+                        None => "the metadata omits the topic".to_owned(),
                     }
                 }
                 Ok(Err(error)) => error.to_string(),
@@ -595,7 +595,7 @@ fn append(
             Appended::WantsTransaction => {
                 let transactions = shared.transactions.as_ref();
                 transactions
-                    .expect("only their lanes ask for it")
+                    .expect("the producer is transactional")
                     .admit(lane, shared)?;
             }
             Appended::WantsMemory(bytes) => return Ok(Attempt::WantsMemory(bytes)),

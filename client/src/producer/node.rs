@@ -35,7 +35,7 @@ const PARTITION_METADATA_BYTES: u32 = 48;
 const SILENT: u32 = 3;
 
 /// The failure reason for a possibly written batch that follows a failed one.
-const LOST_ORDER: &str = "a batch before it was given up, and this one may have been written";
+const LOST_ORDER: &str = "an earlier batch failed, and this one may have been written";
 
 /// The ready list of one node: its partitions that have batches to send.
 pub(super) struct NodeQueue {

@@ -104,7 +104,7 @@ fn settle_each(
         };
         let Some(answer) = place.and_then(|place| answers[place].take()) else {
             for part in shipped.parts() {
-                let failure = "the broker's answer leaves it out".to_owned();
+                let failure = "the broker's response omits it".to_owned();
                 retry(part, failure, None, shared);
             }
             continue;
@@ -353,7 +353,7 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
         partition = %part.lane.partition(),
         attempts = part.batch.attempts,
         failure,
-        "a batch goes again"
+        "retrying a batch"
     );
     shared.metrics.retries.add(1);
     let mut backoff = settings.connection.retry_backoff;

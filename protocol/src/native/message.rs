@@ -59,7 +59,7 @@ pub enum DecodeError {
         source: NegativeNumber,
     },
     /// A field has an unknown value.
-    #[error("field {field} holds {value}, which means nothing here")]
+    #[error("field {field} holds {value}, which is not a known value")]
     UnknownValue {
         /// The field's name in the schema.
         field: &'static str,

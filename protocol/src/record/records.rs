@@ -105,7 +105,7 @@ pub enum RecordProblem {
         length: i32,
     },
     /// There are unexpected bytes after the record or at the end of the batch.
-    #[error("{count} bytes follow it that belong to nothing")]
+    #[error("{count} unexpected bytes follow it")]
     TrailingBytes {
         /// How many.
         count: usize,
