@@ -1,12 +1,13 @@
-//! Records that own what they hold.
+//! Producer records that own their key or value.
 
 use bytes::Bytes;
 use corelog_protocol::{PartitionIndex, Timestamp};
 
 use crate::record::{Header, ProducerRecord};
 
-/// A record to send that owns its key, its value, or both: what [`ProducerRecord::key`] and [`ProducerRecord::value`] make of
-/// a `String`, a `Vec<u8>`, `Bytes` or an array. It can be returned, kept and sent by another task.
+/// A record to send that owns its key, its value, or both: what [`ProducerRecord::key`] and
+/// [`ProducerRecord::value`] make of a `String`, a `Vec<u8>`, `Bytes` or an array. It can be
+/// returned, kept and sent by another task.
 ///
 /// ```
 /// use corelog_client::{OwningRecord, ProducerRecord};
@@ -21,9 +22,9 @@ use crate::record::{Header, ProducerRecord};
 pub struct OwningRecord<'a> {
     /// Everything that is borrowed.
     borrowed: ProducerRecord<'a>,
-    /// In the place of the borrowed one.
+    /// Overrides the borrowed key.
     key: Option<Bytes>,
-    /// In the place of the borrowed one.
+    /// Overrides the borrowed value.
     value: Option<Bytes>,
 }
 
@@ -69,7 +70,8 @@ impl<'a> OwningRecord<'a> {
         self
     }
 
-    /// The record, borrowed from this one: what [`Producer::try_send`](crate::Producer::try_send) takes.
+    /// The record, borrowed from this one: what [`Producer::try_send`](crate::Producer::try_send)
+    /// takes.
     #[must_use]
     pub fn as_record(&self) -> ProducerRecord<'_> {
         ProducerRecord {
@@ -90,10 +92,10 @@ impl<'a> From<ProducerRecord<'a>> for OwningRecord<'a> {
     }
 }
 
-/// What a key or a value can be: a reference to anything that is bytes, or a `String`, a `Vec<u8>` or `Bytes`, of which
-/// nothing is copied before the producer does, or an array such as `id.to_be_bytes()`.
+/// A record key or value: a reference to bytes, a `String`, a `Vec<u8>`, `Bytes`, or an array such
+/// as `id.to_be_bytes()`. Only arrays are copied before the producer appends the record.
 pub trait Content<'a>: sealed::Content {
-    /// The record that holds it: one that borrows, or one that owns.
+    /// The resulting record type, borrowing or owning.
     type Record: Into<OwningRecord<'a>>;
 
     #[doc(hidden)]
@@ -169,7 +171,8 @@ impl<'a, const N: usize> Content<'a> for [u8; N] {
     }
 }
 
-/// What [`Producer::send`](crate::Producer::send) takes: a [`ProducerRecord`], or an [`OwningRecord`].
+/// What [`Producer::send`](crate::Producer::send) takes: a [`ProducerRecord`], or an
+/// [`OwningRecord`].
 pub trait RecordToSend: sealed::Record {
     /// The record, borrowed from this one.
     fn as_record(&self) -> ProducerRecord<'_>;
@@ -188,7 +191,7 @@ impl RecordToSend for OwningRecord<'_> {
     }
 }
 
-/// Keeps other crates from adding to the kinds there are.
+/// Prevents implementations in other crates.
 mod sealed {
     use super::{Bytes, OwningRecord, ProducerRecord};
 

@@ -1,4 +1,4 @@
-//! Managing topics and groups.
+//! Admin client errors.
 
 use std::time::Duration;
 
@@ -8,41 +8,41 @@ use thiserror::Error;
 use super::RequestError;
 use crate::record::TopicPartition;
 
-/// An admin call that failed, as a whole or for one of the things that it names.
+/// The failure of an admin call, or of one resource in it.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// The broker refused it for one topic.
+    /// The request failed for one topic.
     #[error("{topic}: {code}: {message}")]
     Topic {
         /// The topic's name, or its id where it was named by id.
         topic: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// The broker refused it for one broker.
+    /// The request failed for one broker.
     #[error("broker {broker}: {code}: {message}")]
     Broker {
         /// The broker's id, as it was asked for.
         broker: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// The broker refused it for one group.
+    /// The request failed for one group.
     #[error("group {group}: {code}: {message}")]
     Group {
         /// The group's name.
         group: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
-    /// The broker refused it for one partition's offset of a group.
+    /// The request failed for one partition's offset of a group.
     #[error("group {group}: {partition}: {code}: {message}")]
     GroupOffset {
         /// The group's name.
@@ -51,55 +51,56 @@ pub enum AdminError {
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
-    /// The broker refused it for one partition.
+    /// The request failed for one partition.
     #[error("{partition}: {code}: {message}")]
     Partition {
         /// The partition.
         partition: TopicPartition,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// The broker refused it for one transactional id.
+    /// The request failed for one transactional id.
     #[error("transactional id {transactional_id}: {code}: {message}")]
     Transaction {
         /// The id.
         transactional_id: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The coordinator's words.
+        /// The coordinator's error message.
         message: String,
     },
-    /// No answer within `default.api.timeout.ms`.
+    /// No response within `default.api.timeout.ms`.
     #[error("{action} took longer than {} ms: {reason}", .waited.as_millis())]
     Timeout {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
-        /// What the last attempt met.
+        /// The last attempt's error.
         reason: String,
     },
-    /// The request was sent and no answer came: it may have been carried out, wholly, in part or not at all. It is not
-    /// sent again by itself, since a second time could fail over the first, or undo what somebody did in between.
-    #[error("{action}: the answer was lost, look at what was done before trying again: {reason}")]
+    /// The request was sent but no response arrived, so it may have been executed fully, partly or
+    /// not at all. It is not retried automatically: a retry could fail because the first attempt
+    /// succeeded, or undo a concurrent change.
+    #[error("{action}: the response was lost; check the outcome before trying again: {reason}")]
     OutcomeUnknown {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// What came in place of the answer.
+        /// Why no response arrived.
         reason: String,
     },
     /// The request as a whole failed.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The broker's answer does not fit the question.
-    #[error("the broker's answer to {action} misses {what}")]
+    /// The response omits part of what was requested.
+    #[error("the broker's response to {action} omits {what}")]
     IncompleteAnswer {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// What should have been there.
         what: String,

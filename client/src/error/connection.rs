@@ -1,4 +1,4 @@
-//! Connections and requests.
+//! Connection and request errors.
 
 use std::io;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ pub enum ConnectionError {
         /// The resolver's error.
         source: Arc<io::Error>,
     },
-    /// The operating system refused to connect, read or write.
+    /// A connect, read or write failed.
     #[error("{address}: {action}: {source}")]
     Socket {
         /// The `host:port` of the broker.
         address: String,
-        /// What was being done.
+        /// The operation.
         action: &'static str,
         /// The operating system's error.
         source: Arc<io::Error>,
@@ -34,27 +34,27 @@ pub enum ConnectionError {
     SetupTimeout {
         /// The `host:port` of the broker.
         address: String,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
     },
-    /// The broker refused the Hello.
+    /// The broker rejected the Hello.
     #[error("{address}: the broker refused the connection: {code}: {message}")]
     Refused {
         /// The `host:port` of the broker.
         address: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// Another broker, or another cluster, answers at this address.
+    /// The address belongs to a different broker or cluster.
     #[error("{address}: expected {expected} but {found} answered")]
     WrongPeer {
         /// The `host:port` of the broker.
         address: String,
-        /// Who was expected.
+        /// The expected peer.
         expected: String,
-        /// Who answered.
+        /// The actual peer.
         found: String,
     },
     /// The address is that of Kafka's protocol, which this client does not speak.
@@ -62,10 +62,10 @@ pub enum ConnectionError {
     KafkaPort {
         /// The `host:port` that was tried.
         address: String,
-        /// Where the broker serves native clients, if it is one that does and could say.
+        /// The broker's native address, if it could be determined.
         native: Option<String>,
     },
-    /// A broker of Kafka's protocol that is none of Corelog's answers at this address.
+    /// The address belongs to a Kafka protocol broker other than Corelog.
     #[error(
         "{address} is a broker of Kafka's protocol other than Corelog, which native clients cannot use"
     )]
@@ -73,17 +73,17 @@ pub enum ConnectionError {
         /// The `host:port` that was tried.
         address: String,
     },
-    /// The broker sent bytes that are no valid frame or message.
+    /// The broker sent an invalid frame or message.
     #[error("{address}: the broker sent {what}: {reason}")]
     Malformed {
         /// The `host:port` of the broker.
         address: String,
         /// What was being read.
         what: &'static str,
-        /// The decoder's words.
+        /// The decoder's error message.
         reason: String,
     },
-    /// The connection ended while a reply was due.
+    /// The connection closed with a request in flight.
     #[error("{address}: the connection was closed ({reason})")]
     Closed {
         /// The `host:port` of the broker.
@@ -91,17 +91,17 @@ pub enum ConnectionError {
         /// Why, as far as this side knows.
         reason: String,
     },
-    /// A reply took longer than `request.timeout.ms`; the connection was given up.
+    /// No response arrived within `request.timeout.ms`, so the connection was closed.
     #[error("{address}: no reply to {request} within {} ms", .waited.as_millis())]
     RequestTimeout {
         /// The `host:port` of the broker.
         address: String,
         /// The request's name.
         request: &'static str,
-        /// How long it was waited for.
+        /// The elapsed time.
         waited: Duration,
     },
-    /// The request does not fit what the broker accepts.
+    /// The request exceeds the broker's frame limits.
     #[error("{address}: {request} cannot be sent: {reason}")]
     Unsendable {
         /// The `host:port` of the broker.
@@ -126,7 +126,7 @@ fn native_port(native: &Option<String>) -> &str {
 }
 
 impl ConnectionError {
-    /// True unless the address answers but is the wrong one, or refuses this client for good.
+    /// False for a wrong peer, a fatal handshake error or an oversized request.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -140,21 +140,21 @@ impl ConnectionError {
     }
 }
 
-/// A request that got no reply, or an error for a reply.
+/// A request that got no response, or an error response.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum RequestError {
     /// The connection failed.
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    /// The broker answered with an error.
+    /// The broker responded with an error.
     #[error("{request} was refused: {code}: {message}")]
     Broker {
         /// The request's name.
         request: &'static str,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
 }
