@@ -52,35 +52,19 @@ def cell(checks):
     return f"{said.count('ok')} of {len(said)}" if said else "—"
 
 
-def remarks(checks, sharded):
-    """What did not pass or was not asked, and what the client could not do."""
-    told = []
-    for suffix, of in (("", checks), (" (shards)", sharded)):
-        for name, (outcome, detail) in of.items():
-            name = name.replace("-", " ")
-            if outcome == "FAIL":
-                told.append(f"**{name}{suffix} fails**: {detail}")
-            elif outcome == "skip":
-                told.append(f"{name}: {detail}")
-            elif detail and "node(s)" not in detail:
-                told.append(f"{name}: {detail}")
-    # What holds in both runs is said once.
-    return "; ".join(dict.fromkeys(told)).replace("|", "\\|")
-
-
 def rows(versions, outcomes, missing):
-    yield "| client | version | one port | of these, transactions | a port for each shard | remarks |"
-    yield "|---|---|---|---|---|---|"
+    yield "| client | version | one port | of these, transactions | a port for each shard |"
+    yield "|---|---|---|---|---|"
     for client, name in NAMES.items():
         if client in missing:
-            yield f"| {name} | | untested | untested | untested | {missing[client]} |"
+            yield f"| {name} | | untested | untested | untested |"
         elif client in outcomes:
             one, shards = outcomes[client], outcomes.get(f"{client}+shards", {})
             version = versions.get(client, "")
             if client == "real-lines":
                 version = f"through {version}"
             transactions = {check: outcome for check, outcome in one.items() if check.startswith("transactions")}
-            yield f"| {name} | {version} | {cell(one)} | {cell(transactions)} | {cell(shards)} | {remarks(one, shards)} |"
+            yield f"| {name} | {version} | {cell(one)} | {cell(transactions)} | {cell(shards)} |"
 
 
 def main(lines, readme):
