@@ -2,7 +2,7 @@ use std::fmt;
 
 use super::ByteSize;
 
-/// What a key accepts; shown in refusals and in the documentation.
+/// The values that a setting accepts; shown in errors and in the documentation.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Allowed {
     /// A number of bytes, `min` to `max` inclusive. `unlimited`, where present, is the one number
@@ -34,7 +34,7 @@ pub enum Allowed {
         max: f64,
     },
     Boolean,
-    /// A boolean that can only be false: what `true` asks for is not there.
+    /// A boolean that must be false, because the feature does not exist.
     False,
     /// Replicas by partition and broker, separated by commas.
     Replicas,
@@ -42,7 +42,7 @@ pub enum Allowed {
     OneOf(&'static [&'static str]),
     /// One or more of these words, separated by commas.
     AnyOf(&'static [&'static str]),
-    /// As `AnyOf`, but the order counts, so that none stands there twice.
+    /// Like `AnyOf`, but ordered and without duplicates.
     Ranked(&'static [&'static str]),
     /// Free text, described.
     Text(&'static str),
@@ -50,8 +50,8 @@ pub enum Allowed {
     OptionalText(&'static str),
 }
 
-/// The longest duration that a setting becomes: 2^63-1 ns, about 292 years. Longer ones mean the same
-/// to anyone, and adding this one to a clock does not overflow.
+/// Durations are clamped to 2^63-1 ns, about 292 years, so that adding one to a clock cannot
+/// overflow.
 pub(crate) const LONGEST_MILLIS: u64 = i64::MAX as u64 / 1_000_000;
 
 const MILLIS_UNITS: [(&str, i64); 5] = [
@@ -135,14 +135,15 @@ impl Allowed {
         }
     }
 
-    /// The number that stands for no limit, if `number` means that. Of sizes Kafka takes any below 0 for it.
+    /// The "no limit" sentinel, if `number` means that. Like Kafka, accepts any negative size for
+    /// it.
     pub(super) fn as_unlimited(&self, number: i64) -> Option<i64> {
         let unlimited = self.unlimited()?;
         let is_negative_size = matches!(self, Self::Bytes { .. }) && unlimited < 0 && number < 0;
         (number == unlimited || is_negative_size).then_some(unlimited)
     }
 
-    /// The number that `text` writes, if it is one of those allowed.
+    /// Parses `text` with its unit. Returns `None` if the number is not allowed.
     pub(crate) fn number(&self, text: &str) -> Option<i64> {
         let number = match self {
             Self::Bytes { .. } => ByteSize::parse(text),

@@ -6,10 +6,10 @@ use super::value::ConfigValue;
 /// An assignor of consumer groups, by Kafka's names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Assignor {
-    /// The same number of partitions for everybody, and as few moves as that allows.
+    /// Gives all members equally many partitions, with as few moves as possible.
     Uniform,
-    /// Of every topic a range of neighbouring partitions, so that topics with the same number of
-    /// partitions are cut at the same places; and as few moves as that allows.
+    /// Gives each member a contiguous range of every topic, so that topics with equally many
+    /// partitions are co-partitioned, with as few moves as possible.
     Range,
 }
 
@@ -28,8 +28,7 @@ impl Assignor {
     }
 }
 
-/// `group.consumer.assignors`: at least one, and none twice. Members choose among them; the first is
-/// for groups of which no member asks for one.
+/// `group.consumer.assignors`: a non-empty list without duplicates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Assignors(Vec<Assignor>);
 
@@ -46,7 +45,7 @@ impl Assignors {
         self.0.contains(&assignor)
     }
 
-    /// The first.
+    /// The first assignor, used if no member requests one.
     pub fn by_default(&self) -> Assignor {
         self.0[0]
     }

@@ -10,123 +10,114 @@ use super::{
     ProcessRoles, Secret, TopicConfig,
 };
 
-/// Kafka's group times are numbers of 32 bits.
+/// Kafka's group timeouts are 32-bit.
 const LONGEST_GROUP_MILLIS: u64 = i32::MAX as u64;
 
-/// With `kafka.shard.listeners`, a node's id is its broker's, times this, plus its number.
+/// With `kafka.shard.listeners`, a node id is the broker id times this, plus the node's index.
 pub(crate) const KAFKA_NODES_PER_BROKER: i32 = 1024;
 
 config_table! {
-    /// Everything that a broker is told at its start. Kafka's names where Kafka has the setting.
+    /// A broker's static configuration, with Kafka's names where Kafka has the setting.
     ///
-    /// Outside the table stands `topic_defaults`: each topic setting has a broker setting (such
-    /// as `log.segment.bytes` for `segment.bytes`) that gives it its default.
+    /// `topic_defaults` holds the broker-level defaults of topic settings, such as
+    /// `log.segment.bytes` for `segment.bytes`.
     #[derive(Clone, PartialEq, Debug)]
     pub struct BrokerConfig {
-        /// The folder that holds everything the broker keeps. Created when missing; one broker
-        /// at a time may use it.
+        /// The data directory. Created if missing; only one broker may use it at a time.
         "data.dir" =>
             data_dir: PathBuf = PathBuf::from("corelog-data"),
             Allowed::Text("the path of a folder");
 
-        /// Where `corelog` and programs with the native client connect. Port 0 picks a free port, which is
-        /// printed and written to `ports.json` in the data folder.
+        /// The listener for `corelog` and native clients. Port 0 picks a free port, which is
+        /// printed and written to `ports.json` in the data directory.
         "listen" =>
             listen: ListenAddress = ListenAddress::new("127.0.0.1", 9190),
             Allowed::Text("HOST:PORT");
 
-        /// The host name that clients are told to connect to. Not set: the host of `listen`, or where that means
-        /// every address, such as 0.0.0.0, this broker's host in `cluster.nodes`, or else the one that the client
-        /// has reached.
+        /// The host advertised to clients. Defaults to the host of `listen`; if that is a wildcard,
+        /// to this broker's host in `cluster.nodes`, or else the address that the client reached.
         "advertised.host" =>
             advertised_host: Option<String> = None,
             Allowed::OptionalText("a host name or address that clients can reach");
 
-        /// The port that clients are told to connect to. 0: the port the broker listens on.
+        /// The port advertised to native clients. 0: the port of `listen`.
         "advertised.port" =>
             advertised_port: u16 = 0,
             Allowed::integer(0, u16::MAX as i64);
 
-        /// Where Kafka's clients connect. Port 0 picks a free port, which is printed and written to
-        /// `ports.json` in the data folder. Empty serves none.
+        /// The listener for Kafka clients. Port 0 picks a free port; empty disables it.
         "kafka.listen" =>
             kafka_listen: Option<ListenAddress> = Some(ListenAddress::new("127.0.0.1", 9092)),
             Allowed::OptionalText("HOST:PORT");
 
-        /// The host name that Kafka's clients are told to connect to. Not set: `advertised.host`, or else the host
-        /// of `kafka.listen`, or where that means every address this broker's host in `cluster.nodes`, or else the one
-        /// that the client has reached.
+        /// The host advertised to Kafka clients. Defaults to `advertised.host`, or is derived in
+        /// the same way from `kafka.listen`.
         "kafka.advertised.host" =>
             kafka_advertised_host: Option<String> = None,
             Allowed::OptionalText("a host name or address that clients can reach");
 
-        /// The port that Kafka's clients are told to connect to. 0: the one the broker listens on. With
-        /// `kafka.shard.listeners` it is that of the first core, and the others' follow it.
+        /// The port advertised to Kafka clients. 0: the port of `kafka.listen`. With
+        /// `kafka.shard.listeners`, the first of consecutive ports.
         "kafka.advertised.port" =>
             kafka_advertised_port: u16 = 0,
             Allowed::integer(0, u16::MAX as i64);
 
-        /// Shows Kafka's clients each core as a broker of its own, with a port of its own: the first has that of
-        /// `kafka.listen`, the others those that follow it. A client then sends each request to the core that owns
-        /// its partition.
+        /// Presents each shard to Kafka clients as a broker, on consecutive ports from that of
+        /// `kafka.listen`, so that requests arrive at the partition's shard.
         "kafka.shard.listeners" =>
             kafka_shard_listeners: bool = false,
             Allowed::Boolean;
 
-        /// How many such brokers there are at most; with more cores, each stands for several. Some clients start a
-        /// thread for each.
+        /// The most brokers that `kafka.shard.listeners` presents; further shards share them. Some
+        /// clients start a thread per broker.
         "kafka.shard.nodes.max" =>
             kafka_shard_nodes_max: u16 = 8,
             Allowed::integer(1, KAFKA_NODES_PER_BROKER as i64);
 
-        /// Whether a topic that Kafka's clients ask for and that is not there is created, with the defaults of
-        /// this broker. Native clients create their topics themselves.
+        /// Whether an unknown topic is created when a Kafka client asks for it. Native clients
+        /// create topics explicitly.
         "auto.create.topics.enable" =>
             auto_create_topics_enable: bool = true,
             Allowed::Boolean;
 
-        /// Where `/metrics` and `/health` are served. Port 0 picks a free port.
+        /// The listener for `/metrics`, `/health` and `/ready`. Port 0 picks a free port.
         "http.listen" =>
             http_listen: ListenAddress = ListenAddress::new("127.0.0.1", 9191),
             Allowed::Text("HOST:PORT");
 
-        /// Time series by topic, partition and group in `/metrics`: five for a topic, three for a partition and one
-        /// for each partition that a group reads. What does not fit is left out, partitions first, then groups; how
-        /// many there are is in `corelog_series_left_out`.
+        /// The most labelled series in `/metrics`: five per topic, three per partition, and one per
+        /// partition that a group reads. `corelog_series_left_out` counts the rest.
         "metrics.series.max" =>
             metrics_series_max: usize = 20_000,
             Allowed::integer(0, 10_000_000);
 
-        /// The cores that run a shard each: `all`, a number of cores, or a list such as `0,2-3`. With
-        /// `all`, fewer are used if the container's share of time, the memory or the limit of open files
-        /// is too small for all.
+        /// The CPU cores that each run a shard. `all` uses fewer if the CPU quota, memory or open
+        /// file limit is too small.
         "cores" =>
             cores: Cores = Cores::All,
             Allowed::Text("`all`, a number from 1 to 1024, or a list such as `0,2-3`");
 
-        /// The number of this broker in its cluster. It is fixed at the first start.
+        /// The id of this node, fixed at its first startup.
         "broker.id" =>
             broker_id: BrokerId = BrokerId::new(1),
             Allowed::integer(0, i32::MAX as i64);
 
-        /// The cluster that the data folder must belong to. Not set: the folder's own; a new
-        /// folder draws one.
+        /// The cluster that the data directory must belong to. Defaults to the directory's own id,
+        /// or a random one.
         "cluster.id" =>
             cluster_id: Option<String> = None,
             Allowed::OptionalText("1 to 64 letters, digits, `_` and `-`");
 
-        /// The nodes of the cluster, this one included, each with the address at which the others reach it. A new
-        /// cluster forms when all of them are there and have the same list; a new node joins the cluster that one
-        /// of them belongs to. Empty: a new folder is a cluster of one.
+        /// All nodes, including this one. A new cluster forms when all run with the same list; a
+        /// new node joins their existing cluster. Empty: a single broker.
         "cluster.nodes" =>
             cluster_nodes: ClusterNodes = ClusterNodes::default(),
             Allowed::OptionalText(
                 "`ID@HOST:PORT` for each node, separated by commas, with no id or address twice, no port 0 and no host such as 0.0.0.0"
             );
 
-        /// What every node of the cluster knows, and proves to know when it connects to another. It is never sent
-        /// or shown. Not set: only connections from the addresses of `cluster.nodes`, of registered brokers and of
-        /// loopback may speak as a node.
+        /// The shared secret that authenticates nodes; never sent or shown. Without it, nodes are
+        /// accepted from loopback and the addresses of listed or registered nodes.
         "cluster.secret" =>
             cluster_secret: Option<Secret> = None,
             Allowed::OptionalText("a text that nobody guesses, such as 32 random letters");
@@ -136,69 +127,70 @@ config_table! {
             process_roles: ProcessRoles = ProcessRoles::Both,
             Allowed::AnyOf(&["broker", "controller"]);
 
-        /// A port for other nodes alone, for a network of their own. They are served at `listen` too.
+        /// An additional listener for other nodes only, for a separate network.
         "peer.listen" =>
             peer_listen: Option<ListenAddress> = None,
             Allowed::OptionalText("HOST:PORT");
 
-        /// Where other nodes are told to connect. Not set: the address of `peer.listen`, or else this node's in
-        /// `cluster.nodes`, or else the one that clients are told.
+        /// The address advertised to other nodes. Defaults to `peer.listen`, then this node's entry
+        /// in `cluster.nodes`, then the address for clients.
         "peer.advertised" =>
             peer_advertised: Option<ListenAddress> = None,
             Allowed::OptionalText("HOST:PORT");
 
-        /// The rack or zone that this broker stands in. The replicas of a new partition are spread over the racks.
+        /// This broker's rack or zone, for replica placement and follower reads.
         "broker.rack" =>
             broker_rack: Option<String> = None,
             Allowed::OptionalText("a name");
 
-        /// A broker that the controller has not heard for so long is fenced: it leads nothing until it is heard
-        /// again.
+        /// A broker is fenced after this long without a heartbeat.
         "broker.session.timeout.ms" =>
             broker_session_timeout: Duration = Duration::from_secs(3),
             Allowed::millis(100, 600_000);
 
-        /// How often a broker tells the controller that it lives; at most half of `broker.session.timeout.ms`. The
-        /// only node of a cluster sends no heartbeats.
+        /// The interval of broker heartbeats; at most half of `broker.session.timeout.ms`. A single
+        /// broker sends none.
         "broker.heartbeat.interval.ms" =>
             broker_heartbeat_interval: Duration = Duration::from_millis(250),
             Allowed::millis(10, 60_000);
 
-        /// A voter's disk may have gone back to an earlier state, so after a start it compares its metadata with that of
-        /// the other voters before it votes. It waits so long for absent ones, from when a majority runs. 0: it trusts
-        /// its disk.
+        /// How long a starting voter waits for absent voters, once a majority runs, to check that
+        /// its disk has not rolled back. 0: it trusts its disk.
         "controller.quorum.restart.timeout.ms" =>
             controller_quorum_restart_timeout: Duration = Duration::from_secs(10),
             Allowed::millis(0, 86_400_000);
 
-        /// A follower that has lacked records of its leader for so long leaves the in-sync set. Until then it holds up
-        /// produces with acks=all.
+        /// A follower leaves the ISR when it has not caught up with the leader for this long; until
+        /// then it delays `acks=all`. It also leaves, even for idle partitions, when its
+        /// replication stream has closed (after 5 s of silence) and it has been silent for this
+        /// long.
         "replica.lag.time.max.ms" =>
             replica_lag_time_max: Duration = Duration::from_secs(5),
             Allowed::millis(100, 3_600_000);
 
-        /// Whether leaders hand over to the first replica of their partition by themselves, once that is in sync.
+        /// Whether leadership returns to the preferred replica once that is in the ISR.
         "auto.leader.rebalance.enable" =>
             auto_leader_rebalance_enable: bool = true,
             Allowed::Boolean;
 
-        /// How often the controller looks for such leaders.
+        /// How often the controller checks for leaders that are not preferred.
         "leader.imbalance.check.interval.seconds" =>
             leader_imbalance_check_interval_seconds: u32 = 30,
             Allowed::integer(1, i32::MAX as i64);
 
-        /// At a stop, how long a broker tries to hand over what it leads. With 0 it does not try.
+        /// How long a stopping broker tries to transfer its leaderships. 0 disables controlled
+        /// shutdown.
         "controlled.shutdown.timeout.ms" =>
             controlled_shutdown_timeout: Duration = Duration::from_secs(30),
             Allowed::millis(0, 3_600_000);
 
-        /// Replicas of each partition of a topic that is created without a replication factor. Unless it is set, a
-        /// cluster with fewer brokers gives as many as it has brokers.
+        /// The default replication factor. Unless set explicitly, it is capped at the number of
+        /// brokers.
         "default.replication.factor" =>
             default_replication_factor: u16 = 3,
             Allowed::integer(1, i16::MAX as i64);
 
-        /// Partitions of a topic that is created without a number of partitions.
+        /// The default number of partitions.
         "num.partitions" =>
             num_partitions: u32 = 1,
             Allowed::integer(1, 10_000);
@@ -213,94 +205,84 @@ config_table! {
             partitions_max: u32 = 100_000,
             Allowed::integer(1, 10_000_000);
 
-        /// The memory that one shard may use for buffers. At the bound, producers wait. Not set, it is
-        /// lower where the container or the machine has less memory; set, the broker does not start
-        /// where it cannot fit. `socket.request.max.bytes` may be at most half of it.
+        /// Buffer memory per shard; at the limit, producers wait. The default shrinks to fit the
+        /// machine, whereas an explicit value that does not fit fails startup. At least twice
+        /// `socket.request.max.bytes`.
         "shard.memory.bytes" =>
             shard_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));
 
-        /// Only in a build with the feature `glommio`:
-        /// the part of a shard's memory that is registered with the kernel for disk I/O. More of
-        /// it costs start-up time: 256 MiB about half a second. Not set, it is at most an eighth of
-        /// `shard.memory.bytes`.
+        /// With the feature `glommio`: the part of a shard's memory registered with the kernel for
+        /// disk I/O. 256 MiB add about half a second to startup. The default is capped at an eighth
+        /// of `shard.memory.bytes`.
         "shard.io.memory.bytes" =>
             shard_io_memory_bytes: ByteSize = ByteSize::mib(10),
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(4));
 
-        /// Entries of a shard's io_uring: so many operations are handed to the kernel at once.
+        /// The size of a shard's io_uring submission queue.
         "shard.ring.entries" =>
             shard_ring_entries: usize = 256,
             Allowed::integer(32, 4096);
 
-        /// How long a shard looks for work after its last request or I/O before it sleeps. A record that
-        /// comes in that time need not wake the core, which is fully busy meanwhile. A shard without traffic
-        /// does not spin, nor does one of a build with the feature `glommio`.
+        /// How long a shard busy-polls after its last request or I/O, to save the next wake-up.
+        /// Ignored with the feature `glommio`.
         "shard.spin.us" =>
             shard_spin: Duration = Duration::ZERO,
             Allowed::Micros { min: 0, max: 1_000_000 };
 
-        /// Messages that one shard may have under way to another. At the bound, the sender waits.
+        /// Messages in flight from one shard to another. At the limit, the sender waits.
         "shard.mesh.messages" =>
             shard_mesh_messages: usize = 1024,
             Allowed::integer(16, 65_536);
 
-        /// Commands that may wait for one partition. At the bound, the connection is read no
-        /// further.
+        /// Commands queued for one partition. At the limit, the connection is not read.
         "partition.mailbox.commands" =>
             partition_mailbox_commands: usize = 256,
             Allowed::integer(1, 65_536);
 
-        /// Idempotent producers that the partitions of one shard remember, to tell a retry from a
-        /// new record; one counts once for every partition it writes to, and takes about 150 bytes.
-        /// At the bound those idle the longest are forgotten: a retry of theirs would be appended.
-        /// None is forgotten while its transaction is open; when those are fifteen sixteenths of the
-        /// bound, no further transaction is opened.
+        /// Producer states per shard: one of about 150 bytes per idempotent producer and partition.
+        /// At the limit the longest idle are evicted, and their retries become duplicates. Open
+        /// transactions are never evicted; at 15/16 of the limit, no more can open.
         "shard.producers.max" =>
             shard_producers_max: usize = 100_000,
             Allowed::integer(1_000, 1_000_000);
 
-        /// An idempotent producer that sent a partition nothing for this long is forgotten there.
+        /// A partition forgets an idempotent producer that has been idle for this long.
         "producer.id.expiration.ms" =>
             producer_id_expiration: Duration = Duration::from_secs(86_400),
             Allowed::millis(1, i32::MAX as u64);
 
-        /// The size of one file of a shard's commit journal; less where the disk has little room. The
-        /// files are written full of zeros at the first start and then used over and over. Larger ones
-        /// make appends to a thousand partitions faster, since each segment is written less often.
+        /// The size of each preallocated journal file; smaller if the disk is short of space.
+        /// Larger files speed up appends to many partitions.
         "journal.file.bytes" =>
             journal_file_bytes: ByteSize = ByteSize::mib(64),
             Allowed::blocks(ByteSize::mib(4), ByteSize::gib(16));
 
-        /// Files of a shard's commit journal. Together they take 256 MiB of disk by default.
+        /// Journal files per shard.
         "journal.files" =>
             journal_files: usize = 4,
             Allowed::integer(2, 64);
 
-        /// When one partition brings at least this many bytes to a group, its whole blocks go
-        /// straight to the segment instead of through the journal. If several
-        /// partitions wait, the bound is as many times higher, up to 1 MiB.
+        /// A partition's appends of at least this size go straight to the segment. The threshold is
+        /// multiplied by the number of waiting partitions, up to 1 MiB.
         "journal.bypass.bytes" =>
             journal_bypass_bytes: ByteSize = ByteSize::kib(48),
             Allowed::bytes(ByteSize::kib(4), ByteSize::mib(1));
 
-        /// What was written for so long is flushed to the disk, whatever the topics' `durability`: a power
-        /// cut takes nothing that is older.
+        /// Writes are fsynced after this long, whatever the topic's `durability`.
         "journal.flush.ms" =>
             journal_flush: Duration = Duration::from_secs(30),
             Allowed::millis(10, 3_600_000);
 
-        /// The most bytes that the broker writes before it flushes them; a start after a power cut reads
-        /// them again. The broker flushes earlier if that would take more than 4 seconds, or than
-        /// `journal.recovery.ms` allows. While a disk
-        /// flushes, it may do nothing else: with less than that, pauses are shorter and more frequent.
+        /// The most bytes written without an fsync; recovery rereads them. The broker fsyncs
+        /// earlier if that would exceed 4 seconds or `journal.recovery.ms`. Lower values give
+        /// shorter, more frequent stalls.
         "journal.checkpoint.bytes" =>
             journal_checkpoint_bytes: ByteSize = ByteSize::gib(4),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(64));
 
-        /// How long the disk may need at a start after a crash, for the journals and for what was not flushed.
-        /// If this is set, every start measures the disk with 16 MiB, and the broker flushes early enough. A
-        /// limit that the disk cannot keep is told in the log, with the time that it needs.
+        /// The target disk time for crash recovery. If set, startup measures the disk with 16 MiB,
+        /// and the broker fsyncs early enough, or logs that it cannot.
         "journal.recovery.ms" =>
             journal_recovery: Option<Duration> = None,
             Allowed::Millis { min: 1, max: 3_600_000, unlimited: Some(-1) };
@@ -310,123 +292,115 @@ config_table! {
             log_cleaner_enable: bool = true,
             Allowed::Boolean;
 
-        /// How long a shard waits before it looks again for a log to compact when there was none.
+        /// How long the cleaner sleeps when there is nothing to compact.
         "log.cleaner.backoff.ms" =>
             log_cleaner_backoff: Duration = Duration::from_secs(15),
             Allowed::millis(1, 86_400_000);
 
-        /// Memory for the keys of the logs being compacted, 24 bytes a key. The shards share it
-        /// evenly, and none takes more than a quarter of `shard.memory.bytes`. What does not fit
-        /// is compacted in several rounds.
+        /// Memory for compaction's offset maps, at 24 bytes per key. Split evenly over the shards,
+        /// up to a quarter of `shard.memory.bytes` each.
         "log.cleaner.dedupe.buffer.size" =>
             log_cleaner_dedupe_buffer_size: ByteSize = ByteSize::mib(128),
             Allowed::bytes(ByteSize::mib(1), ByteSize::gib(64));
 
-        /// How full the memory for keys may become. Fuller is slower.
+        /// How full an offset map may become. Fuller is slower.
         "log.cleaner.io.buffer.load.factor" =>
             log_cleaner_io_buffer_load_factor: f64 = 0.9,
             Allowed::Decimal { min: 0.1, max: 0.95 };
 
-        /// The size of one read or write of a compaction; two of each are held in memory.
+        /// The size of compaction's reads and writes.
         "log.cleaner.io.buffer.size" =>
             log_cleaner_io_buffer_size: ByteSize = ByteSize::kib(512),
             Allowed::blocks(ByteSize::kib(64), ByteSize::mib(1));
 
-        /// The most that compactions read and write in a second, together. The shards share it
-        /// evenly.
+        /// The limit on compaction's reads plus writes, split evenly over the shards.
         "log.cleaner.io.max.bytes.per.second" =>
             log_cleaner_io_max_bytes_per_second: Option<ByteSize> = Some(ByteSize::mib(64)),
             Allowed::bytes(ByteSize::mib(1), ByteSize::gib(1024)).or_unlimited(-1);
 
-        /// Client connections that the broker holds at a time. Further ones are closed at once. There are
-        /// fewer where the limit of open files leaves no more beside what the log needs, or, unless this
-        /// is set, where memory is short.
+        /// The most client connections. Lowered to fit the open file limit and, unless set
+        /// explicitly, the memory.
         "max.connections" =>
             max_connections: usize = 20_000,
             Allowed::integer(1, 1_000_000);
 
-        /// A new connection is closed when its first frame has not arrived after this long.
+        /// The timeout for a new connection's first frame.
         "connection.hello.timeout.ms" =>
             connection_hello_timeout: Duration = Duration::from_secs(10),
             Allowed::millis(10, 600_000);
 
-        /// A connection is closed when a request has begun, and neither its end nor another 64 KiB arrive
-        /// for this long. Where this is set, it also bounds how long a client may leave its answers
-        /// unread; otherwise `connections.max.idle.ms` does.
+        /// The timeout for the rest, or the next 64 KiB, of a request. If set explicitly, it
+        /// replaces `connections.max.idle.ms` for unread responses.
         "connection.stall.timeout.ms" =>
             connection_stall_timeout: Duration = Duration::from_secs(30),
             Allowed::millis(10, 600_000);
 
-        /// A connection without a request for this long, and without a subscription, is closed, and one
-        /// that takes nothing of what is ready for it. If other consumers wait for the memory of records that
-        /// it does not take, that happens after a second.
+        /// Closes a connection that has no requests or subscriptions, or does not read its
+        /// responses, for this long.
         "connections.max.idle.ms" =>
             connections_max_idle: Duration = Duration::from_secs(600),
             Allowed::millis(1_000, 86_400_000);
 
-        /// How often a silent peer is probed (TCP keepalive); after three probes without an
-        /// answer the connection is closed.
+        /// The TCP keepalive interval. Three failed probes close the connection.
         "connection.keepalive.ms" =>
             connection_keepalive: Duration = Duration::from_secs(60),
             Allowed::millis(1_000, 7_200_000);
 
-        /// Requests of one connection that may be under way. At the bound, it is read no further.
+        /// Requests in flight per connection. At the limit, it is not read.
         "connection.requests.max" =>
             connection_requests_max: usize = 256,
             Allowed::integer(1, 65_536);
 
-        /// Bytes of requests and replies of one connection that may be held in memory. At the
-        /// bound, it is read no further; a single larger frame is let in alone.
+        /// Memory for one connection's requests and responses. At the limit, it is not read; a
+        /// single larger frame is allowed.
         "connection.memory.bytes" =>
             connection_memory_bytes: ByteSize = ByteSize::mib(16),
             Allowed::bytes(ByteSize::kib(64), ByteSize::gib(1));
 
-        /// Subscriptions of one connection. Further ones are refused.
+        /// The most subscriptions per connection.
         "connection.subscriptions.max" =>
             connection_subscriptions_max: usize = 4096,
             Allowed::integer(1, 65_536);
 
-        /// The largest metadata part of a frame. A larger frame is refused before it is read.
+        /// The largest metadata part of a native frame.
         "frame.metadata.max.bytes" =>
             frame_metadata_max_bytes: ByteSize = ByteSize::mib(1),
             Allowed::bytes(ByteSize::kib(4), ByteSize::mib(16));
 
-        /// The largest payload of a frame, and the largest request of Kafka's clients. A larger one is refused
-        /// before it is read. Not set, it is at most half of `shard.memory.bytes` where that was lowered to fit
-        /// the memory there is.
+        /// The largest native payload or Kafka request. The default is capped at half of an
+        /// automatically lowered `shard.memory.bytes`.
         "socket.request.max.bytes" =>
             socket_request_max_bytes: ByteSize = ByteSize::mib(100),
             Allowed::bytes(ByteSize::kib(64), ByteSize::gib(1));
 
-        /// The most bytes that one fetch is answered with; a single larger batch is sent alone.
+        /// The largest fetch response; a single larger batch is sent alone.
         "fetch.max.bytes" =>
             fetch_max_bytes: ByteSize = ByteSize::mib(55),
             Allowed::bytes(ByteSize::kib(1), ByteSize::gib(1));
 
-        /// How often each partition is looked at for segments that are too old or too many, and for
-        /// an idle segment that `segment.ms` closes. The partitions are spread over this time.
+        /// How often each partition is checked for retention and `segment.ms`. The checks are
+        /// spread over the interval.
         "log.retention.check.interval.ms" =>
             log_retention_check_interval: Duration = Duration::from_secs(300),
             Allowed::millis(1, 86_400_000);
 
-        /// A deleted segment gives its space back in steps of this size, with pauses between, so that appends
-        /// do not wait for the disk. With 2 GiB it goes at once.
+        /// Deleted segments are freed in steps of this size, so that appends do not stall. 2 GiB
+        /// frees them at once.
         "log.segment.delete.step.bytes" =>
             log_segment_delete_step_bytes: ByteSize = ByteSize::mib(1),
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(2));
 
-        /// Partitions of `__consumer_offsets`, when the first group makes it. They share the groups
-        /// out among the cores.
+        /// Partitions of `__consumer_offsets`, at its creation.
         "offsets.topic.num.partitions" =>
             offsets_topic_num_partitions: u32 = 50,
             Allowed::integer(1, 10_000);
 
-        /// Replicas of each partition of `__consumer_offsets`. With fewer brokers it has fewer, and grows when more come.
+        /// The replication factor of `__consumer_offsets`, reached as brokers join.
         "offsets.topic.replication.factor" =>
             offsets_topic_replication_factor: u16 = 3,
             Allowed::integer(1, i16::MAX as i64);
 
-        /// `segment.bytes` of `__consumer_offsets`, when the first group makes it.
+        /// `segment.bytes` of `__consumer_offsets`, at its creation.
         "offsets.topic.segment.bytes" =>
             offsets_topic_segment_bytes: ByteSize = ByteSize::mib(100),
             Allowed::bytes(ByteSize::mib(32), ByteSize::gib(1));
@@ -436,7 +410,7 @@ config_table! {
             offsets_retention_minutes: u32 = 10_080,
             Allowed::integer(1, i32::MAX as i64);
 
-        /// How often offsets are looked through for those that expired.
+        /// How often expired offsets are removed.
         "offsets.retention.check.interval.ms" =>
             offsets_retention_check_interval: Duration = Duration::from_secs(600),
             Allowed::millis(1, 86_400_000);
@@ -446,111 +420,106 @@ config_table! {
             offset_metadata_max_bytes: u32 = 4096,
             Allowed::integer(0, i16::MAX as i64);
 
-        /// A member of a consumer group that is silent for so long is fenced, and its partitions go
-        /// to the others.
+        /// The session timeout in the consumer group protocol (KIP-848).
         "group.consumer.session.timeout.ms" =>
             group_consumer_session_timeout: Duration = Duration::from_secs(45),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// The least that `group.consumer.session.timeout.ms` may be.
+        /// The lower limit of `group.consumer.session.timeout.ms`.
         "group.consumer.min.session.timeout.ms" =>
             group_consumer_min_session_timeout: Duration = Duration::from_secs(45),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// The most that `group.consumer.session.timeout.ms` may be.
+        /// The upper limit of `group.consumer.session.timeout.ms`.
         "group.consumer.max.session.timeout.ms" =>
             group_consumer_max_session_timeout: Duration = Duration::from_secs(60),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// How often members of consumer groups are told to send a heartbeat.
+        /// The heartbeat interval in the consumer group protocol.
         "group.consumer.heartbeat.interval.ms" =>
             group_consumer_heartbeat_interval: Duration = Duration::from_secs(5),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// The least that `group.consumer.heartbeat.interval.ms` may be.
+        /// The lower limit of `group.consumer.heartbeat.interval.ms`.
         "group.consumer.min.heartbeat.interval.ms" =>
             group_consumer_min_heartbeat_interval: Duration = Duration::from_secs(5),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// The most that `group.consumer.heartbeat.interval.ms` may be.
+        /// The upper limit of `group.consumer.heartbeat.interval.ms`.
         "group.consumer.max.heartbeat.interval.ms" =>
             group_consumer_max_heartbeat_interval: Duration = Duration::from_secs(15),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// The assignors that members of consumer groups may ask for. The first is used where no
-        /// member asks for one.
+        /// The server-side assignors. The first is the default.
         "group.consumer.assignors" =>
             group_consumer_assignors: Assignors = Assignors::default(),
             Allowed::Ranked(&["uniform", "range"]);
 
-        /// Members of one consumer group. One more is refused.
+        /// The most members of a consumer group.
         "group.consumer.max.size" =>
             group_consumer_max_size: u32 = i32::MAX as u32,
             Allowed::integer(1, i32::MAX as i64);
 
-        /// The shortest session time-out that a member of the classic group protocol may ask for.
+        /// The shortest session timeout in a classic group.
         "group.min.session.timeout.ms" =>
             group_min_session_timeout: Duration = Duration::from_secs(6),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// The longest session time-out that a member of the classic group protocol may ask for.
+        /// The longest session timeout in a classic group.
         "group.max.session.timeout.ms" =>
             group_max_session_timeout: Duration = Duration::from_secs(1800),
             Allowed::millis(1, LONGEST_GROUP_MILLIS);
 
-        /// How long an empty group of the classic protocol waits for more members after the first.
-        /// Each that comes in time extends the wait, up to the first one's rebalance time-out.
+        /// How long an empty classic group waits for more members. Each extends the wait, up to the
+        /// first one's rebalance timeout.
         "group.initial.rebalance.delay.ms" =>
             group_initial_rebalance_delay: Duration = Duration::from_secs(3),
             Allowed::millis(0, LONGEST_GROUP_MILLIS);
 
-        /// Members of one group of the classic protocol. One more is refused. What they say about
-        /// themselves may take 4 MiB, however many they are.
+        /// The most members of a classic group. Their metadata may total 4 MiB.
         "group.max.size" =>
             group_max_size: u32 = i32::MAX as u32,
             Allowed::integer(1, i32::MAX as i64);
 
-        /// Groups of one partition of `__consumer_offsets`. One more is refused.
+        /// The most groups per partition of `__consumer_offsets`.
         "group.coordinator.groups.max" =>
             group_coordinator_groups_max: u32 = 20_000,
             Allowed::integer(1, 10_000_000);
 
-        /// Offsets that open transactions have committed in one partition of `__consumer_offsets`. A
-        /// transaction that would commit more has to be aborted.
+        /// The most offsets of open transactions per partition of `__consumer_offsets`. A
+        /// transaction that exceeds it must abort.
         "group.coordinator.pending.offsets.max" =>
             group_coordinator_pending_offsets_max: u32 = 100_000,
             Allowed::integer(1, 10_000_000);
 
-        /// Partitions of `__transaction_state`, when the first transactional producer makes it; at most
-        /// `topic.partitions.max`. They share the transactional ids out among the cores.
+        /// Partitions of `__transaction_state`, at its creation; at most `topic.partitions.max`.
         "transaction.state.log.num.partitions" =>
             transaction_state_log_num_partitions: u32 = 50,
             Allowed::integer(1, 10_000);
 
-        /// Replicas of each partition of `__transaction_state`. With fewer brokers it has fewer, and grows when more come.
+        /// The replication factor of `__transaction_state`, reached as brokers join.
         "transaction.state.log.replication.factor" =>
             transaction_state_log_replication_factor: u16 = 3,
             Allowed::integer(1, i16::MAX as i64);
 
-        /// `segment.bytes` of `__transaction_state`, when the first transactional producer makes it.
+        /// `segment.bytes` of `__transaction_state`, at its creation.
         "transaction.state.log.segment.bytes" =>
             transaction_state_log_segment_bytes: ByteSize = ByteSize::mib(100),
             Allowed::bytes(ByteSize::mib(32), ByteSize::gib(1));
 
-        /// The longest `transaction.timeout.ms` that a producer may ask for. So long can one that has died keep
-        /// readers at `read_committed` waiting.
+        /// The longest `transaction.timeout.ms`, and so the longest that a dead producer blocks
+        /// `read_committed` consumers.
         "transaction.max.timeout.ms" =>
             transaction_max_timeout: Duration = Duration::from_secs(15 * 60),
             Allowed::millis(1, i32::MAX as u64);
 
-        /// A transactional id that has had no transaction for so long is forgotten. Its producer, if it still
-        /// runs, is refused.
+        /// A transactional id expires after this long without a transaction.
         "transactional.id.expiration.ms" =>
             transactional_id_expiration: Duration = Duration::from_secs(7 * 24 * 60 * 60),
             Allowed::millis(1, i32::MAX as u64);
 
-        /// Transactional ids of one partition of `__transaction_state`. The ids of a shard also take at most
-        /// an eighth of `shard.memory.bytes`. At either limit, the id that has been idle longest is forgotten.
+        /// The most transactional ids per partition of `__transaction_state`. At this limit, or at
+        /// an eighth of `shard.memory.bytes`, the longest idle id is evicted.
         "transaction.coordinator.ids.max" =>
             transaction_coordinator_ids_max: u32 = 20_000,
             Allowed::integer(1, 10_000_000);
@@ -560,8 +529,7 @@ config_table! {
             metadata_snapshot_interval_bytes: ByteSize = ByteSize::mib(20),
             Allowed::bytes(ByteSize::kib(16), ByteSize::gib(1));
 
-        /// At a stop, how long the broker waits for requests under way before it closes the
-        /// connections all the same.
+        /// How long a shutdown waits for requests in flight before closing connections.
         "shutdown.drain.ms" =>
             shutdown_drain: Duration = Duration::from_secs(5),
             Allowed::millis(0, 600_000);
@@ -569,7 +537,7 @@ config_table! {
     also {
         /// What a topic gets for every setting that it does not set itself.
         topic_defaults: TopicConfig = TopicConfig::default();
-        /// What of this was set on purpose.
+        /// Which settings were set explicitly.
         chosen: Chosen = Chosen::default();
     }
 }
@@ -632,7 +600,7 @@ impl BrokerConfig {
         not_above(request, ("half of `shard.memory.bytes`", half))
     }
 
-    /// The times of groups lie within the bounds that are set for them.
+    /// Checks the group timeouts against their configured limits.
     fn check_groups(&self) -> Result<(), ConfigError> {
         let session = (
             "group.consumer.session.timeout.ms",
@@ -701,7 +669,7 @@ impl BrokerConfig {
         broker.chain(topics).map(line).collect()
     }
 
-    /// The port that clients are told, once it is known where the broker listens.
+    /// The port advertised to native clients, given the bound port.
     pub fn advertised_port(&self, listening: u16) -> u16 {
         match self.advertised_port {
             0 => listening,
@@ -709,7 +677,7 @@ impl BrokerConfig {
         }
     }
 
-    /// The host that Kafka's clients are told.
+    /// The host advertised to Kafka clients.
     pub fn kafka_advertised_host(&self) -> &str {
         let listening = self.kafka_listen.as_ref().map(|it| self.host_for(it));
         self.kafka_advertised_host
@@ -719,7 +687,7 @@ impl BrokerConfig {
             .unwrap_or_default()
     }
 
-    /// The host that clients are told.
+    /// The host advertised to native clients.
     pub fn advertised_host(&self) -> &str {
         self.advertised_host
             .as_deref()
@@ -761,7 +729,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What Kafka's own generated ids look like, and anything a person would choose.
+/// Accepts Kafka's generated cluster ids, and simple names.
 pub(crate) fn is_cluster_id(id: &str) -> bool {
     (1..=64).contains(&id.len())
         && id

@@ -40,8 +40,7 @@ impl ByteSize {
         self.0 as usize
     }
 
-    /// Reads `1048576`, `1 MiB` or `1MiB`. Units are powers of 1024 and say so: `MB` is refused,
-    /// because half of its readers take it for a million.
+    /// Parses `1048576`, `1 MiB` or `1MiB`. `MB` is rejected as ambiguous.
     pub fn parse(text: &str) -> Option<i64> {
         let (number, unit) = number_and_unit(text)?;
         let scale = match unit {

@@ -1,5 +1,5 @@
-//! Settings that change while brokers run, and are kept in the cluster's metadata: what brokers give their
-//! topics, what groups set themselves, and which metrics of clients somebody asks for.
+//! Dynamic configuration, stored in the cluster metadata: topic defaults, replication throttles,
+//! group settings and client metrics subscriptions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,15 +8,14 @@ use super::layers::{key_names, nearest_key, topic_default};
 use super::table::config_table;
 use super::{Allowed, BrokerConfig, ConfigDescription, Key, TopicConfig, ValueSource};
 
-/// What somebody set, by name.
+/// Explicitly set values, by name.
 pub type Settings = BTreeMap<String, String>;
 
-/// Settings of a broker's own that may change while it runs.
+/// Static broker settings that can also be changed dynamically.
 const CHANGEABLE: [&str; 1] = [CLEANER_BACKOFF];
 pub const CLEANER_BACKOFF: &str = "log.cleaner.backoff.ms";
 
-/// Kafka's settings for what a broker here sizes by its cores. They are taken, kept and shown, and change
-/// nothing.
+/// Kafka's thread pool sizes. Accepted for compatibility, and ignored.
 const SIZED_BY_CORES: [&str; 6] = [
     "background.threads",
     "log.cleaner.threads",
@@ -26,8 +25,7 @@ const SIZED_BY_CORES: [&str; 6] = [
     "num.replica.fetchers",
 ];
 
-/// Bytes a second for a broker's replicas that catch up and that their topics list. Kafka's tools set them around a
-/// move of replicas.
+/// The replication throttles, which Kafka's tools set during a reassignment.
 pub(crate) const LEADER_THROTTLE: &str = "leader.replication.throttled.rate";
 pub(crate) const FOLLOWER_THROTTLE: &str = "follower.replication.throttled.rate";
 
@@ -42,13 +40,13 @@ const THROTTLES: [(&str, &[&str]); 3] = [
     ),
     (
         "replica.alter.log.dirs.io.max.bytes.per.second",
-        &["Kept and shown; a broker has one log directory."],
+        &["Has no effect: a broker has one log directory."],
     ),
 ];
-/// Of logins by Kerberos, which do not exist here.
+/// Kerberos settings. Accepted for compatibility, and ignored.
 const KERBEROS: [&str; 1] = ["sasl.kerberos.min.time.before.relogin"];
 
-/// A setting of Kafka's that a broker is given only while it runs.
+/// A Kafka broker setting that can only be set dynamically.
 struct Kept {
     name: &'static str,
     allowed: Allowed,
@@ -62,7 +60,7 @@ fn kept() -> impl Iterator<Item = Kept> {
         name,
         allowed: Allowed::integer(1, 10_000),
         default: None,
-        why: &["Kept and shown; a broker has a thread for each of its cores."],
+        why: &["Has no effect: a broker has a thread for each of its cores."],
     });
     let throttles = THROTTLES.into_iter().map(|(name, why)| Kept {
         name,
@@ -74,7 +72,7 @@ fn kept() -> impl Iterator<Item = Kept> {
         name,
         allowed: Allowed::integer(0, i64::MAX),
         default: Some(60_000),
-        why: &["Kept and shown; nobody logs in yet."],
+        why: &["Has no effect: there is no authentication."],
     });
     threads.chain(throttles).chain(kerberos)
 }
@@ -82,21 +80,20 @@ fn kept() -> impl Iterator<Item = Kept> {
 const LONGEST_MILLIS: u64 = i32::MAX as u64;
 
 config_table! {
-    /// What a group sets itself, under Kafka's names.
+    /// Per-group settings, under Kafka's names.
     #[derive(Clone, PartialEq, Debug)]
     pub struct GroupConfig {
-        /// With the consumer protocol, how long a member may be silent before it is taken for dead.
+        /// The session timeout in the consumer group protocol.
         "consumer.session.timeout.ms" as "group.consumer.session.timeout.ms" =>
             consumer_session_timeout: Duration = Duration::from_secs(45),
             Allowed::millis(1, LONGEST_MILLIS);
 
-        /// With the consumer protocol, how often members are told to send a heartbeat.
+        /// The heartbeat interval in the consumer group protocol.
         "consumer.heartbeat.interval.ms" as "group.consumer.heartbeat.interval.ms" =>
             consumer_heartbeat_interval: Duration = Duration::from_secs(5),
             Allowed::millis(1, LONGEST_MILLIS);
 
-        /// With the consumer protocol, the least time between two assignments.
-        /// Kept with the group and shown; assignments are made at once.
+        /// The shortest time between two assignments. Has no effect: assignments are immediate.
         "consumer.assignment.interval.ms" =>
             consumer_assignment_interval: Duration = Duration::from_secs(1),
             Allowed::millis(0, LONGEST_MILLIS);
@@ -104,28 +101,28 @@ config_table! {
 }
 
 config_table! {
-    /// Metrics that clients are asked for (KIP-714), under Kafka's names. They are kept and shown: as with
-    /// Kafka's own broker, nobody is asked while no plug-in wants to know.
+    /// A client metrics subscription (KIP-714). It is stored and described but, as in a Kafka
+    /// without a telemetry plugin, no client is asked for metrics.
     #[derive(Clone, PartialEq, Debug)]
     pub struct ClientMetricsConfig {
-        /// How often they are sent.
+        /// The push interval.
         "interval.ms" =>
             interval: Duration = Duration::from_secs(300),
             Allowed::millis(100, 3_600_000);
 
-        /// Which clients are asked: names and regular expressions, such as `client_id=app.*`. Empty: all.
+        /// Selects clients, such as `client_id=app.*`. Empty: all.
         "match" =>
             clients: Option<String> = None,
             Allowed::OptionalText("patterns as `name=regular expression`, separated by commas");
 
-        /// The beginnings of the metrics' names. Empty: none; `*`: all.
+        /// Metric name prefixes. Empty: none; `*`: all.
         "metrics" =>
             metrics: Option<String> = None,
             Allowed::OptionalText("names, separated by commas");
     }
 }
 
-/// Why a setting was refused.
+/// Why a dynamic setting was rejected.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum SettingError {
     #[error("there is no setting `{name}` of {of}")]
@@ -133,7 +130,7 @@ pub enum SettingError {
     #[error("`{name}` does not change while brokers run: {}", instead(.nearest))]
     Fixed {
         name: String,
-        /// Where the broker has no such setting: the one that may be meant.
+        /// For an unknown name, the closest known one.
         nearest: Option<&'static str>,
     },
     #[error(transparent)]
@@ -148,7 +145,7 @@ fn instead(nearest: &Option<&'static str>) -> String {
 }
 
 impl BrokerConfig {
-    /// A setting that brokers take while they run, as it is kept.
+    /// Validates a dynamic broker setting, and returns the value to store.
     pub fn changed(name: &str, value: &str) -> Result<String, SettingError> {
         if let Some((broker_name, key)) = topic_default(name) {
             let mut config = TopicConfig::default();
@@ -173,7 +170,7 @@ impl BrokerConfig {
             })?;
             return Ok(number.to_string());
         }
-        // Kafka knows many more names, and says the same of them.
+        // An unknown name may be a static Kafka setting, for which Kafka returns the same error.
         let is_known = key_names().any(|known| known == name);
         Err(SettingError::Fixed {
             name: name.to_owned(),
@@ -181,7 +178,8 @@ impl BrokerConfig {
         })
     }
 
-    /// Every setting of the broker, with what was set while it ran: for all brokers, and for this one.
+    /// Describes every broker setting, with the cluster-wide (`all`) and per-broker (`own`) dynamic
+    /// overrides.
     pub fn describe_changed(
         &self,
         cores: u16,
@@ -213,8 +211,8 @@ impl BrokerConfig {
 }
 
 impl TopicConfig {
-    /// What a broker gives its topics, with settings that were changed while it ran, under the broker's names.
-    /// One that this version does not know, or would not take, changes nothing.
+    /// Applies dynamic broker settings to these topic defaults. Unknown or invalid ones are
+    /// ignored.
     pub fn with_changed(&self, settings: &Settings) -> Self {
         let mut config = self.clone();
         for (name, value) in settings {
@@ -227,7 +225,7 @@ impl TopicConfig {
 }
 
 impl GroupConfig {
-    /// What a group has that sets nothing.
+    /// The broker's defaults for groups.
     pub fn of_broker(broker: &BrokerConfig) -> Self {
         Self {
             consumer_session_timeout: broker.group_consumer_session_timeout,
@@ -236,7 +234,7 @@ impl GroupConfig {
         }
     }
 
-    /// As it is kept.
+    /// Validates a setting, and returns the value to store.
     pub fn changed(name: &str, value: &str) -> Result<String, SettingError> {
         changed(Self::KEYS, name, value, "groups")
     }
@@ -244,7 +242,7 @@ impl GroupConfig {
     pub fn with(&self, settings: &Settings) -> Self {
         let mut config = self.clone();
         for (name, value) in settings {
-            // As of topics.
+            // Unknown or invalid settings are ignored, as for topic defaults.
             let _ = Self::key(name).map(|key| key.set(&mut config, value));
         }
         config
@@ -252,7 +250,7 @@ impl GroupConfig {
 }
 
 impl ClientMetricsConfig {
-    /// As it is kept.
+    /// Validates a setting, and returns the value to store.
     pub fn changed(name: &str, value: &str) -> Result<String, SettingError> {
         changed(Self::KEYS, name, value, "client metrics")
     }

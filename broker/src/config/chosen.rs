@@ -2,9 +2,9 @@ use std::collections::BTreeSet;
 
 use super::BrokerConfig;
 
-/// The settings that somebody wrote down, whatever their value. The others may be fitted to the machine.
+/// The settings that were set explicitly. The others may be fitted to the machine.
 ///
-/// Configurations of the same values are equal, whoever chose them.
+/// Ignored when configurations are compared.
 #[derive(Clone, Default, Debug)]
 pub struct Chosen(BTreeSet<&'static str>);
 
@@ -21,7 +21,7 @@ impl Chosen {
 }
 
 impl BrokerConfig {
-    /// Somebody set this key, or a program that embeds the broker gave it another value than its default.
+    /// Whether the setting was set explicitly, or an embedding program changed it from its default.
     pub fn is_chosen(&self, name: &str) -> bool {
         let differs = |key: &super::Key<Self>| key.get(self) != key.get(&Self::default());
         self.chosen.0.contains(name) || Self::key(name).is_some_and(differs)

@@ -1,4 +1,4 @@
-//! What follows from the settings of a cluster, and what of them one node can see to be wrong by itself.
+//! Derives a node's roles and advertised addresses, and validates its cluster settings locally.
 
 use super::{BrokerConfig, ListenAddress, ProcessRoles, listen_address};
 
@@ -13,8 +13,8 @@ impl BrokerConfig {
         self.process_roles != ProcessRoles::Broker
     }
 
-    /// Where other nodes are told to reach this one. `listening` is the port that `peer.listen` got, or without
-    /// that setting the one that `listen` got.
+    /// The address advertised to other nodes. `listening` is the bound port of `peer.listen` or,
+    /// without that, of `listen`.
     pub fn peer_address(&self, listening: u16) -> ListenAddress {
         let listed = self.cluster_nodes.address(self.broker_id);
         match (&self.peer_advertised, &self.peer_listen, listed) {
@@ -30,7 +30,7 @@ impl BrokerConfig {
         }
     }
 
-    /// The host that clients are told for a port that is open at `listen`, where no setting names one.
+    /// The default advertised host of a listener.
     pub(super) fn host_for<'a>(&'a self, listen: &'a ListenAddress) -> &'a str {
         match self.cluster_nodes.address(self.broker_id) {
             Some(listed) if listen.is_every_address() => listed.host(),
@@ -38,7 +38,7 @@ impl BrokerConfig {
         }
     }
 
-    /// Says what is wrong, and how to mend it.
+    /// Validates the cluster settings. The error includes the remedy.
     pub(super) fn check_cluster(&self) -> Result<(), String> {
         let heartbeat = self.broker_heartbeat_interval.as_millis();
         let session = self.broker_session_timeout.as_millis();
@@ -77,8 +77,8 @@ impl BrokerConfig {
         self.check_loopback()
     }
 
-    /// Where other nodes are on other machines, a loopback address leads them to themselves. A host that somebody
-    /// set for clients is believed: containers on one machine are reached so.
+    /// Rejects advertising loopback to nodes on other machines. An explicit host for clients is
+    /// allowed, since containers on one machine need that.
     fn check_loopback(&self) -> Result<(), String> {
         let mut nodes = self.cluster_nodes.iter();
         if !nodes.any(|(id, address)| id != self.broker_id && !address.is_loopback()) {

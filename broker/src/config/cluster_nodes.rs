@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::value::ConfigValue;
 use super::{Allowed, ListenAddress};
 
-/// The nodes that a broker knows of before it has any metadata, in the order of their ids: `1@a:9190,2@b:9190`.
-/// No id and no address stands there twice.
+/// The bootstrap list `cluster.nodes`, sorted by id: `1@a:9190,2@b:9190`. Ids and addresses are
+/// unique.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ClusterNodes(Vec<(BrokerId, ListenAddress)>);
 
-/// Why a text or a list is no [`ClusterNodes`].
+/// Why a value is not a valid [`ClusterNodes`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterNodesError {

@@ -1,37 +1,37 @@
-//! Settings that exclude each other.
+//! Constraints between topic settings.
 //!
-//! Checked when a value is set, never when a topic is loaded: a topic that an older version let
-//! contradict itself keeps being served, and its other settings can be changed.
+//! They are checked when a value is set, never when a topic is loaded. A topic with a conflict from
+//! an older version is still served, and its other settings can be changed.
 
 use super::{Allowed, Key, TopicConfig};
 
-/// A value that lies within its key's range but not within what another setting leaves of it.
+/// A value that is valid by itself, but conflicts with another setting.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{key}` cannot be `{value}`: it must be {range}, because `{other}` is `{other_value}`")]
 pub struct Contradiction {
     pub key: &'static str,
     pub value: String,
-    /// What the other setting leaves.
+    /// The range that the other setting allows.
     pub range: String,
     pub other: &'static str,
     pub other_value: String,
 }
 
-/// How the larger of two settings relates to the smaller one.
+/// The constraint `low <= high` between two settings.
 struct Order {
     low: &'static str,
     high: &'static str,
 }
 
-/// Kafka's only one. `segment.jitter.ms` is bounded by `segment.ms` when it is drawn, a batch that fits no
-/// segment is refused when it comes, and retention waits for a policy that has use for it.
+/// Kafka's only such constraint. The others apply on use: `segment.jitter.ms` is clamped, a batch
+/// above `segment.bytes` is rejected, and retention is ignored without the `delete` policy.
 const LAGS: Order = Order {
     low: "min.compaction.lag.ms",
     high: "max.compaction.lag.ms",
 };
 
 impl TopicConfig {
-    /// Refuses settings that exclude each other, where at least one of the two was `changed`.
+    /// Rejects conflicting settings, if at least one of them was `changed`.
     pub fn check_agreement(&self, changed: impl Fn(&str) -> bool) -> Result<(), Contradiction> {
         if (changed(LAGS.low) || changed(LAGS.high)) && !LAGS.holds(self) {
             return Err(LAGS.contradiction(self, changed));
@@ -39,8 +39,8 @@ impl TopicConfig {
         Ok(())
     }
 
-    /// As [`TopicConfig::check_agreement`], of the defaults that a broker gives its topics, under the names of the
-    /// broker's settings. Those that are as `before` may stay, whatever they are.
+    /// Like [`TopicConfig::check_agreement`] for a broker's topic defaults, under the broker's
+    /// names. Values unchanged from `before` are accepted.
     pub(crate) fn check_defaults(&self, before: Option<&Self>) -> Result<(), Contradiction> {
         let broker_name = |name| row(name).broker_name.unwrap_or(name);
         let is_changed = |name: &str| {
@@ -61,7 +61,7 @@ impl Order {
         let number = |name| {
             let key = row(name);
             let number = key.allowed.number(&key.get(config));
-            // No limit is above every limit.
+            // `None` means unlimited, which exceeds every number.
             number.filter(|_| number != key.allowed.unlimited())
         };
         match (number(self.low), number(self.high)) {

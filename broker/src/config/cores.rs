@@ -11,7 +11,7 @@ const MAX_SHARDS: usize = 1024;
 pub enum Cores {
     /// Every core that the process may use.
     All,
-    /// The first so many of them.
+    /// The first `n` available cores.
     Count(usize),
     /// Exactly these. A core named twice runs two shards, which tests on small machines use.
     List(Vec<usize>),

@@ -1,39 +1,38 @@
-//! Settings as they are in force, each with where its value comes from and what it means.
+//! Effective settings with their source and documentation, for `DescribeConfigs`.
 
 use std::collections::BTreeMap;
 
 use super::table::paragraph;
 use super::{Allowed, BrokerConfig, ClientMetricsConfig, GroupConfig, Key, Settings, TopicConfig};
 
-/// One setting as it is in force.
+/// One effective setting.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ConfigDescription {
     pub name: &'static str,
-    /// What the broker calls it: another name for a topic's setting.
+    /// The broker-level synonym of a topic setting; otherwise `name`.
     pub broker_name: &'static str,
     pub value: String,
     pub source: ValueSource,
-    /// The table's default, whatever the broker says.
+    /// The built-in default.
     pub default_value: String,
-    /// It stays what it is until the broker starts again.
+    /// Changing it requires a restart.
     pub read_only: bool,
     allowed: Allowed,
     doc: &'static [&'static str],
 }
 
-/// Where a setting's value comes from. What somebody set to the table's default is not told from
-/// what nobody set, unless a topic itself sets it.
+/// Where a value comes from. A static value equal to the built-in default is reported as `Default`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ValueSource {
     /// The table's default.
     Default,
     /// The broker's configuration.
     Broker,
-    /// Set for all brokers while they ran.
+    /// A dynamic cluster-wide setting.
     AllBrokers,
-    /// Set for this broker while it ran.
+    /// A dynamic per-broker setting.
     ThisBroker,
-    /// What is described itself: a topic, a group, a subscription to metrics.
+    /// Set on the described resource: a topic, a group or a client metrics subscription.
     Topic,
 }
 
@@ -49,7 +48,7 @@ pub enum ValueType {
 }
 
 impl ConfigDescription {
-    /// One that nobody has set, and that is as it is until the broker starts again.
+    /// A read-only setting at its default.
     pub(crate) fn new(
         name: &'static str,
         value: String,
@@ -139,8 +138,7 @@ fn describe<C: Default>(
 }
 
 impl BrokerConfig {
-    /// Every setting of the broker, those included that give topics their defaults. They were read
-    /// at its start.
+    /// Describes the static configuration, including the topic defaults.
     pub fn describe(&self) -> Vec<ConfigDescription> {
         let built_in = Self::default();
         let broker = Self::KEYS

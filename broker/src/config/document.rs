@@ -1,6 +1,10 @@
 //! `docs/configuration.md`, made from the tables.
 
-use super::{Allowed, BrokerConfig, ClientMetricsConfig, GroupConfig, Key, TopicConfig};
+use std::collections::BTreeSet;
+
+use super::{
+    Allowed, BrokerConfig, ByteSize, GroupConfig, Key, MIN_IN_SYNC, Settings, TopicConfig,
+};
 
 const HEAD: &str = "\
 # Configuration
@@ -24,15 +28,14 @@ file.bytes = \"256 MiB\"
 - **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; milliseconds `ms`, `s`, `min`, `h` or `d`;
   microseconds `us`, `ms` or `s`.
 
-`--print-config` shows what these three give. Settings that were changed while the broker ran, with
-`kafka-configs`, win over them, also after a restart: `corelog config describe --broker 1` shows them.
+`--print-config` shows the result. Dynamic settings, made with `kafka-configs.sh`, override all three and
+survive restarts; `corelog config describe --broker 1` shows them.
 
-The broker does not start with an unknown name, or with a value that is not allowed. `CORELOG_BROKERS` and
+An unknown name or invalid value fails startup. `CORELOG_BROKERS` and
 `CORELOG_LOG` are variables of the command line, and those that begin with `CORELOG_TEST_` are for tests.
 ";
 
-/// The broker's settings, by what somebody looks for. Each belongs to the first area that names it, or the
-/// beginning of its name.
+/// The page's sections. A broker setting goes into the first that lists its name or a prefix of it.
 const AREAS: [(&str, &[&str]); 13] = [
     (
         "Addresses",
@@ -66,7 +69,7 @@ const AREAS: [(&str, &[&str]); 13] = [
         ],
     ),
     ("Producers", &["shard.producers.max", "producer.id."]),
-    ("Memory of a core", &["shard.", "partition."]),
+    ("Shards", &["shard.", "partition."]),
     ("Journal", &["journal.", "metadata.log."]),
     ("Retention and compaction", &["log."]),
     (
@@ -84,26 +87,37 @@ const AREAS: [(&str, &[&str]); 13] = [
     ("Metrics", &["metrics."]),
 ];
 
+const THROTTLES: &str = "
+## Replication throttles
+
+`leader.replication.throttled.rate` and `follower.replication.throttled.rate` limit the bytes per second that a broker
+sends and receives for throttled replicas that are [catching up](replication.md#catching-up). They are unlimited by
+default, and dynamic only: use `corelog topic reassign --throttle` or `kafka-configs.sh`.
+";
+
 const TOPICS: &str = "
-## Settings of a topic
+## Topic settings
 
-They have Kafka's names. A topic that does not set one has the broker's, which is the second name in the row.
-Those can be changed while the broker runs, for all brokers or for one (`kafka-configs --entity-type brokers`).
-
-`min.compaction.lag.ms` must not be above `max.compaction.lag.ms`.
+The second name is the broker setting that supplies the default, which can be
+[changed dynamically](cluster.md#topic-defaults). `min.compaction.lag.ms` must not exceed `max.compaction.lag.ms`.
 ";
 
 const GROUPS: &str = "
-## Settings of a group
+## Group settings
 
-`kafka-configs --entity-type groups` changes them. A group that does not set one has the broker's.
+Change these with `kafka-configs.sh --entity-type groups`.
 ";
 
-const CLIENT_METRICS: &str = "
-## Metrics of clients
+const IGNORED: &str = "
+## Settings without effect
 
-`kafka-client-metrics` changes them. They are kept and shown, but no client is asked for its metrics.
+For compatibility with Kafka's tools, client metrics subscriptions (`interval.ms`, `match`, `metrics`) and these
+dynamic settings are stored and described, but ignored:
+
 ";
+
+/// A setting whose explanation contains this is listed under `IGNORED` instead of in a table.
+const NO_EFFECT: &str = "Has no effect";
 
 /// The whole page.
 pub(super) fn page() -> String {
@@ -123,10 +137,23 @@ pub(super) fn page() -> String {
         let keys = keys.filter(|key| area_of(key.name) == index);
         table(&mut page, &format!("\n## {title}\n"), keys);
     }
+    page.push_str(THROTTLES);
     table(&mut page, TOPICS, TopicConfig::KEYS.iter());
     table(&mut page, GROUPS, GroupConfig::KEYS.iter());
-    table(&mut page, CLIENT_METRICS, ClientMetricsConfig::KEYS.iter());
+    page.push_str(IGNORED);
+    page.push_str(&ignored().join(", "));
+    page.push_str(".\n");
     page
+}
+
+fn ignored() -> Vec<String> {
+    let none = Settings::new();
+    let mut all = BrokerConfig::default().describe_changed(1, &none, &none);
+    all.extend(TopicConfig::default().describe(&none));
+    all.extend(GroupConfig::default().describe(&none));
+    all.retain(|it| it.documentation().contains(NO_EFFECT));
+    let names: BTreeSet<&str> = all.iter().map(|it| it.name).collect();
+    names.iter().map(|name| format!("`{name}`")).collect()
 }
 
 fn table<C: Default + 'static>(
@@ -135,31 +162,60 @@ fn table<C: Default + 'static>(
     keys: impl Iterator<Item = &'static Key<C>>,
 ) {
     page.push_str(head);
-    page.push_str("\n| setting | default | meaning |\n|---|---|---|\n");
-    for key in keys {
+    page.push_str("\n| setting | default | allowed | meaning |\n|---|---|---|---|\n");
+    for key in keys.filter(|key| !key.explanation().contains(NO_EFFECT)) {
         row(page, key, &C::default());
     }
 }
 
 fn row<C>(page: &mut String, key: &Key<C>, default: &C) {
-    let default = match (key.get(default), key.allowed) {
-        (text, _) if text.is_empty() => "not set".to_owned(),
-        (text, Allowed::Bytes { .. }) => match text.parse() {
-            Ok(bytes) if bytes >= 1024 => {
-                format!("{text} ({})", super::ByteSize::bytes(bytes))
-            }
-            _ => text,
-        },
-        (text, _) => format!("`{text}`"),
+    let default = match key.get(default) {
+        // The effective default depends on the replication factor.
+        _ if key.name == MIN_IN_SYNC => "`2` or `1`".to_owned(),
+        text if text.is_empty() => "not set".to_owned(),
+        text if text == i64::MAX.to_string() => "no limit".to_owned(),
+        text => format!("`{}`", short(text, key.allowed)),
     };
     let broker_name = match key.broker_name {
         Some(name) => format!("<br>`{name}`"),
         None => String::new(),
     };
-    let meaning = format!("{} Allowed: {}.", key.explanation(), key.allowed);
     page.push_str(&format!(
-        "| `{}`{broker_name} | {default} | {} |\n",
+        "| `{}`{broker_name} | {default} | {} | {} |\n",
         key.name,
-        meaning.replace('|', "\\|").replace('\n', " "),
+        range(key.allowed),
+        key.explanation().replace('|', "\\|"),
     ));
+}
+
+fn range(allowed: Allowed) -> String {
+    let (min, max) = match allowed {
+        Allowed::Bytes { min, max, .. }
+        | Allowed::Millis { min, max, .. }
+        | Allowed::Micros { min, max } => (min.to_string(), max.to_string()),
+        Allowed::Integer { min, max, .. } => (min.to_string(), max.to_string()),
+        _ => return allowed.to_string(),
+    };
+    let mut range = format!("{} to {}", short(min, allowed), short(max, allowed));
+    if let Allowed::Bytes { multiple_of, .. } = allowed
+        && multiple_of > 1
+    {
+        range.push_str(&format!(", in steps of {multiple_of}"));
+    }
+    if let Some(unlimited) = allowed.unlimited() {
+        let unlimited = short(unlimited.to_string(), allowed);
+        range.push_str(&format!("; {unlimited}: no limit"));
+    }
+    range
+}
+
+/// Writes sizes with a unit, and the largest numbers as powers of two.
+fn short(value: String, allowed: Allowed) -> String {
+    const LIMIT: u64 = 1 << 63;
+    let is_size = matches!(allowed, Allowed::Bytes { .. });
+    match value.parse::<u64>() {
+        Ok(n) if n >= LIMIT - 2 => format!("2^63-{}", LIMIT - n),
+        Ok(n) if is_size && n > 0 && n.is_multiple_of(1024) => ByteSize::bytes(n).to_string(),
+        _ => value,
+    }
 }

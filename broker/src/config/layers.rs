@@ -29,7 +29,7 @@ pub enum Origin {
     Code,
 }
 
-/// Why a configuration was refused.
+/// Why a configuration was rejected.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("{origin}: {error}")]
@@ -69,7 +69,7 @@ impl ConfigLayers {
         let origin = Origin::File(path.to_owned());
         let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
             let message = error.to_string();
-            // It quotes the line that is wrong, and names its number.
+            // The message quotes the offending line, which may hold the secret.
             let shown = message.lines().filter(|line| !line.contains("secret"));
             let shown: Vec<&str> = shown.collect();
             ConfigError::Toml {
@@ -185,8 +185,8 @@ pub(super) fn key_names() -> impl Iterator<Item = &'static str> {
         .chain(TopicConfig::KEYS.iter().filter_map(|key| key.broker_name))
 }
 
-/// Kubernetes and Docker tell each container of the services beside it. One that is called `corelog` gives
-/// variables such as `CORELOG_SERVICE_HOST` and `CORELOG_PORT_9092_TCP_ADDR`; here without the prefix.
+/// Whether `variable`, given without the prefix, is one that Kubernetes or Docker injects for a
+/// service named `corelog`, such as `CORELOG_SERVICE_HOST` or `CORELOG_PORT_9092_TCP_ADDR`.
 fn is_service_link(variable: &str) -> bool {
     let begins_with_port = |rest: &str| rest.starts_with(|it: char| it.is_ascii_digit());
     variable == "PORT"
@@ -216,7 +216,7 @@ fn scalar_text(value: &toml::Value) -> Option<String> {
     }
 }
 
-/// The setting that may have been meant: a topic has it under another name, or it is mistyped.
+/// Suggests a broker setting for a topic-level or misspelled name.
 pub(super) fn nearest_key(wanted: &str) -> Option<&'static str> {
     let of_topics = TopicConfig::key(wanted).and_then(|key| key.broker_name);
     of_topics.or_else(|| nearest_name(wanted, key_names()))

@@ -30,7 +30,7 @@ impl ListenAddress {
         self.port
     }
 
-    /// Whether the host stands for all addresses of the machine, such as 0.0.0.0.
+    /// Whether the host is a wildcard, such as 0.0.0.0.
     pub(crate) fn is_every_address(&self) -> bool {
         self.host
             .parse()
@@ -71,7 +71,7 @@ impl ListenAddress {
     }
 }
 
-/// Whether `host` leads everybody to their own machine, as far as that shows without a resolver.
+/// Whether `host` is `localhost` or a loopback address. Does not resolve names.
 pub(super) fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.is_loopback())

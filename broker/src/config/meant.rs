@@ -1,5 +1,5 @@
-//! What may have been meant by a size or a time that was refused: `1GB` by people who mean 1 GiB, `30m` by those who mean
-//! minutes, `1.5h` by those who mean 90 of them.
+//! "Did you mean" suggestions for rejected sizes and durations: `1GiB` for `1GB`, `30min` for
+//! `30m`, `90min` for `1.5h`.
 
 use super::Allowed;
 
@@ -17,7 +17,7 @@ const MILLIS: [(&str, u64); 4] = [
 ];
 const MICROS: [(&str, u64); 2] = [("s", 1_000_000), ("ms", 1_000)];
 
-/// A value that `allowed` takes and that says the same as `text`, which it refuses.
+/// An allowed spelling of the rejected `text`.
 pub(super) fn meant(text: &str, allowed: &Allowed) -> Option<String> {
     let text = text.trim();
     let digits = text
@@ -32,7 +32,7 @@ pub(super) fn meant(text: &str, allowed: &Allowed) -> Option<String> {
         Allowed::Micros { .. } => (&MICROS, micros_in(&unit)?),
         _ => return None,
     };
-    // Too large a number becomes the largest there is, which no setting takes.
+    // The cast saturates, and no setting accepts `u64::MAX`.
     let number = (number * scale as f64) as u64;
     if number == 0 {
         return None;
@@ -47,7 +47,7 @@ pub(super) fn meant(text: &str, allowed: &Allowed) -> Option<String> {
     allowed.number(&meant).map(|_| meant)
 }
 
-/// Half of their readers take `MB` for a million, so that it is refused; here the others are asked.
+/// Reads ambiguous units such as `MB` as binary ones, for the suggestion only.
 fn bytes_in(unit: &str) -> Option<u64> {
     let prefix = unit.strip_suffix('b').unwrap_or(unit);
     match prefix.strip_suffix('i').unwrap_or(prefix) {

@@ -1,8 +1,8 @@
-//! The broker's and the topics' configuration, each as one declarative table.
+//! Broker, topic and group configuration, each as a declarative table.
 //!
-//! A row of a table holds a key's name, default, allowed values and explanation; parsing,
-//! checking, `DescribeConfigs` and `docs/configuration.md` all come from that row. Nothing here
-//! does I/O: texts come in, checked values go out, and a refusal names the key and its range.
+//! A row holds a setting's name, default, allowed values and explanation. Parsing, validation,
+//! `DescribeConfigs` and `broker/docs/configuration.md` all derive from it. An error names the
+//! setting and its range.
 
 mod allowed;
 mod assignors;

@@ -3,7 +3,7 @@ use std::fmt;
 use super::Allowed;
 use super::value::ConfigValue;
 
-/// What stands in the place of a secret wherever settings are shown.
+/// Shown in place of a secret.
 pub(super) const HIDDEN: &str = "[hidden]";
 
 /// A setting's value that is never shown, not in a log, a description or a printed configuration.
@@ -26,7 +26,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Every text is taken: a refusal would repeat it. Unlike other values, it is not read back from what is written.
+/// Accepts any text, because an error would echo it. Unlike other values, it does not round-trip.
 impl ConfigValue for Secret {
     fn parse(text: &str, allowed: &Allowed) -> Option<Self> {
         <String as ConfigValue>::parse(text, allowed).map(Self)

@@ -26,7 +26,7 @@ pub struct InvalidValue {
     pub allowed: Allowed,
 }
 
-/// The question that ends a refusal where something like it would be taken.
+/// The optional suggestion at the end of an error message.
 pub(super) struct DidYouMean<T>(pub(super) Option<T>);
 
 impl<T: fmt::Display> fmt::Display for DidYouMean<T> {
@@ -39,7 +39,7 @@ impl<T: fmt::Display> fmt::Display for DidYouMean<T> {
 }
 
 impl<C> Key<C> {
-    /// Changes the setting in `config`; a refusal leaves `config` as it was.
+    /// Changes the setting in `config`, which stays unchanged on error.
     pub fn set(&self, config: &mut C, value: &str) -> Result<(), InvalidValue> {
         self.set_as(self.name, config, value)
     }

@@ -54,7 +54,7 @@ fn edges(allowed: &Allowed) -> Vec<String> {
     edges
 }
 
-/// What every kind of setting refuses, next to its edges and far from them.
+/// Invalid values, near the limits and far from them.
 fn outside(allowed: &Allowed) -> Vec<String> {
     let numbers = |min: i128, max: i128| {
         let is_unlimited = |number: &i128| {
@@ -97,7 +97,7 @@ fn outside(allowed: &Allowed) -> Vec<String> {
             words[0].to_uppercase(),
         ],
         Allowed::Boolean | Allowed::OneOf(_) => Vec::new(),
-        // None of them is a choice, too.
+        // The empty list is valid.
         Allowed::AnyOf(_) => return ["no such value", "1 MB", "-"].map(str::to_owned).into(),
         Allowed::False => vec!["true".to_owned()],
         Allowed::Replicas => return ["1", "0:1,", "x:1", "*,0:1"].map(str::to_owned).into(),
@@ -452,12 +452,12 @@ fn compaction_lags_must_leave_a_time_to_compact() {
          9223372036854775806, or 9223372036854775807 for no limit, because \
          `min.compaction.lag.ms` is `1001`"
     );
-    // No limit is above every lag.
+    // An unlimited maximum allows every minimum.
     let unlimited = [("min.compaction.lag.ms", "9223372036854775806")];
     assert_eq!(disagreement(&unlimited, &["min.compaction.lag.ms"]), None);
 }
 
-/// Tools give a topic settings that say nothing until another one changes, and Kafka keeps them.
+/// Kafka accepts settings that have no effect until another one changes, and tools rely on that.
 #[test]
 fn what_kafka_takes_together_is_taken() {
     for settings in [
@@ -740,7 +740,7 @@ fn the_documentation_matches_the_tables() {
 }
 
 proptest! {
-    /// Whatever a stranger writes, it is taken and read back as the same value, or refused.
+    /// Any text is either rejected or round-trips.
     #[test]
     fn any_text_is_refused_or_read_back(value in any_value()) {
         // The secret is never written.

@@ -16,7 +16,7 @@ pub(crate) const THROTTLED_REPLICAS: [&str; 2] = [
     "follower.replication.throttled.replicas",
 ];
 
-/// Of topics and of brokers.
+/// The name is the same for topics and brokers.
 pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -32,9 +32,8 @@ config_table! {
     /// `flush.bytes`, which are ours.
     #[derive(Clone, PartialEq, Debug)]
     pub struct TopicConfig {
-        /// What an acknowledgement survives. `sync`: the batch is on the device (power loss).
-        /// `written`: the write completed, no flush (death of the process). `memory`: it is in
-        /// the leader's memory (nothing but other replicas).
+        /// When a replica has a record. `sync`: after fsync, surviving a power cut. `written`:
+        /// after the write, surviving a process crash. `memory`: at once.
         "durability" as "log.durability" =>
             durability: Durability = Durability::Sync,
             Allowed::OneOf(&["sync", "written", "memory"]);
@@ -49,38 +48,35 @@ config_table! {
             segment_ms: Duration = DAY.saturating_mul(7),
             Allowed::millis(1, KAFKAS_LONGEST_MILLIS);
 
-        /// The most that is subtracted at random from `segment.ms`, so that many partitions do
-        /// not close their segments at the same moment; at most half of it.
+        /// The largest random amount subtracted from `segment.ms`; at most half of it.
         "segment.jitter.ms" as "log.roll.jitter.ms" =>
             segment_jitter_ms: Duration = Duration::ZERO,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS);
 
-        /// The largest size of a segment's offset index, and of its list of aborted transactions; a
-        /// segment is closed when one of them is full. Less than 4096 is as much as 4096.
+        /// A segment is closed when its offset or transaction index reaches this size. Values below
+        /// 4096 count as 4096.
         "segment.index.bytes" as "log.index.size.max.bytes" =>
             segment_index_bytes: ByteSize = ByteSize::mib(10),
             Allowed::bytes(ByteSize::bytes(4), LARGEST_FILE);
 
-        /// An index entry is written for about every this many bytes of log.
+        /// Bytes of log between index entries.
         "index.interval.bytes" as "log.index.interval.bytes" =>
             index_interval_bytes: ByteSize = ByteSize::kib(4),
             Allowed::bytes(ByteSize::bytes(0), LARGEST_FILE);
 
-        /// The largest record batch that a producer may send, as it comes (compressed). One that is larger
-        /// than `segment.bytes` is refused, too.
+        /// The largest record batch, after compression. It must also fit `segment.bytes`.
         "max.message.bytes" as "message.max.bytes" =>
             max_message_bytes: ByteSize = ByteSize::bytes(1_048_588),
             Allowed::bytes(ByteSize::bytes(0), LARGEST_FILE);
 
-        /// What happens to old records: `delete` drops segments by age and size, `compact` keeps
-        /// the newest record of each key. Empty, all records stay.
-        /// With `compact` every record needs a key.
+        /// `delete` drops segments by age and size. `compact` keeps each key's newest record, and
+        /// requires keys. Empty keeps everything.
         "cleanup.policy" as "log.cleanup.policy" =>
             cleanup_policy: CleanupPolicy = CleanupPolicy::DELETE,
             Allowed::AnyOf(&["delete", "compact"]);
 
-        /// With `delete`, segments whose newest record is older than this are dropped, oldest first.
-        /// The one being written is closed and dropped too when all its records are that old.
+        /// With `delete`, segments whose newest record is older than this are dropped, including
+        /// the active one.
         "retention.ms" as "log.retention.ms" =>
             retention_ms: Option<Duration> = Some(DAY.saturating_mul(7)),
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS).or_unlimited(-1);
@@ -91,167 +87,153 @@ config_table! {
             retention_bytes: Option<ByteSize> = None,
             Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(i64::MAX as u64)).or_unlimited(-1);
 
-        /// The codec of the batches on the disk. `producer` keeps them as they come; with any other, the core
-        /// that owns the partition compresses batches that were sent in another codec again, which costs its time.
+        /// The codec on disk. Anything but `producer` recompresses batches of other codecs, on the
+        /// partition's shard.
         "compression.type" as "compression.type" =>
             compression_type: CompressionType = CompressionType::Producer,
             Allowed::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]);
 
-        /// With `compression.type=gzip`, how hard it tries; -1 is its own default.
+        /// The level for `compression.type=gzip`; -1 is gzip's default.
         "compression.gzip.level" as "compression.gzip.level" =>
             compression_gzip_level: i32 = -1,
             Allowed::integer(-1, 9);
 
-        /// With `compression.type=lz4`, how hard it tries.
-        /// Kept with the topic and shown; there is one way to compress with lz4 here.
+        /// The level for `compression.type=lz4`. Has no effect: there is only one level.
         "compression.lz4.level" as "compression.lz4.level" =>
             compression_lz4_level: i32 = 9,
             Allowed::integer(1, 17);
 
-        /// With `compression.type=zstd`, how hard it tries.
+        /// The level for `compression.type=zstd`.
         "compression.zstd.level" as "compression.zstd.level" =>
             compression_zstd_level: i32 = 3,
             Allowed::integer(-131_072, 22);
 
-        /// The most that a batch may hold once it is decompressed, where the broker looks at its records.
-        /// More than 32 MiB is as much as 32 MiB: a small batch can name any size.
+        /// The largest decompressed batch, where the broker inspects records. Capped at 32 MiB,
+        /// against decompression bombs.
         "max.decompressed.message.bytes" as "max.decompressed.message.bytes" =>
             max_decompressed_message_bytes: ByteSize = LARGEST_ARRAY,
             Allowed::bytes(ByteSize::bytes(1), LARGEST_ARRAY);
 
-        /// Whose clock stamps the records: the producer's (`CreateTime`) or the leader's when it
-        /// appends them (`LogAppendTime`).
+        /// Whether records carry the producer's or the leader's time.
         "message.timestamp.type" as "log.message.timestamp.type" =>
             message_timestamp_type: TimestampType = TimestampType::CreateTime,
             Allowed::OneOf(&["CreateTime", "LogAppendTime"]);
 
-        /// With `CreateTime`, how far a record's timestamp may lie before the leader's clock.
+        /// With `CreateTime`, how far a timestamp may be in the past.
         "message.timestamp.before.max.ms" as "log.message.timestamp.before.max.ms" =>
             message_timestamp_before_max_ms: Option<Duration> = None,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS - 1).or_unlimited(i64::MAX);
 
-        /// With `CreateTime`, how far a record's timestamp may lie after the leader's clock.
+        /// With `CreateTime`, how far a timestamp may be in the future.
         "message.timestamp.after.max.ms" as "log.message.timestamp.after.max.ms" =>
             message_timestamp_after_max_ms: Option<Duration> = Some(Duration::from_secs(60 * 60)),
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS - 1).or_unlimited(i64::MAX);
 
-        /// With acks=all, a produce is refused while fewer replicas than this are in sync. A value above
-        /// the number of replicas counts as that number. Where nobody sets it, a topic of three replicas
-        /// or more has 2. It is the same on all brokers.
+        /// The smallest ISR that accepts `acks=all`, capped at the replication factor. Defaults to
+        /// 2 with three or more replicas, otherwise 1. Cannot be set per broker.
         "min.insync.replicas" as "min.insync.replicas" =>
             min_insync_replicas: u16 = 1,
             Allowed::integer(1, i16::MAX as i64);
 
-        /// Below `sync`, unflushed records are flushed after this long.
+        /// Below `sync`, fsync after this long.
         "flush.ms" as "log.flush.interval.ms" =>
             flush_ms: Option<Duration> = None,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS - 1).or_unlimited(i64::MAX);
 
-        /// Below `sync`, the log is flushed when this many records are unflushed.
+        /// Below `sync`, fsync after this many records.
         "flush.messages" as "log.flush.interval.messages" =>
             flush_messages: Option<u64> = None,
             Allowed::integer(1, i64::MAX - 1).or_unlimited(i64::MAX);
 
-        /// Below `sync`, the log is flushed when this many bytes are unflushed.
+        /// Below `sync`, fsync after this many bytes.
         "flush.bytes" as "log.flush.interval.bytes" =>
             flush_bytes: Option<ByteSize> = None,
             Allowed::bytes(ByteSize::kib(4), ByteSize::bytes(i64::MAX as u64 - 1))
                 .or_unlimited(i64::MAX);
 
-        /// How long the files of a deleted segment stay, renamed to `.deleted`, before they are
-        /// removed. On a full disk they go at once.
+        /// How long a deleted segment's files stay as `.deleted`, unless the disk is full.
         "file.delete.delay.ms" as "log.segment.delete.delay.ms" =>
             file_delete_delay_ms: Duration = Duration::from_secs(60),
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS);
 
-        /// With `compact`, how long a delete marker (a record without a value) stays after it was
-        /// compacted for the first time.
+        /// How long a tombstone stays after its first compaction.
         "delete.retention.ms" as "log.cleaner.delete.retention.ms" =>
             delete_retention_ms: Duration = DAY,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS);
 
-        /// With `compact`, how long a record at least stays uncompacted.
+        /// The shortest time that a record stays uncompacted.
         "min.compaction.lag.ms" as "log.cleaner.min.compaction.lag.ms" =>
             min_compaction_lag_ms: Duration = Duration::ZERO,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS);
 
-        /// With `compact`, how long a record at most stays uncompacted. A segment is closed when
-        /// its first record is this old, if `segment.ms` does not close it before.
+        /// The longest time that a record stays uncompacted. Closes the active segment if
+        /// necessary.
         "max.compaction.lag.ms" as "log.cleaner.max.compaction.lag.ms" =>
             max_compaction_lag_ms: Option<Duration> = None,
             Allowed::millis(1, KAFKAS_LONGEST_MILLIS - 1).or_unlimited(i64::MAX);
 
-        /// With `compact`, a log is compacted when more than this share of the bytes of its closed
-        /// segments was not compacted yet.
+        /// A log is compacted when more than this share of its closed segments' bytes is dirty.
         "min.cleanable.dirty.ratio" as "log.cleaner.min.cleanable.ratio" =>
             min_cleanable_dirty_ratio: f64 = 0.5,
             Allowed::Decimal { min: 0.0, max: 1.0 };
 
-        /// Whether a replica that is not in sync may be elected when no other is left: that loses
+        /// Whether a replica outside the ISR and ELR may be elected as a last resort, losing
         /// acknowledged records.
         "unclean.leader.election.enable" as "unclean.leader.election.enable" =>
             unclean_leader_election_enable: bool = false,
             Allowed::Boolean;
 
-        /// Whether a new segment's space is reserved at once instead of in steps.
-        /// Kept with the topic and shown; this version does not act on it yet.
+        /// Whether a new segment is allocated whole. Has no effect: space is reserved in steps.
         "preallocate" as "log.preallocate" =>
             preallocate: bool = false,
             Allowed::Boolean;
 
-        /// Whether old segments move to tiered storage: there is none here.
+        /// Tiered storage is not supported.
         "remote.storage.enable" =>
             remote_storage_enable: bool = false,
             Allowed::False;
 
-        /// With tiered storage, whether copying there has ended.
-        /// Kept with the topic and shown; there is no tiered storage.
+        /// Stops copying to tiered storage. Has no effect.
         "remote.log.copy.disable" =>
             remote_log_copy_disable: bool = false,
             Allowed::Boolean;
 
-        /// With tiered storage, whether what is there goes when it is switched off.
-        /// Kept with the topic and shown; there is no tiered storage.
+        /// Deletes remote data when tiered storage is disabled. Has no effect.
         "remote.log.delete.on.disable" =>
             remote_log_delete_on_disable: bool = false,
             Allowed::Boolean;
 
-        /// With tiered storage, how old a segment is before it is copied.
-        /// Kept with the topic and shown; there is no tiered storage.
+        /// The age at which a segment is copied to tiered storage. Has no effect.
         "remote.copy.lag.ms" as "log.remote.copy.lag.ms" =>
             remote_copy_lag_ms: i64 = 0,
             Allowed::integer(-1, i64::MAX);
 
-        /// With tiered storage, how much lies behind a segment before it is copied.
-        /// Kept with the topic and shown; there is no tiered storage.
+        /// The lag in bytes at which a segment is copied to tiered storage. Has no effect.
         "remote.copy.lag.bytes" as "log.remote.copy.lag.bytes" =>
             remote_copy_lag_bytes: i64 = -1,
             Allowed::integer(-1, i64::MAX);
 
-        /// With tiered storage, how long records stay on the broker too; -2 is `retention.ms`.
-        /// Kept with the topic and shown; there is no tiered storage.
+        /// The local retention time with tiered storage; -2 is `retention.ms`. Has no effect.
         "local.retention.ms" as "log.local.retention.ms" =>
             local_retention_ms: i64 = -2,
             Allowed::integer(-2, i64::MAX);
 
-        /// With tiered storage, how much stays on the broker too; -2 is `retention.bytes`.
-        /// Kept with the topic and shown; there is no tiered storage.
+        /// The local retention size with tiered storage; -2 is `retention.bytes`. Has no effect.
         "local.retention.bytes" as "log.local.retention.bytes" =>
             local_retention_bytes: i64 = -2,
             Allowed::integer(-2, i64::MAX);
 
-        /// Replicas whose leaders send them no more than `leader.replication.throttled.rate` while they catch up.
+        /// The leaders to which `leader.replication.throttled.rate` applies.
         "leader.replication.throttled.replicas" =>
             leader_replication_throttled_replicas: ReplicaList = ReplicaList::NONE,
             Allowed::Replicas;
 
-        /// Replicas that fetch no more than `follower.replication.throttled.rate` while they catch up.
+        /// The followers to which `follower.replication.throttled.rate` applies.
         "follower.replication.throttled.replicas" =>
             follower_replication_throttled_replicas: ReplicaList = ReplicaList::NONE,
             Allowed::Replicas;
 
-        /// Whether share groups may put here what they could not process.
-        /// Kept with the topic and shown; there are no share groups.
+        /// Whether share groups may use this topic for dead letters. Has no effect.
         "errors.deadletterqueue.group.enable" =>
             errors_deadletterqueue_group_enable: bool = false,
             Allowed::Boolean;
@@ -278,7 +260,7 @@ impl ConfigValue for CleanupPolicy {
             delete: false,
             compact: false,
         };
-        // Neither is a choice, too: nothing ever goes.
+        // The empty policy is valid, and keeps everything.
         for word in text.split(',').filter(|_| !text.trim().is_empty()) {
             match word.trim() {
                 "delete" => policy.delete = true,
@@ -360,7 +342,7 @@ impl ConfigValue for ReplicaList {
     }
 }
 
-/// Why a topic's settings were refused.
+/// Why a topic's settings were rejected.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum TopicConfigError {
     #[error("`{key}` is not a topic setting{}", DidYouMean(nearest_setting(.key)))]
@@ -369,7 +351,7 @@ pub enum TopicConfigError {
     Invalid(#[from] InvalidValue),
 }
 
-/// The topic setting that may have been meant: the broker has it under another name, or it is mistyped.
+/// Suggests a topic setting for a broker-level or misspelled name.
 fn nearest_setting(wanted: &str) -> Option<&'static str> {
     let of_broker = topic_default(wanted).map(|(_, key)| key.name);
     of_broker.or_else(|| nearest_name(wanted, TopicConfig::KEYS.iter().map(|key| key.name)))
@@ -389,8 +371,8 @@ impl TopicConfig {
         Ok(config)
     }
 
-    /// `value` as it is stored and described: as it was given, but for numbers, of which `7d` becomes
-    /// `604800000`. Who declares topics compares what is described with what they wrote.
+    /// `value` as stored and described: verbatim, except that units are expanded (`7d` becomes
+    /// `604800000`). Declarative tools compare the description with what they wrote.
     pub fn canonical(name: &str, value: &str) -> Result<String, TopicConfigError> {
         let key = Self::known_key(name)?;
         let mut config = Self::default();
