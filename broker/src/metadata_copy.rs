@@ -1,5 +1,5 @@
 //! The metadata of a data folder in which no broker runs: what `corelog cluster recover` looks at and
-//! rewrites when the quorum is gone for good. `broker/docs/metadata_log.md` says when and how.
+//! rewrites when the quorum is gone for good. `broker/docs/faults.md` says when and how.
 
 use std::error::Error;
 use std::fs;

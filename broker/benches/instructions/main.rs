@@ -1,7 +1,7 @@
 //! What a record costs on its way, in instructions: times are too noisy to see a few percent.
 //!
 //! `cargo bench -p corelog-broker --bench instructions [-- STEP]` counts with callgrind (valgrind has to be installed) and
-//! prints the rows of `docs/instructions.md`, which says what each step is. STEP is one of them: `send`, `append`, `read` or
+//! prints a table; `bench/README.md` says what each step is. STEP is one of them: `send`, `append`, `read` or
 //! `poll`.
 
 #[path = "../idempotence/append.rs"]

@@ -1,7 +1,7 @@
 //! How far a partition is known to reach, and which lower answer an election explains.
 //!
 //! No end may be below one that was told before the question. Nor may it be below what an acknowledgement or a poll has
-//! shown, with one exception (`broker/docs/leaders.md`): an elected leader takes and serves records at once, while the
+//! shown, with one exception (`broker/docs/replication.md`): an elected leader takes and serves records at once, while the
 //! one before may be certain for the rest of its second. Such an answer is kept as an [`OldEnd`], and is a fault unless
 //! the log has a new leader at that place.
 

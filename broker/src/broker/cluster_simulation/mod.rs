@@ -5,7 +5,7 @@
 //! routes and disks away. Or [`bad_disks`] lie, or [`progress`] is checked under a lasting fault, or one
 //! of the [`scenes`] is played.
 //! Then everything heals. The [`model`] checks as the story
-//! goes, and at its end; `broker/docs/simulation.md` lists what.
+//! goes, and at its end; `broker/docs/testing.md` lists what.
 //!
 //! A fault is told with all that was done to the cluster. `RUST_LOG=info` adds what the brokers log.
 

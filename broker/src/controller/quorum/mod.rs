@@ -1,5 +1,5 @@
 //! The metadata quorum: the nodes agree on one log of entries, by Raft. The only place that names openraft
-//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/quorum.md` tells how it behaves.
+//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/replication.md` tells how it behaves.
 //!
 //! `engine` runs openraft on our `runtime`, `log` and `machine` on the store, `links` and `answers` on `peer`.
 //! `changes` is what a leader writes, `members` decides who votes, `keeper` acts unasked, `restart` holds a voter
