@@ -6,7 +6,7 @@
 //! and disk failures. Alternatively, [`bad_disks`] corrupts data, [`progress`] checks liveness
 //! under a permanent fault, or one of the scripted scenarios in [`scenes`] runs. Finally all faults
 //! are healed. The [`model`] checks invariants throughout and at the end;
-//! `broker/docs/simulation.md` lists them.
+//! `broker/docs/testing.md` lists them.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 

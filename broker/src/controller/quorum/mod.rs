@@ -1,5 +1,5 @@
 //! The metadata quorum: replicates the metadata log with Raft. Only this module uses openraft
-//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/quorum.md` describes
+//! (`broker/docs/decisions/0023-the-quorum-runs-on-openraft.md`); `broker/docs/replication.md` describes
 //! its behaviour. It runs on the metadata thread.
 //!
 //! | module | purpose |
