@@ -1,9 +1,10 @@
-//! What a leader checks of a produce before it appends: the batches against the topic's rules.
+//! Validates produced batches against the topic's configuration, like Kafka's `LogValidator`.
 //!
-//! Headers and the lengths of uncompressed records only, wherever they tell enough. Records are decoded
-//! on compacted topics, whose records must have keys, and where `message.timestamp.before.max.ms` is set:
-//! a header holds the first and the largest timestamp of its batch, not the smallest. The bytes stay as
-//! they came, unless [`rewriting`](super::rewriting) has to change them.
+//! Normally only batch headers and the lengths of uncompressed records are read. Records are
+//! decoded in two cases: on compacted topics, where each needs a key, and when
+//! `message.timestamp.before.max.ms` is set, because a header holds the first and the largest
+//! timestamp but not the smallest. The bytes stay unchanged unless [`rewriting`](super::rewriting)
+//! applies.
 
 use corelog_protocol::record::{BatchError, BatchView, RecordError, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
@@ -11,7 +12,7 @@ use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use super::request::{RecordRefusal, Refusal};
 use super::rewriting::{Codec, Rewriting};
 
-/// The most records of a batch that are named when they are refused.
+/// Maximum number of per-record errors reported for a rejected batch.
 const MOST_NAMED: usize = 100;
 
 /// The rules of one topic.
@@ -29,35 +30,34 @@ pub(crate) struct AppendRules {
     pub(crate) compacted: bool,
     /// `compression.type`, unless it is `producer`.
     pub(crate) codec: Option<Codec>,
-    /// What one batch whose records are looked at may hold once it is decompressed.
+    /// Limit on the decompressed size of a batch whose records have to be decoded.
     pub(crate) max_decompressed_bytes: usize,
 }
 
-/// Batches that may be appended.
+/// Summary of batches that passed validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CheckedBatches {
     pub(crate) records: u64,
-    /// Batches of idempotent producers are among them: their sequences are to be checked.
+    /// Some batches come from idempotent producers, so their sequence numbers need checking.
     pub(crate) has_sequences: bool,
-    /// Batches of a transaction are among them: their producer has to be enlisted.
+    /// Some batches are transactional, so the transaction must be verified with its coordinator.
     pub(crate) has_transactional: bool,
-    /// The time to stamp on each batch, when that is the leader's to do.
+    /// The timestamp to set on each batch, if the topic uses `LogAppendTime`.
     pub(crate) append_time: Option<Timestamp>,
     /// See [`AppendRules::rewrite`].
     pub(crate) rewriting: Rewriting,
 }
 
-/// Who made batches.
+/// The source of an append, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Writer {
     Client,
-    /// Its batches of a transaction have no sequences.
+    /// The group coordinator. Its transactional batches carry no sequence numbers.
     Coordinator,
 }
 
 impl AppendRules {
-    /// Checks every batch of `payload`. One bad batch refuses them all, so that a produce is
-    /// appended whole or not at all.
+    /// Validates every batch of `payload`. One invalid batch rejects the whole produce.
     pub(crate) fn check(
         &self,
         writer: Writer,
@@ -92,7 +92,7 @@ impl AppendRules {
         })
     }
 
-    /// Refuses a batch that is larger than the topic allows.
+    /// Rejects a batch larger than `max.message.bytes`.
     pub(super) fn check_size(&self, bytes: usize) -> Result<(), Refusal> {
         if bytes <= self.max_batch_bytes {
             return Ok(());
@@ -112,10 +112,10 @@ impl AppendRules {
         batch: &BatchView<'_>,
         now: Timestamp,
     ) -> Result<(), Refusal> {
-        // Before the CRC: the largest batches are the dearest to check.
+        // Check the size first: the CRC of an oversized batch is expensive.
         self.check_size(batch.size_in_bytes())?;
         match batch.validate() {
-            // The producer's fields are the last that are looked at.
+            // `validate` checks the producer fields last, so everything else has passed.
             Err(BatchError::Producer { sequence: -1, .. }) if writer == Writer::Coordinator => {}
             validated => validated.map_err(refuse_batch)?,
         }
@@ -124,13 +124,13 @@ impl AppendRules {
             self.check_timestamp(batch.base_timestamp(), now)?;
             self.check_timestamp(batch.max_timestamp(), now)?;
         }
-        // No number of milliseconds is more than this one.
+        // `i64::MAX` means no limit.
         let checks_each_time = checks_times && self.timestamp_before_max_ms != i64::MAX;
         if self.compacted || checks_each_time {
             self.check_records(batch, checks_each_time.then_some(now))
         } else if batch.compression() == Some(Compression::None) {
-            // Whoever reads on behind it would stop there for good. Compressed records are left alone: decompressing
-            // them takes longer than everything else that a leader does with a batch.
+            // A record with a wrong length would block consumers at this offset forever. Compressed
+            // records are not checked: decompression costs more than the rest of the append.
             batch.check_lengths().map_err(|error| refuse_record(&error))
         } else {
             Ok(())
@@ -163,7 +163,7 @@ impl AppendRules {
         ))
     }
 
-    /// Looks at each record: at its key on a compacted topic, at its timestamp where `now` is given.
+    /// Checks each record's key on a compacted topic, and its timestamp if `now` is given.
     fn check_records(&self, batch: &BatchView<'_>, now: Option<Timestamp>) -> Result<(), Refusal> {
         let mut decompressed = Vec::new();
         let records = batch
@@ -203,8 +203,8 @@ fn refuse_record(error: &RecordError) -> Refusal {
     Refusal::of_records(ErrorCode::InvalidRecord, vec![record])
 }
 
-/// Messages of before Kafka 0.11 stand where batches do, with their magic in the same place. They are no damage, and would
-/// be the same the next time.
+/// Rejects message formats 0 and 1 (before Kafka 0.11), whose magic byte is at the same position as
+/// a batch's. They get INVALID_RECORD rather than CORRUPT_MESSAGE, since a retry cannot help.
 fn refuse_old_formats(payload: &[u8]) -> Result<(), Refusal> {
     const MAGIC: usize = 16;
     match payload.get(MAGIC) {
@@ -219,8 +219,8 @@ fn refuse_old_formats(payload: &[u8]) -> Result<(), Refusal> {
     }
 }
 
-/// Kafka's clients retry CORRUPT_MESSAGE, so only damage on the way gets it; a batch that was
-/// built wrong would be wrong again.
+/// Kafka clients retry CORRUPT_MESSAGE, so it is used only for possible corruption in transit. A
+/// batch that the producer built wrongly gets a non-retriable error.
 pub(super) fn refuse_batch(error: BatchError) -> Refusal {
     let code = match error {
         BatchError::Truncated { .. }

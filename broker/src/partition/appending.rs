@@ -1,4 +1,5 @@
-//! The way of one produce, or one marker, from the head of the mailbox into a leader's log.
+//! The leader's append path: validates one produce or transaction marker taken from the mailbox,
+//! deduplicates it, and appends it to the log.
 
 use std::io;
 use std::pin::pin;
@@ -29,7 +30,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
         Origin::Coordinator => Writer::Coordinator,
         _ => Writer::Client,
     };
-    // At acks=all the followers tell whether it leads.
+    // acks=all needs no leader lease: a deposed leader cannot get the ISR's acknowledgements.
     if command.acks != Acks::All
         && let Err(refusal) = shared.certain().await
     {
@@ -103,7 +104,8 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
             }
         }
     });
-    // A coordinator that is refused reads its log anew, and must not miss what is appended afterwards.
+    // Coordinator appends never time out. A coordinator reloads its log after an error, and would
+    // miss an append that completed later.
     let has_deadline = matches!(writer, Writer::Client) && command.acks != Acks::None;
     let in_time = match appending.as_mut().now_or_never() {
         Some(appended) => Ok(appended),
@@ -138,7 +140,7 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
             let records = (end_offset.get() - base_offset.get()).unsigned_abs();
             metrics.produce_records.add(records);
             shared.traffic.produce_records.add(records);
-            // The answer begins with what an earlier attempt brought into the log.
+            // The response starts at the batches that an earlier attempt already appended.
             let produced = match first {
                 Some(first) => Produced {
                     last_offset: produced.last_offset,
@@ -183,7 +185,8 @@ pub(super) async fn append(shared: &Rc<Shared>, produce: QueuedProduce) {
     send(&mut answers);
 }
 
-/// Appends a marker if its transaction is open. No rule of the topic applies to it.
+/// Appends a transaction marker, unless there is no transaction for it to end. The topic's
+/// validation rules do not apply to markers.
 pub(super) async fn append_marker(
     shared: &Shared,
     marker: &Marker,
@@ -234,8 +237,8 @@ pub(super) async fn append_marker(
     send(&mut answers);
 }
 
-/// The batches as they are stored. One produce at a time is compressed anew, until it is appended: what comes out may
-/// take much more memory than what came.
+/// Returns the batches in their stored form. Recompression can greatly expand the input, so the
+/// shard allows one at a time; the caller holds the returned permit until the append is done.
 async fn rewrite(
     shared: &Shared,
     rewriting: Rewriting,
@@ -255,15 +258,15 @@ async fn rewrite(
     let most = shared.shard_log.largest_append();
     let stored = beside(move || rewritten(&rules, &batches, time, most));
     let stored = stored.await.map_err(not_rewritten)??;
-    // Whoever was told that it is late sends it again.
+    // Do not append after the deadline: the producer has timed out and will retry.
     match deadline <= now() {
         true => Err(not_appended_in_time()),
         false => Ok((Some(permit), stored)),
     }
 }
 
-/// Answers for batches that are in the log already, when they are as durable as a new one would
-/// have to be.
+/// Acknowledges duplicate batches once the originals are as durable as a new append would have to
+/// be.
 fn answer_retry(
     shared: &Shared,
     command: &ProduceCommand<Batches>,
@@ -288,7 +291,7 @@ fn answer_retry(
         replica.retried(retry, reply, &mut answers);
     }
     send(&mut answers);
-    // The answering side of the task minds the deadline.
+    // Wake the task so that it rearms its timer for this deadline.
     shared.waker.wake();
 }
 
@@ -298,8 +301,8 @@ impl Shared {
         (replica.leader_epoch(), replica.tenure())
     }
 
-    /// The role may change whenever an append waits. What it wrote then stays in the log under the epoch
-    /// that it began with, for the next leader to keep or to cut.
+    /// Returns an error if the role changed while an append was waiting. The appended records stay
+    /// in the log under the old leader epoch, and are truncated if the next leader lacks them.
     fn deposed_since(&self, tenure: Tenure) -> Option<Refusal> {
         self.replica.borrow().check_tenure(tenure).err()
     }
@@ -323,7 +326,7 @@ fn still_appending() -> Refusal {
 
 fn not_rewritten(error: io::Error) -> Refusal {
     let reason = format!("nothing can be compressed for the topic's compression.type: {error}");
-    // No thread could be started, which passes: producers try again.
+    // The worker thread could not be spawned. That is transient, so use a retriable error.
     Refusal::new(ErrorCode::KafkaStorageError, reason)
 }
 

@@ -1,40 +1,40 @@
-//! What the cluster's metadata says of a partition, as one of its replicas has to know it.
+//! A partition's leader, ISR and replica set, as the cluster metadata gives them to one replica.
 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
 
 use super::request::Refusal;
 
-/// The replicas of a partition, and which of them leads.
+/// The replicas, ISR and leader of a partition.
 ///
-/// A replica does not see every one of these: between two that it is given, others may have led. So what
-/// has changed is told by the epochs.
+/// A replica may skip assignments, and other brokers may have led in between. Changes must
+/// therefore be detected by comparing epochs.
 #[derive(Clone, Copy, Debug)]
 pub struct Assignment<'a> {
-    /// The broker of the replica that is given this.
+    /// The local broker.
     pub broker: BrokerId,
     pub leader: Leader,
     pub leader_epoch: LeaderEpoch,
-    /// Raised by every change of the partition, also of its in-sync set.
+    /// Incremented on every change to the partition, including ISR changes.
     pub partition_epoch: i32,
     pub replicas: &'a [BrokerId],
-    /// So many must be in sync for anything to be committed: `min.insync.replicas`, as it holds for this partition.
+    /// The effective `min.insync.replicas`. With a smaller ISR, nothing is committed.
     pub min_in_sync: usize,
     pub in_sync_replicas: &'a [BrokerId],
-    /// A leader was elected that may lack committed records: followers give up what it lacks.
+    /// The leader was elected uncleanly, so followers may have to truncate committed records.
     pub is_recovering: bool,
 }
 
-/// Who leads a partition.
+/// A partition's leader, relative to the local broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leader {
     This,
-    /// Another broker, on that shard.
+    /// Another broker, and the shard that owns the partition there.
     Other(RouteHint),
     Nobody,
 }
 
 impl Assignment<'_> {
-    /// For a partition's only replica, which leads it. Its broker's id means nothing to it.
+    /// The assignment of a single-replica partition's leader. The broker id is a placeholder.
     pub(super) fn alone(leader_epoch: LeaderEpoch) -> Self {
         const ONLY: &[BrokerId] = &[BrokerId::new(0)];
         Self {
@@ -55,7 +55,7 @@ impl Assignment<'_> {
 }
 
 impl Leader {
-    /// Where clients are sent.
+    /// The leader to redirect clients to, if it is another broker.
     pub(crate) fn hint(self) -> Option<RouteHint> {
         match self {
             Self::Other(hint) => Some(hint),
@@ -64,7 +64,7 @@ impl Leader {
     }
 }
 
-/// For a client that has come to a broker which does not lead the partition.
+/// Builds the NOT_LEADER_OR_FOLLOWER error, naming the leader if there is one.
 pub(crate) fn not_leader(leader: Option<RouteHint>) -> Refusal {
     let code = ErrorCode::NotLeaderOrFollower;
     match leader {

@@ -1,15 +1,15 @@
-//! Where fetched batches end, read from their headers across the pieces they lie in.
+//! Finds the end offset of fetched batches by parsing their headers, which may span buffer slices.
 
 use corelog_protocol::record::BATCH_PREFIX_BYTES;
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::request::FetchedData;
 
-/// A batch's header up to and with the last offset delta.
+/// Length of a batch header up to and including the last offset delta.
 const HEAD_BYTES: usize = 27;
 const LAST_OFFSET_DELTA_POSITION: usize = 23;
 
-/// Where whole batches end.
+/// The end of a sequence of batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchEnd {
     /// The offset after the last record.
@@ -18,12 +18,12 @@ pub(crate) struct BatchEnd {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
 }
 
-/// The end of the last batch; `None` if there is none, or if the log gave bytes that are none.
+/// The end of the last batch; `None` if the data is empty or malformed.
 pub(crate) fn batch_end(data: &FetchedData) -> Option<BatchEnd> {
     batch_end_of(data.slices())
 }
 
-/// Where a reader of this goes on; `None` if there are no batches.
+/// The offset to fetch next after `data`; `None` if it has no batches.
 pub(crate) fn next_offset(data: &FetchedData) -> Option<Offset> {
     match data {
         FetchedData::Empty => None,
@@ -32,14 +32,14 @@ pub(crate) fn next_offset(data: &FetchedData) -> Option<Offset> {
     }
 }
 
-/// As [`batch_end`], of whole batches in these pieces.
+/// Like [`batch_end`], for whole batches split across `pieces`.
 pub(crate) fn batch_end_of<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Option<BatchEnd> {
     let mut last = None;
     each_batch_end(pieces, |end| last = Some(end))?;
     last
 }
 
-/// Shows the end of each of the whole batches in these pieces. `None` at bytes that are no batch.
+/// Calls `look` with the end of each batch in `pieces`. Returns `None` on a malformed header.
 pub(super) fn each_batch_end<'a>(
     pieces: impl Iterator<Item = &'a [u8]>,
     mut look: impl FnMut(BatchEnd),
@@ -66,7 +66,7 @@ pub(super) fn each_batch_end<'a>(
     Some(())
 }
 
-/// The batch's end, and its bytes.
+/// Returns the batch's end and its size in bytes.
 fn read_head(head: &[u8; HEAD_BYTES]) -> Option<(BatchEnd, usize)> {
     let base_offset = i64::from_be_bytes(*head.first_chunk()?);
     let length = i32::from_be_bytes(*head[8..].first_chunk()?);
@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    /// The header fields that count, and a body that a careless reader would trip over.
+    /// A batch with only the parsed header fields set. The rest is 0xFF, to catch misaligned reads.
     fn batch(base_offset: i64, epoch: i32, records: i32, body: usize) -> Vec<u8> {
         let length = i32::try_from(HEAD_BYTES - BATCH_PREFIX_BYTES + body).unwrap();
         let mut bytes = vec![0xFF; HEAD_BYTES + body];

@@ -1,4 +1,4 @@
-//! The bytes of a produce on the core that received them.
+//! The payload of a produce, on the shard that received it.
 
 use std::ops::Deref;
 
@@ -9,14 +9,14 @@ use crate::log::Berth;
 /// Whole record batches, as they arrived.
 #[derive(Debug)]
 pub(crate) enum Batches {
-    /// In the buffer of their frame.
+    /// In the request frame's buffer.
     Received(Bytes),
-    /// In memory that their partition's log gave for them.
+    /// In an append reservation of the partition's log.
     Berthed(Berth),
 }
 
 impl Batches {
-    /// For another thread, to which no berth can go.
+    /// Converts to bytes that can be sent to another thread. An append reservation is copied.
     pub(crate) fn into_bytes(self) -> Bytes {
         match self {
             Self::Received(bytes) => bytes,

@@ -1,44 +1,44 @@
-//! Bugs that the tests of retries, gaps, transactions and following must catch.
+//! Injectable bugs that the idempotence, transaction and replication tests must detect.
 
 use crate::canary::canaries;
 
 canaries! {
-    /// Records that are missing before a batch are not missed.
+    /// A gap in a producer's sequence numbers is accepted.
     SequenceGapAccepted,
-    /// A batch of an epoch that is over is taken for one of the current epoch.
+    /// A batch with a fenced producer epoch is accepted.
     FenceForgotten,
-    /// A batch that the log holds is appended once more.
+    /// A duplicate batch is appended again.
     DuplicateAppended,
-    /// A transaction's batch is appended without a question to its coordinator.
+    /// A transactional batch is appended without verification by its coordinator.
     EnlistingSkipped,
-    /// What a follower has in its memory counts for the high watermark.
+    /// The high watermark counts records that a follower has only in memory.
     CountBeforeDurable,
-    /// A follower counts no more as soon as its removal is proposed.
+    /// The high watermark ignores a follower as soon as the ISR shrink is proposed.
     ShrinkNotAwaited,
-    /// A follower is proposed for the in-sync set wherever its log ends.
+    /// A follower is proposed for the ISR regardless of its log end offset.
     JoinBelowHighWatermark,
-    /// The high watermark goes on below `min.insync.replicas`.
+    /// The high watermark advances while the ISR is below `min.insync.replicas`.
     MinimumIgnored,
-    /// How far a follower's log reaches counts although it has other records than the leader's.
+    /// The high watermark counts the offsets of a follower whose log has diverged.
     DivergedFollowerCounts,
-    /// acks=all is answered as acks=1 is.
+    /// acks=all is treated as acks=1.
     AcknowledgedAtOnce,
-    /// A new leader tells its high watermark before that has reached the start of its epoch.
+    /// A new leader exposes its high watermark before it reaches the epoch's start offset.
     EndListedEarly,
-    /// A new follower cuts its log back to its high watermark.
+    /// A new follower truncates to its high watermark.
     TruncationByHighWatermark,
-    /// A follower whose log is short enough agrees, whoever wrote its last record.
+    /// The divergence check compares only offsets, not leader epochs.
     EpochsNotCompared,
-    /// Produces go on waiting through a change of role.
+    /// Pending produces survive a role change.
     WaitersNotRefused,
-    /// A retry is acknowledged because the log holds it.
+    /// A duplicate is acknowledged before the original is durable.
     RetryNotAwaited,
-    /// A leader takes itself for one until it is told otherwise.
+    /// The leader lease never expires.
     LeaderNeverDoubts,
-    /// An elected leader tells offsets and coordinates at once.
+    /// A newly elected leader serves ListOffsets and coordinator requests without the lease wait.
     NewLeaderNotQuiet,
-    /// The lead is offered to a successor wherever its log ends.
+    /// Leadership is offered to a successor that has not caught up.
     SuccessorNotAwaited,
-    /// A leader tells where the log ends on its lease alone.
+    /// ListOffsets returns the latest offset on the lease alone, without a fresh confirmation.
     EndNotConfirmed,
 }

@@ -1,20 +1,22 @@
-//! Whether a leader is one still, and whether the one before may take itself for one.
+//! The leader lease, which stops a deposed leader from serving acks=1 produces, ListOffsets and
+//! coordinator requests.
 //!
-//! A leader is *certain* for [`LEASE`] from when it asked, if one of these answered:
+//! The lease lasts [`LEASE`] from the time the leader sent a probe that was confirmed by either:
 //!
-//! - A majority of the voters, and its shard has applied all that their logs held. Another leader would be an entry on
-//!   a majority, and two majorities share a voter.
-//! - Every *rival*, which is a replica that could be elected, on the stream and in this epoch. The next leader is one
-//!   of them, and stops confirming before it leads.
+//! - A majority of the controller quorum's voters, once this shard has applied everything in their
+//!   logs. Electing another leader needs an entry on a majority, and any two majorities overlap.
+//! - Every electable replica, on its replication stream and in this leader epoch. The next leader
+//!   is one of them, and stops confirming before it takes over.
 //!
-//! So the next leader begins after that question, and keeps *quiet* until the lease has run out by any clock. Neither
-//! matters to acks=all, which only the true set can complete, or to committed records, which are never wrong. Both matter
-//! to what is answered from this replica's word alone. Decision 26 has the reasons and a model.
+//! So the next leader starts after that probe was sent. It then observes the *lease wait*, until
+//! the old lease has expired on any clock. acks=all needs neither, because only the real ISR can
+//! complete it, and nor do reads of committed records. They protect responses that rest on this
+//! replica's state alone. Decision 26 has the rationale and a model.
 //!
-//! The next leader acknowledges records within that lease. So the end of the log is told only when the leader has been
-//! confirmed after the request came.
+//! The next leader does acknowledge produces during the old lease. The latest offset is therefore
+//! returned only if leadership was confirmed after the request arrived.
 //!
-//! A broker that reports trouble has itself deposed, and gives its leases up at once.
+//! A broker that reports a fault asks to be deposed, and gives up its leases immediately.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -33,18 +35,20 @@ use super::{Partition, PartitionAnswers, Shared, send};
 use crate::runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(1);
-/// Outlasts a lease where one clock runs 5 % slow and the other 5 % fast.
+/// Long enough to outlast a lease when one clock runs 5 % slow and the other 5 % fast.
 const QUIET: Duration = Duration::from_millis(1110);
 const _: () = assert!(QUIET.as_millis() * 95 >= LEASE.as_millis() * 105);
 
-/// Most doubts are a heartbeat that is late. For so long after one was noticed, clients are not sent away for it.
+/// A lease usually expires because a heartbeat is late. From when the expiry is noticed, requests
+/// wait this long for a renewal before they fail with NOT_LEADER_OR_FOLLOWER.
 const GRACE: Duration = Duration::from_millis(500);
-/// Confirmations by the voters wake nobody: they come for all partitions at once, and hardly ever does one wait.
+/// Waiters poll for confirmations from the voters. Those cover all partitions at once and are
+/// rarely awaited, so they trigger no wake-up.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// What the metadata says of the leadership of a partition that has several replicas.
+/// The metadata that a replicated partition's lease depends on.
 pub(crate) struct Terms<'a> {
-    /// The shard's.
+    /// Shared by all partitions of the shard.
     pub(crate) freshness: &'a Rc<RefCell<Freshness>>,
     pub(crate) partition_epoch: i32,
     /// The other replicas that could be elected.
@@ -52,32 +56,33 @@ pub(crate) struct Terms<'a> {
     pub(crate) beginning: Beginning,
 }
 
-/// How the replica has come to its role.
+/// How the replica became leader, which determines whether the lease wait applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Beginning {
-    /// It has led without a break.
+    /// It was already the leader.
     Earlier,
-    /// Just now, and no leader before it can be certain: it was handed the lead, or there was none.
+    /// No previous leader can hold a lease: leadership was transferred, or this is the first epoch.
     Undisputed,
     Elected,
 }
 
-/// Kept by a replica that is one of several.
+/// Lease state. Exists only for partitions with more than one replica.
 pub(super) struct Certainty {
     freshness: Rc<RefCell<Freshness>>,
     pub(super) partition_epoch: i32,
     rivals: Vec<BrokerId>,
     quiet_until: Option<Instant>,
-    /// Hand-overs at this partition epoch that the controller may have made, or may yet make.
+    /// Leader transfer offers at this partition epoch that the controller has accepted or still
+    /// may.
     pub(super) offers: u32,
-    /// The end of a lease, and when it was first found to be over.
+    /// When the lease expired, and when that was first noticed.
     doubt: Option<(Option<Instant>, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Confidence {
     Certain,
-    /// In doubt, and within the [`GRACE`].
+    /// Expired, but still within [`GRACE`].
     Wavering,
     InDoubt,
 }
@@ -97,13 +102,13 @@ impl Certainty {
         }
     }
 
-    /// No later leader had begun at that time.
+    /// The latest time at which no newer leader is known to have existed.
     fn confirmed_at(&self, followers: Option<&InSync>, now: Instant) -> Option<Instant> {
         if self.offers > 0 {
             return None;
         }
         let by_rivals = followers.and_then(|followers| {
-            // One that is joining may be in the set by now.
+            // A joining follower may already be in the ISR.
             let rivals = self.rivals.iter().copied().chain(followers.joining());
             let confirmed = rivals.map(|rival| followers.confirmed_at(rival));
             confirmed.fold(Some(now), Option::min)
@@ -115,8 +120,8 @@ impl Certainty {
 }
 
 impl Partition {
-    /// To be called with every [assignment](Partition::assign), before anything else runs. `None`: it has no other
-    /// replica, and so no doubts.
+    /// Must be called with every [assignment](Partition::assign), without yielding in between.
+    /// `None` means a single replica, which needs no lease.
     pub(crate) fn take_terms(&self, terms: Option<Terms<'_>>) {
         let mut certainty = self.shared.certainty.borrow_mut();
         let before = certainty.take();
@@ -138,18 +143,19 @@ impl Partition {
         });
     }
 
-    /// Refuses if another broker may lead by now.
+    /// Fails if the lease has expired.
     pub(crate) fn check_certain(&self) -> Result<(), Refusal> {
         self.shared.check_certain()
     }
 
-    /// As [`Partition::check_certain`], but it waits for a young doubt to pass.
+    /// Like [`Partition::check_certain`], but waits for a renewal during the grace period.
     pub(crate) async fn certain(&self) -> Result<(), Refusal> {
         self.shared.certain().await
     }
 
-    /// As [`Partition::list_offsets`], for a request that came at `asked`. An answer that depends on where the log ends
-    /// is given only if no later leader had begun by then: it is never below what was acknowledged before the request.
+    /// Like [`Partition::list_offsets`], for a request that arrived at `asked`. A result that
+    /// depends on the end of the log is returned only once leadership is confirmed as of that time,
+    /// so it is never below an offset acknowledged before the request.
     pub(crate) async fn list_confirmed_offsets(
         &self,
         command: ListOffsetsCommand,
@@ -171,7 +177,8 @@ impl Partition {
         outcome
     }
 
-    /// Produces at acks=all would wait for their whole timeout at a leader that is cut off.
+    /// Fails pending produces if this leader has probably been replaced. On an isolated leader,
+    /// acks=all produces would otherwise wait for their full timeout.
     pub(crate) fn refuse_waiting_if_replaced(&self) {
         if let Err(refusal) = self.shared.check_not_replaced() {
             let mut answers = PartitionAnswers::default();
@@ -180,7 +187,7 @@ impl Partition {
         }
     }
 
-    /// Returns when no earlier leader is certain any more.
+    /// Waits until the previous leader's lease has expired.
     pub(crate) async fn quiet_is_over(&self) {
         if let Some(until) = self.shared.quiet_until() {
             sleep_until(until).await;
@@ -189,7 +196,7 @@ impl Partition {
 }
 
 impl Shared {
-    /// A follower has only the voters to tell it that its role is still its own.
+    /// On a follower, only the voters can confirm that its role is current.
     pub(super) fn confidence(&self) -> Confidence {
         match &mut *self.certainty.borrow_mut() {
             Some(certainty) if !is_planted(Canary::LeaderNeverDoubts) => {
@@ -206,7 +213,7 @@ impl Shared {
         }
     }
 
-    /// Refuses if it has no lease, and its broker would not learn of another leader.
+    /// Fails if the lease has expired and this broker would not learn of a new leader.
     pub(super) fn check_not_replaced(&self) -> Result<(), Refusal> {
         let is_outdated = |it: &Certainty| it.freshness.borrow().is_outdated(now);
         let is_outdated = self.certainty.borrow().as_deref().is_some_and(is_outdated);
@@ -220,14 +227,15 @@ impl Shared {
         let tenure = self.replica.borrow().tenure();
         while self.confidence() == Confidence::Wavering {
             self.replica.borrow().check_leads()?;
-            // Apart, or every produce would carry the memory of this future.
+            // Boxed, so that this rare wait does not enlarge every produce's future.
             Box::pin(sleep(LOOK_AGAIN)).await;
             self.replica.borrow().check_tenure(tenure)?;
         }
         self.check_certain()
     }
 
-    /// A refusal that rests on what this log lacks is final to the client, and the next leader may have that.
+    /// Replaces a non-retriable error with NOT_LEADER_OR_FOLLOWER if the lease has expired. The
+    /// error may be due to records that this log lacks and the new leader has.
     pub(super) fn unless_in_doubt(&self, refusal: Refusal) -> Refusal {
         match refusal.code.is_retriable() {
             true => refusal,
@@ -235,9 +243,11 @@ impl Shared {
         }
     }
 
-    /// Refuses a produce for what the log knows of its producer. A gap in its sequence is fatal to a producer, and the
-    /// next leader takes records within this one's lease: so that is told only when it is known to have led just now.
-    /// Later produces do not wait for it.
+    /// Rejects a produce because of its producer state.
+    ///
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to a producer, and a new leader may have accepted the
+    /// missing batches during this lease. That error is therefore sent only after a fresh
+    /// leadership confirmation, from a separate task so that later produces are not delayed.
     pub(super) fn refuse_producer(self: &Rc<Self>, reply: ProduceReply, refusal: Refusal) {
         let (refusal, asked) = (self.unless_in_doubt(refusal), now());
         if refusal.code != ErrorCode::OutOfOrderSequenceNumber || self.has_led_at(asked) {
@@ -251,8 +261,9 @@ impl Shared {
         .detach();
     }
 
-    /// Returns when it is known that no later leader had begun at `time`. That takes a round trip to the rivals, or the
-    /// next heartbeat to the voters if a rival is away, and a lease at most.
+    /// Waits for confirmation that no newer leader existed at `time`. This takes a round trip to
+    /// the electable replicas, or the next heartbeat to the voters if one is down, and at most one
+    /// lease.
     async fn confirm(&self, tenure: Tenure, time: Instant) -> Result<(), Refusal> {
         loop {
             self.replica.borrow().check_tenure(tenure)?;
@@ -267,7 +278,8 @@ impl Shared {
         }
     }
 
-    /// Asks the rivals that have confirmed nothing since `time`, and returns the echo of one of them.
+    /// Requests an echo from each electable replica that has not confirmed since `time`. Returns
+    /// one of them to wait on.
     fn request_echoes(&self, time: Instant) -> Option<Echo> {
         let (certainty, replica) = (self.certainty.borrow(), self.replica.borrow());
         let followers = replica.in_sync()?;
@@ -283,14 +295,15 @@ impl Shared {
         awaited.cloned()
     }
 
-    /// No later leader had begun at that time.
+    /// Whether leadership has been confirmed at or after `time`.
     fn has_led_at(&self, time: Instant) -> bool {
         let (certainty, replica) = (self.certainty.borrow(), self.replica.borrow());
         let is_confirmed = |it: &Certainty| it.confirmed_at(replica.in_sync(), now()) >= Some(time);
         certainty.as_deref().is_none_or(is_confirmed) || is_planted(Canary::LeaderNeverDoubts)
     }
 
-    /// For who is told where the log ends: the leader before may still name an earlier end.
+    /// Fails with OFFSET_NOT_AVAILABLE during the lease wait, while the previous leader may still
+    /// return a lower latest offset.
     pub(super) fn check_not_quiet(&self) -> Result<(), Refusal> {
         match self.quiet_until() {
             None => Ok(()),

@@ -1,4 +1,4 @@
-//! Moving the start of a partition's log forward because somebody asks for it.
+//! DeleteRecords: advances the log start offset, first on the followers and then on the leader.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,7 +12,8 @@ use crate::log::RearrangeError;
 use crate::runtime::{Elapsed, now, oneshot, spawn, timeout};
 
 impl Partition {
-    /// Deletes what lies before an offset. Answers when the new start is durable on every replica in sync.
+    /// Deletes the records before an offset. Responds once the new log start offset is durable on
+    /// the whole ISR.
     pub(crate) async fn delete_records(
         &self,
         command: DeleteRecordsCommand,
@@ -23,7 +24,8 @@ impl Partition {
             (checked, replica.marks(), replica.is_alone())
         };
         let start = match checked {
-            // A leader's start may be ahead of its followers' by what the leader before had asked for.
+            // Only a single replica can return early. A leader may be ahead of its followers
+            // because of a deletion that the previous leader started.
             Ok(start) if is_alone && start <= marks.log_start_offset => {
                 return Outcome::ok((), marks);
             }
@@ -46,7 +48,7 @@ impl Partition {
         let tenure = shared.replica.borrow().tenure();
         let followers_have_it = || shared.propose_log_start(start) >= start;
         shared.wait_until(tenure, followers_have_it).await?;
-        // Once begun, it is carried through, whether or not anybody waits for it any longer.
+        // Detached, so that the deletion completes even if the request times out.
         let (sender, moved) = oneshot::channel();
         spawn(async move {
             let _ = sender.send(shared.move_log_start(start).await);
@@ -60,15 +62,16 @@ impl Partition {
 }
 
 impl Shared {
-    /// Asks the followers to start their logs at `wanted`, and returns where this one may start by now. The
-    /// leader goes last, so that no deletion which it has shown is taken back by the next one.
+    /// Asks the followers to advance their log start offset to `wanted`, and returns the offset
+    /// that they have all confirmed. The leader deletes last, so a failover never undoes a visible
+    /// deletion.
     pub(super) fn propose_log_start(&self, wanted: Offset) -> Offset {
         let mut replica = self.replica.borrow_mut();
         if replica.is_alone() {
             return wanted;
         }
         let wanted = wanted.min(replica.marks().high_watermark);
-        // Until its epoch has begun, a leader's log may be cut.
+        // Until the leader's epoch has begun, a truncation may still be in progress.
         let has_begun = replica.epoch_start().is_some();
         let Some(in_sync) = replica.in_sync_mut().filter(|_| has_begun) else {
             return Offset::ZERO;
@@ -81,7 +84,7 @@ impl Shared {
         confirmed
     }
 
-    /// Makes `start` the log's start, durably, and readers go by it.
+    /// Durably advances the log start offset, and publishes it to readers.
     pub(super) async fn move_log_start(&self, start: Offset) -> Result<(), Refusal> {
         let moved = self.log.advance_log_start(start).await;
         self.advance();

@@ -1,4 +1,7 @@
-//! When a follower has last confirmed its leader's epochs, and how the leader asks it to do so now.
+//! Timestamp echoes, by which a follower renews its leader's leases.
+//!
+//! The leader timestamps each frame of a replication stream. By echoing a timestamp, the follower
+//! confirms that it still followed this leader at that time.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -6,16 +9,16 @@ use std::rc::Rc;
 use super::news::Changed;
 use crate::runtime::{Instant, Notified, Notify};
 
-/// All partitions of a stream share it.
+/// Shared by all partitions on one stream.
 pub(crate) type Echo = Rc<StreamEcho>;
 
-/// The stamps of one stream, at its leader.
+/// The leader's echo state for one stream.
 #[derive(Default)]
 pub(crate) struct StreamEcho {
-    /// When the leader sent the last stamp that has come back.
+    /// Send time of the latest timestamp that was echoed.
     sent_at: Cell<Option<Instant>>,
     heard: Notify,
-    /// When the last stamp was sent that the follower echoes at once.
+    /// Send time of the latest request for an immediate echo.
     requested_at: Cell<Option<Instant>>,
     is_wanted: Cell<bool>,
     /// Wakes the task that writes the stream.
@@ -30,7 +33,7 @@ impl StreamEcho {
         })
     }
 
-    /// When the leader sent the last stamp that has come back.
+    /// Send time of the latest timestamp that was echoed.
     pub(crate) fn get(&self) -> Option<Instant> {
         self.sent_at.get()
     }
@@ -40,7 +43,8 @@ impl StreamEcho {
         self.heard.notify_waiters();
     }
 
-    /// Asks for the echo of a stamp from `since` or later, unless one is on its way: all who wait share a round trip.
+    /// Requests an echo of a timestamp at or after `since`, unless one is in flight. Concurrent
+    /// callers share one round trip.
     pub(super) fn request(&self, since: Instant) {
         if self.requested_at.get().max(self.get()) < Some(since) {
             self.is_wanted.set(true);
@@ -48,12 +52,13 @@ impl StreamEcho {
         }
     }
 
-    /// Resolves with the next echo. It counts from the call.
+    /// Resolves on the first echo after this call, even if it arrives before the first poll.
     pub(super) fn heard(&self) -> Notified<'_> {
         self.heard.notified()
     }
 
-    /// True if an echo was requested. The caller then sends a stamp of `now` that is echoed at once.
+    /// Returns true if an echo was requested. The caller must then send an empty frame with
+    /// timestamp `now`, which the follower echoes immediately.
     pub(crate) fn take_request(&self, now: Instant) -> bool {
         let is_wanted = self.is_wanted.take();
         if is_wanted {

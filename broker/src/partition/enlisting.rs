@@ -1,9 +1,9 @@
-//! The way of a transaction's batches and markers into a partition, by the rules of
-//! [`transactions`](super::transactions).
+//! Transaction verification (KIP-890): admits transactional batches and markers to a partition,
+//! following the rules in [`transactions`](super::transactions).
 //!
-//! A partition knows no coordinator. It puts a [`Question`] into its shard's [`Questions`]; the
-//! shard asks, and answers the question. Meanwhile the producer's batches stand aside in the
-//! mailbox, and those of other producers pass.
+//! A partition never calls a coordinator itself. It pushes a [`Question`] onto the shard's
+//! [`Questions`]; the shard sends the request and reports the result. Meanwhile the producer's
+//! batches are parked in the mailbox, and other producers proceed.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -20,11 +20,11 @@ use super::{Partition, Shared, stopping};
 use crate::log::{Producer, TopicPartition};
 use crate::runtime::{Notify, oneshot};
 
-/// Who waits for an enlisting without having batches in the mailbox.
+/// A caller that waits for verification without a produce in the mailbox, such as TxnOffsetCommit.
 pub(super) type Caller = oneshot::Sender<Result<(), Refusal>>;
 
-/// What the partitions of one shard want to know. There is at most one question for each produce
-/// or commit that waits, and those have their bounds.
+/// Verifications that the shard's partitions have requested. Bounded by the number of pending
+/// produces and offset commits, each of which adds at most one.
 #[derive(Default)]
 pub(crate) struct Questions {
     waiting: RefCell<Vec<Question>>,
@@ -32,7 +32,7 @@ pub(crate) struct Questions {
 }
 
 impl Questions {
-    /// All that are there, as soon as there is one.
+    /// Waits until the queue is non-empty, then drains it.
     pub(crate) async fn take(&self) -> Vec<Question> {
         while self.waiting.borrow().is_empty() {
             self.asked.notified().await;
@@ -41,7 +41,8 @@ impl Questions {
     }
 }
 
-/// May this producer write to this partition in its transaction?
+/// A request to the transaction coordinator to verify that a partition is in the producer's
+/// transaction (V1), or to add it (V2).
 pub(crate) struct Question {
     pub(crate) topic_partition: TopicPartition,
     pub(crate) producer: Identity,
@@ -50,14 +51,14 @@ pub(crate) struct Question {
     partition: Weak<Shared>,
 }
 
-/// Who sent a transaction's batches, and where to ask about them.
+/// The sender of transactional batches, and the queue through which to verify them.
 pub(crate) struct Claim {
     pub(crate) sender: Sender,
     pub(crate) questions: Rc<Questions>,
 }
 
 impl Question {
-    /// Tells the partition what the coordinator said.
+    /// Delivers the coordinator's response, which resumes or rejects the parked produces.
     pub(crate) fn answer(self, answer: &Result<(), Refusal>) {
         let Some(shared) = self.partition.upgrade() else {
             return;
@@ -85,13 +86,14 @@ impl Question {
 }
 
 impl Partition {
-    /// The producer's transaction is open here, or may be opened.
+    /// Whether the producer's transaction is open in this partition, or is verified and may be
+    /// opened.
     pub(crate) fn is_enlisted(&self, producer: Identity) -> bool {
         self.shared.is_enlisted(producer) && self.shared.check_opening(producer).is_ok()
     }
 
-    /// The open transactions whose producers have not written since then, each with its first offset.
-    /// Only a leader has any to end.
+    /// The open transactions whose producers have not written since `before_ms`, each with its
+    /// first offset. Empty on a follower.
     pub(crate) fn transactions_idle_since(&self, before_ms: i64) -> Vec<(Identity, Offset)> {
         let log = &self.shared.log;
         if log.first_unstable_offset().is_none() || self.leads_in().is_none() {
@@ -105,8 +107,8 @@ impl Partition {
         })
     }
 
-    /// Returns once the partition is a part of the producer's transaction, or with the
-    /// coordinator's refusal.
+    /// Waits until the partition is part of the producer's transaction, or returns the
+    /// coordinator's error.
     pub(crate) async fn enlist(&self, producer: Identity, claim: &Claim) -> Result<(), Refusal> {
         let shared = &self.shared;
         let tenure = shared.replica.borrow().tenure();
@@ -115,7 +117,7 @@ impl Partition {
             shared.check_takes_more()?;
             let (caller, answer) = oneshot::channel();
             ask(shared, producer, claim, Some(caller));
-            // Without an answer, a marker or a change of role has voided the question.
+            // The sender is dropped when a marker or a role change invalidates the verification.
             answer.await.unwrap_or(Ok(()))?;
             shared.replica.borrow().check_tenure(tenure)?;
         }
@@ -124,7 +126,7 @@ impl Partition {
 }
 
 impl Shared {
-    /// Who of this producer id has a transaction open in the log.
+    /// The id and epoch of this producer id's open transaction in the log, if any.
     fn open_transaction(&self, producer: Identity) -> Option<Identity> {
         let open = self
             .log
@@ -137,11 +139,12 @@ impl Shared {
             || self.enlistings.borrow().is_enlisted(producer)
     }
 
-    /// What keeps an enlisted producer from writing.
+    /// Checks that a verified producer can open or continue its transaction.
     fn check_opening(&self, producer: Identity) -> Result<(), Refusal> {
         match self.open_transaction(producer) {
             Some(open) if open == producer => Ok(()),
-            // Its coordinator has ended all that it knows of. These records would end with the new ones.
+            // The coordinator has ended every earlier transaction it knows of, so this one is
+            // hanging. The next marker would end its records together with the new ones.
             Some(open) => Err(Refusal::new(
                 ErrorCode::InvalidTxnState,
                 format!(
@@ -158,7 +161,8 @@ impl Shared {
         }
     }
 
-    /// A marker has come to the head of the line. True if it may have a transaction to end.
+    /// Called when a marker reaches the head of the mailbox. Returns true if it may end a
+    /// transaction and must be appended.
     pub(super) fn marker_passes(&self, marker: &Marker) -> bool {
         let voided = self.enlistings.borrow_mut().marker_passes(marker.producer);
         for producer in voided {
@@ -167,8 +171,8 @@ impl Shared {
         if let Some(open) = self.open_transaction(marker.producer) {
             return open == marker.producer;
         }
-        // Other replicas may know of a transaction that this one does not: its log was copied anew, or it has been
-        // deposed. Only an append finds that out.
+        // Other replicas may hold an open transaction that this one lacks, if its log was recopied
+        // or it has been deposed. Only replicating the marker settles that.
         let is_past = |known: &Producer| known.epoch() > marker.producer.epoch;
         let has_gone_on = || {
             self.log
@@ -178,8 +182,8 @@ impl Shared {
     }
 }
 
-/// Takes a checked produce that holds transactional batches. It comes out again if it may be appended
-/// now, or repeats what the log holds; otherwise it stands aside, or was refused.
+/// Admits a validated transactional produce. Returns it if it can be appended now or is a
+/// duplicate. Otherwise parks it until verification, or rejects it.
 pub(super) fn admit(shared: &Rc<Shared>, produce: QueuedProduce) -> Option<QueuedProduce> {
     let awaited = match &produce.origin {
         Origin::Transaction(claim) => awaited(shared, &produce, claim),
@@ -197,10 +201,12 @@ pub(super) fn admit(shared: &Rc<Shared>, produce: QueuedProduce) -> Option<Queue
     None
 }
 
-/// For a produce outside of transactions. A producer that the log does not know may begin anywhere, but not at its
-/// first try: the batch before may have been refused a moment before this replica began to lead, and could never
-/// follow (KAFKA-15591). Producers try again in order. To insist on zero would end those that were forgotten, or whose
-/// topic was made again.
+/// Checks a non-transactional produce from a producer that the log does not know.
+///
+/// Such a producer may start at a non-zero sequence, but only on a retry. Its previous batch may
+/// have been rejected just before this replica became leader, and could then never be appended
+/// (KAFKA-15591); producers retry in order. Requiring sequence zero would be fatal to producers
+/// whose state has expired or whose topic was recreated.
 pub(super) fn check_newcomer(shared: &Shared, batches: &[u8]) -> Result<(), Refusal> {
     if shared.replica.borrow().is_alone() {
         return Ok(());
@@ -218,7 +224,7 @@ pub(super) fn check_newcomer(shared: &Shared, batches: &[u8]) -> Result<(), Refu
     let begun = shared.enlistings.borrow_mut().begins(producer, sequence);
     begun.map_err(|lowest| {
         let code = match lowest == sequence {
-            // Clients send the batch again, and look for no other leader.
+            // Clients retry this error without refreshing their metadata.
             true => ErrorCode::NotEnoughReplicas,
             false => ErrorCode::OutOfOrderSequenceNumber,
         };
@@ -230,7 +236,8 @@ pub(super) fn check_newcomer(shared: &Shared, batches: &[u8]) -> Result<(), Refu
     })
 }
 
-/// The producer whose enlisting the produce has to wait for, if any. It is asked about.
+/// Returns the producer whose verification this produce must wait for, if any, and starts that
+/// verification.
 fn awaited(
     shared: &Rc<Shared>,
     produce: &QueuedProduce,
@@ -263,7 +270,8 @@ fn awaited(
         Protocol::V2 => Sequence::ZERO,
     };
     if shared.is_enlisted(producer) || is_planted(Canary::EnlistingSkipped) {
-        // Only now: a producer that the log forgot with its last epoch is to hear that it is fenced.
+        // Checked after verification, so that a fenced producer whose state has expired gets the
+        // fencing error instead.
         if sequence != first {
             return Err(Refusal::new(
                 ErrorCode::OutOfOrderSequenceNumber,
@@ -301,14 +309,14 @@ fn open_transaction(producer: &Producer) -> Option<(Identity, Offset)> {
     Some((Identity { id, epoch }, producer.open_since()?))
 }
 
-/// Whose transaction a batch belongs to.
+/// The producer of a transactional batch.
 fn writer(batch: &BatchView<'_>) -> Option<Identity> {
     let id = batch.producer_id().filter(|_| batch.is_transactional())?;
     let epoch = batch.producer_epoch()?;
     Some(Identity { id, epoch })
 }
 
-/// The producer of all the batches, and the sequence of the first.
+/// Returns the producer that all the batches must share, and the first batch's sequence.
 fn only_producer(batches: &[u8]) -> Result<(Identity, Sequence), Refusal> {
     let mut batches = split_batches(batches).flatten();
     let first = batches.next();
@@ -335,11 +343,11 @@ fn check_all_enlisted(shared: &Shared, batches: &[u8]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// A coordinator's refusal in the codes that clients expect of a produce.
+/// Maps a coordinator error to a code that clients expect in a produce response.
 fn for_a_produce(refusal: &Refusal) -> Refusal {
     let code = match refusal.code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        // Clients send the batch again, and look for no other leader.
+        // Clients retry this error without refreshing their metadata.
         code if code.is_retriable() => ErrorCode::NotEnoughReplicas,
         code => code,
     };

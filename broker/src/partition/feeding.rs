@@ -1,7 +1,8 @@
-//! The leader's end: it judges its followers' logs, gives them its own, and hears how far they have come.
+//! The leader's side of replication: checks followers for divergence, reads batches for them, and
+//! tracks their offsets.
 //!
-//! Like readers, followers take no place in the partition's line. They read up to the log end, so that their
-//! flushes run beside the leader's.
+//! Like consumer fetches, these reads bypass the mailbox. They go up to the log end offset, so the
+//! followers' fsyncs overlap with the leader's.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::metrics::{Lag, Lags};
 use crate::runtime::{Instant, now};
 
 impl Partition {
-    /// Compares the log of a follower, whose broker has that epoch, with this one. What it had said before counts
-    /// no more, and its position counts only if the logs agree.
+    /// Checks a follower's log for divergence. Discards the offsets it reported earlier; the new
+    /// position counts towards the high watermark only if its log is a prefix of this one.
     #[doc(hidden)]
     pub fn judge(
         &self,
@@ -56,8 +57,8 @@ impl Partition {
         })
     }
 
-    /// The log from `from` on, for a follower that agreed: whole batches up to `max_bytes`, at least one if there
-    /// is one. After a refusal the logs have to be compared again.
+    /// Reads whole batches from offset `from` for a follower that passed the divergence check: up
+    /// to `max_bytes`, but at least one if there is any. After an error the check must be repeated.
     #[doc(hidden)]
     pub async fn share(
         &self,
@@ -75,8 +76,8 @@ impl Partition {
         Ok(marks.map(|()| read))
     }
 
-    /// The share of a follower that agreed, but for its batches. Those that are [at hand](Partition::at_hand) now
-    /// belong to it.
+    /// Builds a `ReplicaBatch` without its payload. It is valid for the batches that
+    /// `read_in_memory` returns before the next yield.
     pub(crate) fn share_marks(
         &self,
         follower: BrokerId,
@@ -92,7 +93,8 @@ impl Partition {
                 .agreed(follower)
                 .ok_or_else(|| not_compared(follower))?;
             let dropped_tombstones_end = log.dropped_tombstones_end();
-            // Tombstones have gone meanwhile that it was yet to get.
+            // Since the divergence check, compaction has dropped tombstones that the follower
+            // lacks.
             if from < dropped_tombstones_end
                 && agreed.dropped_tombstones_end != dropped_tombstones_end
             {
@@ -113,19 +115,20 @@ impl Partition {
         })
     }
 
-    /// The batches of a [share](Partition::share), if that needs neither the disk nor a wait. The caller bounds how
-    /// much memory it holds with them.
+    /// Reads batches for a follower if that needs no disk I/O and no wait. The caller must bound
+    /// the memory that they pin.
     pub(crate) fn at_hand(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
         self.shared.log.read_at_hand(from, max_bytes)
     }
 
-    /// Checks the log from `from` on as a follower does what it is sent. What is found comes as [damage](Partition::take_damage).
+    /// Validates the log from offset `from` the way a follower validates what it receives.
+    /// Corruption is reported through `take_damage`.
     pub(crate) async fn check_log(&self, from: Offset, max_bytes: usize) {
         let (shared, log) = (&self.shared, &self.shared.log);
         let tenure = shared.replica.borrow().tenure();
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let read = read.map_err(|error| refuse_read(&error));
-        // The log has checked what came from the disk, and not what came from the tail.
+        // The log verifies batches read from disk, but not those served from the tail.
         let checked = read.and_then(|read| check_stored(&read.to_bytes()));
         let still_leads = shared.replica.borrow().check_tenure(tenure);
         if let Err(refusal) = still_leads.and(checked) {
@@ -133,8 +136,8 @@ impl Partition {
         }
     }
 
-    /// What a read or a compaction has found wrong with the log since the last call. It comes with
-    /// [news](Partition::news).
+    /// Takes the corruption that a read or compaction has found since the last call. A finding
+    /// triggers a change notification.
     pub(crate) fn take_damage(&self) -> Option<String> {
         let mut replica = self.shared.replica.borrow_mut();
         let of_leader = replica.in_sync_mut().and_then(|it| it.damage.take());
@@ -150,12 +153,13 @@ impl Partition {
         self.shared.log.log_end_offset()
     }
 
-    /// What a follower lacks whose log ends at `from`; an estimate, where that is not in memory.
+    /// The lag in bytes of a follower whose log ends at `from`. An estimate if that offset is not
+    /// in memory.
     pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
         self.shared.log.bytes_from(from)
     }
 
-    /// A follower that was judged in this epoch hears of the partition on the stream whose echo this is.
+    /// Associates a follower, after its divergence check in this epoch, with its stream's echo.
     pub(crate) fn follower_listens(
         &self,
         follower: BrokerId,
@@ -168,7 +172,8 @@ impl Partition {
         });
     }
 
-    /// That stream carries the partition no more. Until the follower is judged again it confirms nothing.
+    /// The follower's session has ended. It does not renew the lease until its next divergence
+    /// check.
     pub(crate) fn follower_parted(
         &self,
         follower: BrokerId,
@@ -190,26 +195,27 @@ impl Partition {
             .confirmed_at(follower)
     }
 
-    /// The high watermark waits for this follower.
+    /// Whether the high watermark waits for this follower: it is in the ISR, or joining.
     pub(crate) fn waits_for(&self, follower: BrokerId) -> bool {
         let replica = self.shared.replica.borrow();
         replica.in_sync().is_some_and(|it| it.counts(follower))
     }
 
-    /// The follower is in the set that the controller has committed.
+    /// Whether the follower is in the ISR that the controller has committed.
     pub(crate) fn is_in_sync(&self, follower: BrokerId) -> bool {
         let replica = self.shared.replica.borrow();
         replica.in_sync().is_some_and(|it| it.is_member(follower))
     }
 
-    /// A [review](Partition::review_in_sync) will find nothing before there is [news](Partition::news), or a
-    /// follower parts.
+    /// Whether `review_in_sync` can be skipped until the next change notification or follower
+    /// disconnect.
     pub(crate) fn in_sync_is_settled(&self) -> bool {
         let replica = self.shared.replica.borrow();
         replica.in_sync().is_none_or(InSync::is_settled)
     }
 
-    /// How far each follower is behind. One that has not spoken in this epoch lacks at least that epoch.
+    /// Adds each follower's lag. One that has not reported in this epoch is measured from the
+    /// epoch's start offset.
     pub(crate) fn add_lags(&self, lags: &mut Lags) {
         let (replica, log) = (self.shared.replica.borrow(), &self.shared.log);
         for (follower, end, since) in replica.in_sync().into_iter().flat_map(InSync::lags) {
@@ -224,7 +230,8 @@ impl Partition {
         }
     }
 
-    /// Takes a follower's word on how far it has come, and answers whom that satisfies.
+    /// Records a follower's offsets, advances the high watermark, and completes the requests
+    /// waiting for it.
     #[doc(hidden)]
     pub fn follower_reached(&self, follower: BrokerId, reached: Reached) -> Result<(), Refusal> {
         let shared = &self.shared;
@@ -238,10 +245,12 @@ impl Partition {
         Ok(())
     }
 
-    /// The change of the in-sync set to ask the controller for, if any: the same again until an assignment or
-    /// [`Partition::in_sync_change_refused`] ends it. To be called when followers have reached something, and
-    /// several times within `lag_max`, which is how long one may take to meet the log end. `is_live` says
-    /// whether a broker is unfenced, under that broker epoch.
+    /// Returns the ISR change to propose to the controller, if any. The same change is returned
+    /// until an assignment or [`Partition::in_sync_change_refused`] clears it.
+    ///
+    /// Call this when followers make progress, and several times per `lag_max`
+    /// (`replica.lag.time.max.ms`). `is_live` tells whether a broker is unfenced at the given
+    /// broker epoch.
     #[doc(hidden)]
     pub fn review_in_sync(
         &self,
@@ -260,7 +269,7 @@ impl Partition {
         let in_sync = replica.in_sync_mut()?;
         let before = in_sync.ends();
         let change = in_sync.review(leader, now(), lag_max, is_live).cloned();
-        // One that was joining may have fallen behind, and holds nothing back any more.
+        // A joining follower may have fallen behind, which releases the high watermark.
         let has_changed = in_sync.ends() != before;
         drop(replica);
         if has_changed {
@@ -269,8 +278,8 @@ impl Partition {
         change
     }
 
-    /// The controller has not made this change, and no copy of the request is on its way to it. One that was
-    /// only too late is ended by the assignment that came first.
+    /// Clears a proposal that the controller rejected. No duplicate of the request may still be in
+    /// flight. A proposal with a stale epoch is cleared by the newer assignment instead.
     #[doc(hidden)]
     pub fn in_sync_change_refused(&self, change: &InSyncChange) {
         if let Some(in_sync) = self.shared.replica.borrow_mut().in_sync_mut() {
@@ -280,8 +289,8 @@ impl Partition {
 }
 
 impl Shared {
-    /// A read was refused. If the log is damaged, a leader that has followers makes way for one of them, and a
-    /// follower is copied anew.
+    /// Records a failed read if the cause is corruption. A corrupt leader steps down in favour of a
+    /// follower; a corrupt follower is recopied.
     pub(super) fn note_if_damaged(&self, refusal: &Refusal) {
         if refusal.code != ErrorCode::CorruptMessage {
             return;
@@ -295,7 +304,8 @@ impl Shared {
         self.news.notify_waiters();
     }
 
-    /// For a replica that has begun to lead others in that epoch.
+    /// Runs `decide` on the ISR state. Fails unless this replica has followers and has begun
+    /// leading in `leader_epoch`.
     fn with_followers<T>(
         &self,
         leader_epoch: LeaderEpoch,

@@ -1,14 +1,15 @@
-//! How a follower's log comes to be its leader's: what the leader finds of it, and what the follower cuts,
-//! appends and refuses. No I/O.
+//! The follower's state machine and the divergence check: what to truncate, append or reject. No
+//! I/O.
 //!
-//! - Logs are compared by leader epoch, never by high watermark (KIP-101). The follower cuts to the lower of the
-//!   two ends of the last epoch that both have, and asks again: that epoch may not be the last that they share
-//!   (KIP-279).
-//! - Before the logs agree, it takes neither batches nor high watermarks (KAFKA-14704).
-//! - It copies a gap only where the leader's log may have one. Its topic's settings do not tell that: the log may
-//!   have been compacted earlier, imported or repaired.
-//! - It gives up nothing below its own high watermark that the leader has not deleted, unless the partition is
-//!   recovering. Otherwise its leader has lost committed records, and this may be their last copy.
+//! - Logs are compared by leader epoch, never by high watermark (KIP-101). The follower truncates
+//!   to the lower of the two end offsets of the epoch that the leader returns, then repeats the
+//!   check, because the logs may diverge earlier still (KIP-279).
+//! - It accepts neither batches nor high watermarks until the check has passed (KAFKA-14704).
+//! - It accepts an offset gap only where the leader says that its log may have one. The topic's
+//!   configuration cannot tell: the log may once have been compacted, imported or repaired.
+//! - Below its own high watermark it removes only what the leader has deleted, unless the partition
+//!   is recovering from an unclean election. Anything else means that the leader lost committed
+//!   records, and this may be the last copy.
 
 use std::ops::Deref;
 
@@ -21,31 +22,33 @@ use super::leader_epochs::LeaderEpochs;
 use super::replication::{Finding, Position, Share, Verdict};
 use super::request::Refusal;
 
-/// A replica that does not lead, in one epoch.
+/// A follower's state for one leader epoch.
 #[derive(Debug)]
 pub(super) struct Follower {
     leader: Option<RouteHint>,
     is_recovering: bool,
-    /// Its log is a beginning of the leader's.
+    /// The divergence check has passed: this log is a prefix of the leader's.
     agrees: bool,
-    /// The leader's, as far as it was told.
+    /// The latest high watermark received from the leader.
     high_watermark: Offset,
-    /// The leader has deleted all below this. Its own log may start later: followers delete first, and on a full disk
-    /// without being asked.
+    /// The leader's log start offset. The follower's may be higher: followers delete first, and
+    /// enforce retention themselves on a full disk.
     leader_log_start: Offset,
 }
 
-/// What a verdict does to the follower's log.
+/// What the follower must do to its log after a divergence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mending {
     Nothing,
     CutTo(Offset),
     StartAnewAt(Offset),
-    /// The leader has only what is below this offset. The log stays as it is, and is served to nobody.
+    /// The leader lacks committed records from this offset on. The log is kept intact and is no
+    /// longer served.
     SetAside(Offset),
 }
 
-/// Compares a follower's log with the leader's. `None` if it has a record of an epoch that is yet to come.
+/// Compares a follower's log with the leader's. Returns `None` if the follower has records from a
+/// newer epoch than the leader's.
 pub(super) fn compare(
     follower: &Position,
     leader: LeaderEpochs<'_>,
@@ -58,11 +61,11 @@ pub(super) fn compare(
         None if is_empty => (None, leader.log_end),
         None => (None, leader.end_of_none()),
     };
-    // A copy that was begun when those tombstones were gone has none of the records that they deleted.
+    // A copy started after those tombstones were dropped cannot hold the records that they deleted.
     let lacks_tombstones = !is_empty
         && end < dropped_tombstones_end
         && follower.dropped_tombstones_end != dropped_tombstones_end;
-    // Of what lies before the leader's start nobody can say whether it agrees.
+    // Records below the leader's log start offset cannot be compared.
     let has_nothing_in_common = match is_empty {
         true => end < leader.log_start,
         false => end.min(epoch_end) <= leader.log_start,
@@ -91,7 +94,7 @@ impl Follower {
         }
     }
 
-    /// Takes another assignment of the same epoch.
+    /// Applies a new assignment within the same leader epoch.
     pub(super) fn update(&mut self, assignment: &Assignment<'_>) {
         self.leader = assignment.leader.hint();
         self.is_recovering = assignment.is_recovering;
@@ -105,7 +108,7 @@ impl Follower {
         self.agrees
     }
 
-    /// What its own may rise to.
+    /// The leader's high watermark, which caps the follower's.
     pub(super) fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
@@ -114,13 +117,14 @@ impl Follower {
         self.leader_log_start
     }
 
-    /// The logs are compared anew.
+    /// Resets the state for a new divergence check.
     pub(super) fn begin(&mut self) {
         (self.agrees, self.high_watermark) = (false, Offset::ZERO);
         self.leader_log_start = Offset::ZERO;
     }
 
-    /// What follows from the leader's verdict for a log that is committed below `high_watermark`.
+    /// Decides how to repair a log that is committed up to `high_watermark`, given the leader's
+    /// result.
     pub(super) fn obey(
         &mut self,
         verdict: &Verdict,
@@ -144,7 +148,8 @@ impl Follower {
             Finding::Diverged { epoch, end } => {
                 let own_end = epoch.and_then(|epoch| log.end_of(epoch));
                 let end = own_end.map_or(end, |(_, own_end)| own_end.min(end));
-                // In a recovery even the deleted records may have been others, and so their epochs.
+                // After an unclean election even the deleted records, and so their epochs, may
+                // differ.
                 let is_beyond_a_cut =
                     end < log.log_start || end == log.log_start && self.is_recovering;
                 match is_beyond_a_cut {
@@ -159,8 +164,11 @@ impl Follower {
         })
     }
 
-    /// Whether a share may be appended; the log itself checks checksums, and that offsets and epochs rise. An
-    /// offset comes out where the log has to start anew first: the leader's starts within a batch.
+    /// Checks that a replica batch may be appended. The log itself verifies CRCs and that offsets
+    /// and epochs increase.
+    ///
+    /// Returns an offset if the empty log must first be reset to it, because the leader's log start
+    /// offset falls inside a batch.
     pub(super) fn check(
         &self,
         share: &Share<impl Deref<Target = [u8]>>,
@@ -176,7 +184,7 @@ impl Follower {
         let (mut first, mut end) = (None, share.from);
         for batch in split_batches(&share.batches) {
             let batch = batch.map_err(|error| damaged(&error.to_string()))?;
-            // No checksum covers it.
+            // The CRC does not cover the leader epoch.
             check_epoch(batch.partition_leader_epoch(), share.leader_epoch)?;
             if share.is_gapless && batch.base_offset() > end {
                 return Err(damaged(&format!(
@@ -190,7 +198,8 @@ impl Follower {
         Ok(first.filter(|first| *first < log.log_end && log.log_start == log.log_end))
     }
 
-    /// The batches of a share are in the log, as far as the disk had room.
+    /// Adopts the leader's offsets after the batches were appended, possibly only in part on a full
+    /// disk.
     pub(super) fn took<B>(&mut self, share: &Share<B>) {
         self.high_watermark = self.high_watermark.max(share.high_watermark);
         self.leader_log_start = self.leader_log_start.max(share.settled_start_offset);

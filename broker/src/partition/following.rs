@@ -1,5 +1,5 @@
-//! The follower's end: its steps go through the mailbox to the partition's task, which carries out what
-//! [`follower`](super::follower) decides.
+//! The follower's side of replication. Commands go through the mailbox to the partition's task,
+//! which executes the decisions of [`follower`](super::follower).
 
 use corelog_protocol::{Durability, ErrorCode, Offset};
 
@@ -17,15 +17,16 @@ use super::{Partition, Shared, log_marks, stopping};
 use crate::log::{AppendError, Berth, RearrangeError};
 use crate::runtime::{Permit, oneshot};
 
-/// The memory that a share is charged until it is appended: of its leader's part, and of the whole.
+/// Memory permits that a replica batch holds until it is appended: one from its leader's quota and
+/// one from the shard's total.
 pub(crate) type ShareCharge = [Permit; 2];
 
-/// Where the log stands behind a step.
+/// Resolves to the log's position after a follower command.
 pub(crate) type StepAnswer = oneshot::Receiver<Result<Position, Refusal>>;
 
 impl Partition {
-    /// Puts a follower's step in line; its place is settled when this returns. The answer says where the log
-    /// stands behind it: a share is in the log then, and not durable yet.
+    /// Enqueues a follower command; its order is fixed when this returns. The future resolves to
+    /// the log's position after the command, when batches are appended but not necessarily durable.
     #[doc(hidden)]
     pub fn follow(&self, step: Step) -> impl Future<Output = Result<Position, Refusal>> + use<> {
         let step = match step {
@@ -37,8 +38,9 @@ impl Partition {
         async { answer.await.unwrap_or_else(|_| Err(stopping())) }
     }
 
-    /// As [`Partition::follow`], wherever the batches lie. [News](Partition::news) comes with the answer, unless the
-    /// partition is closing. The caller bounds how many steps wait.
+    /// Like [`Partition::follow`], but also accepts append reservations. Completion triggers a
+    /// change notification unless the partition is closing. The caller must bound the queued
+    /// commands.
     pub(crate) fn step(&self, step: Step<Batches>, charge: Option<ShareCharge>) -> StepAnswer {
         let shared = &self.shared;
         let (reply, answer) = oneshot::channel();
@@ -55,19 +57,19 @@ impl Partition {
         answer
     }
 
-    /// Memory in which to receive `length` bytes for the share that is put in line next.
+    /// Reserves `length` bytes of log memory in which to receive the next replica batch.
     pub(crate) fn berth_for_share(&self, length: usize) -> Option<Berth> {
         let shared = &self.shared;
         let ahead = shared.appending.get() + shared.mailbox.step_bytes();
         shared.log.berth(ahead, length)
     }
 
-    /// It would have had to give up committed records, and neither follows nor leads any more.
+    /// Whether the replica stopped serving rather than truncate records that may be committed.
     pub(crate) fn has_refused_to_cut(&self) -> bool {
         self.shared.has_refused_to_cut.get()
     }
 
-    /// What a follower has to tell its leader; nothing before their logs agree.
+    /// The offsets to report to the leader. `None` until the divergence check has passed.
     #[doc(hidden)]
     pub fn reached(&self) -> Option<Reached> {
         let shared = &self.shared;
@@ -156,7 +158,7 @@ impl Shared {
         })
     }
 
-    /// Leaves the log as it is, for its shard to move it to the quarantine.
+    /// Stops serving and leaves the log intact, so that the shard can quarantine it.
     pub(super) fn set_aside(&self, cause: &str) -> Refusal {
         let reason = format!(
             "{cause}. It is copied anew, and its files are kept in the folder `quarantine`: they may be the last copy"
@@ -183,13 +185,14 @@ impl Shared {
             batches => self.log.append_as_is(&batches).await.map(drop),
         };
         let appended = match appended {
-            // What the leader deletes may be the only room that this disk will get.
+            // Still apply the leader's log start offset: that may be the only way to free space.
             Err(error @ AppendError::DiskFull { .. }) => Err(refuse_append(&error)),
             Err(error) => return Err(refuse_append(&error)),
             Ok(()) => Ok(()),
         };
         let inherited_end = share.epoch_start_offset.min(self.log.log_end_offset());
-        // To join, it must have flushed past the last transaction, which compaction may have removed.
+        // To join the ISR it must fsync past the last transaction, which it may never see because
+        // of compaction.
         let has_caught_up = was_behind && self.log.log_end_offset() >= share.high_watermark;
         let is_weaker = share.is_sync && self.replica.borrow().durability() != Durability::Sync;
         if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
@@ -204,7 +207,7 @@ impl Shared {
             Err(_) => self.high_watermark(),
         });
         if start > self.log.log_start_offset() {
-            // Only one that catches up waits here, for its own disk.
+            // Only a follower that is catching up waits here, and only for its own disk.
             self.wait_until(tenure, || self.high_watermark() >= start)
                 .await?;
             self.move_log_start(start).await?;

@@ -1,13 +1,14 @@
-//! How recent a node's knowledge of the metadata is. No I/O.
+//! Tracks how current a node's metadata is, like Raft's ReadIndex. No I/O.
 //!
-//! Somebody vouches: "at that time nothing beyond this point of the metadata log was committed". That is of use once
-//! the node has come so far itself, and from then on its knowledge is as fresh as that time.
+//! A confirmation states that at a given time nothing was committed beyond a given position of the
+//! metadata log. Once the node has applied that position, its metadata is current as of that time.
 
 use std::collections::VecDeque;
 
 use crate::runtime::Instant;
 
-/// Vouchers that wait for the node to catch up. Beyond that the oldest is dropped, which only costs freshness.
+/// Limit on confirmations waiting for the node to catch up. Dropping the oldest is safe: it only
+/// delays `as_of`.
 const WAITING_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -15,14 +16,14 @@ pub(crate) struct Freshness {
     reached: Option<i64>,
     as_of: Option<Instant>,
     waiting: VecDeque<(Instant, i64)>,
-    /// Until then the node asks to be fenced.
+    /// Until this time the node reports a fault and asks to be fenced.
     troubled_until: Option<Instant>,
-    /// Until then others may lead in the node's place without its knowing.
+    /// Until this time the node may lose its leaderships without learning of it.
     pub(crate) outdated_until: Option<Instant>,
 }
 
 impl Freshness {
-    /// At that time nothing beyond `end` was committed.
+    /// Records that nothing beyond `end` was committed at time `at`.
     pub(crate) fn vouch(&mut self, at: Instant, end: i64) {
         if Some(end) <= self.reached {
             self.as_of = self.as_of.max(Some(at));
@@ -34,7 +35,7 @@ impl Freshness {
         self.waiting.push_back((at, end));
     }
 
-    /// The node knows all up to here.
+    /// Records that the node has applied the metadata log up to `point`.
     pub(crate) fn reach(&mut self, point: i64) {
         self.reached = Some(point);
         let met = self.waiting.iter().filter(|(_, end)| *end <= point);
@@ -42,22 +43,23 @@ impl Freshness {
         self.waiting.retain(|(_, end)| *end > point);
     }
 
-    /// The node's heartbeats report trouble, for which its leaders are replaced at once. It may not get to know that.
+    /// Suspends leases while the node's heartbeats report a fault. The controller replaces its
+    /// leaders immediately, and the node may not learn of it.
     pub(crate) fn note_trouble(&mut self, until: Instant) {
         self.troubled_until = self.troubled_until.max(Some(until));
     }
 
-    /// `now` is asked only if the node ever was.
+    /// Calls `now` only if the node has ever been outdated, to save a clock read.
     pub(crate) fn is_outdated(&self, now: impl FnOnce() -> Instant) -> bool {
         self.outdated_until.is_some_and(|until| now() < until)
     }
 
-    /// Whether the answer to a question of that time gives a lease.
+    /// Whether confirmation of a probe sent at `asked` grants a lease.
     pub(super) fn gives_lease(&self, asked: Instant) -> bool {
         self.troubled_until <= Some(asked)
     }
 
-    /// The node knows all that was committed before this time.
+    /// The node has applied everything that was committed before this time.
     pub(crate) fn as_of(&self) -> Option<Instant> {
         self.as_of
     }
@@ -76,7 +78,7 @@ mod tests {
         let at = |seconds| start + Duration::from_secs(seconds);
         freshness.reach(5);
         freshness.vouch(at(1), 5);
-        // The second names an entry that is never committed.
+        // The second confirmation refers to an entry that is never committed.
         for (seconds, end) in [(2, 6), (3, 9), (4, 7)] {
             freshness.vouch(at(seconds), end);
         }

@@ -1,8 +1,10 @@
-//! The leader's part in a planned move: it lets new produces wait until its successor has the whole log, and offers
-//! the lead. So nothing is lost that was acknowledged, at any `acks`.
+//! The leader's side of a leader transfer: it pauses produces until the successor has the whole
+//! log, then offers the leadership to the controller. No acknowledged record is lost, at any
+//! `acks`.
 //!
-//! From its offer on a leader is in [doubt](super::certainty), since the successor will not keep quiet. That ends with a
-//! refusal, or with the partition epoch that the offer names: one that was never answered may still be taken.
+//! The successor skips the lease wait, so making an offer suspends this leader's lease. The
+//! suspension ends when the offer is rejected or the partition epoch changes. An offer that got no
+//! response may still be accepted.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,10 +17,10 @@ use super::replica::Tenure;
 use super::{Partition, Shared};
 use crate::runtime::{Instant, now, timeout};
 
-/// So long produces wait for the successor to catch up.
+/// How long produces are paused for the successor to catch up.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
-/// While it lasts, nothing is appended.
+/// Pauses appends until it is dropped.
 pub(crate) struct Hold {
     shared: Rc<Shared>,
     tenure: Tenure,
@@ -26,7 +28,7 @@ pub(crate) struct Hold {
     since: Instant,
 }
 
-/// The controller takes it only at these epochs.
+/// An offer to transfer leadership. The controller accepts it only at these epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     pub(crate) leader_epoch: LeaderEpoch,
@@ -34,11 +36,12 @@ pub(crate) struct Offer {
 }
 
 impl Partition {
-    /// Lets produces wait, and returns when the successor has all that is in the log and everybody is answered, or
-    /// when that has taken too long. `None`: it is not worth trying now, and nobody has waited.
+    /// Pauses produces and waits, up to a timeout, until the successor has the whole log and all
+    /// pending produces are acknowledged. Returns `None`, without pausing, if a transfer cannot
+    /// succeed now.
     pub(crate) async fn hold_for(&self, successor: BrokerId) -> Option<Hold> {
         let shared = &self.shared;
-        // The successor relies on this leader to have outlasted the lease of the one before.
+        // The successor skips the lease wait, so this leader must have finished its own.
         shared.check_not_quiet().ok()?;
         let tenure = {
             let replica = shared.replica.borrow();
@@ -55,13 +58,14 @@ impl Partition {
             successor,
             since: now(),
         };
-        // Who still waits at the change of role is refused, and sends again what the log has.
+        // Produces still pending at the role change would fail, and resend records that are already
+        // in the log.
         let is_settled = || hold.has_all() && !shared.replica.borrow().has_waiting_produces();
         let _ = timeout(CATCH_UP, shared.wait_until(tenure, is_settled)).await;
         Some(hold)
     }
 
-    /// The controller has not taken this offer, and no copy of it is on its way.
+    /// Withdraws an offer that the controller rejected. No duplicate of it may still be in flight.
     pub(crate) fn offer_refused(&self, offer: Offer) {
         if let Some(certainty) = &mut *self.shared.certainty.borrow_mut()
             && certainty.partition_epoch == offer.partition_epoch
@@ -76,8 +80,9 @@ impl Hold {
         self.since
     }
 
-    /// Gives the lead up for as long as the controller may take the offer. `None`: the successor lacks something,
-    /// or is not the one that is `wished` by now. An offer names none: the controller takes that of the partition epoch.
+    /// Makes an offer, and suspends the lease while the controller may accept it. Returns `None` if
+    /// the successor is behind or is no longer the `requested` one. The offer names no broker: the
+    /// controller uses the successor recorded at that partition epoch.
     pub(crate) fn offer(&self, wished: BrokerId) -> Option<Offer> {
         (wished == self.successor).then_some(())?;
         let replica = self.shared.replica.borrow();

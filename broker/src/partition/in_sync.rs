@@ -1,16 +1,18 @@
-//! What a leader knows of its followers: how far each has come, who counts for the high watermark, and who is
-//! to join or leave the in-sync set. No I/O; time comes in as an argument.
+//! ISR tracking on the leader: follower offsets, the high watermark, and ISR shrinks and
+//! expansions. No I/O; the caller passes in the time.
 //!
-//! 1. The high watermark is the lowest offset that reached the topic's durability, over the leader, the set that
-//!    the controller has committed, and every follower that is joining. It stands still while the committed set
-//!    is below the minimum.
-//! 2. Nothing of a follower counts before its log was found to agree, in this epoch (KAFKA-13141).
-//! 3. **Leaving:** who has not met the log end for too long is proposed for removal. It counts until the
-//!    controller has committed that (KIP-497).
-//! 4. **Joining:** who has met the log end as it was one round before holds the high watermark back: under load it
-//!    would never meet it. It is proposed once it has all below that mark and below the leader's epoch, has
-//!    flushed what transactions were told is flushed, and has deleted what the leader has.
-//! 5. One change is under way at a time.
+//! 1. The high watermark is the lowest durable end offset of the leader, the committed ISR and all
+//!    joining followers. It does not advance while the committed ISR is below
+//!    `min.insync.replicas`.
+//! 2. A follower's offsets count only after its divergence check has passed in this epoch
+//!    (KAFKA-13141).
+//! 3. **Shrink:** a follower that has not caught up to the log end offset for too long is proposed
+//!    for removal. It counts until the controller commits the change (KIP-497).
+//! 4. **Expand:** a follower that has reached the log end offset of one round ago is *joining*, and
+//!    holds back the high watermark; under load it would never reach it otherwise. It is proposed
+//!    once it has reached the high watermark and the epoch's start offset, has fsynced all
+//!    acknowledged transactional data, and has caught up with the leader's log start offset.
+//! 5. At most one change is in flight.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,56 +25,58 @@ pub(super) use super::echo::Echo;
 use super::replication::{InSyncChange, Reached};
 use crate::runtime::Instant;
 
-/// Many times what lies between two echoes of a stream that works.
+/// Far longer than the interval between echoes on a healthy stream.
 const LONG_SILENCE: Duration = Duration::from_secs(3);
 
-/// The followers of one leader in one epoch.
+/// A leader's view of its followers during one leader epoch.
 #[derive(Debug, Default)]
 pub(super) struct InSync {
     /// In the order of the assignment.
     followers: Vec<Progress>,
-    /// The leader's and the partition's, by the last assignment.
+    /// The leader epoch and partition epoch of the latest assignment.
     epochs: Option<(LeaderEpoch, i32)>,
     /// [`Assignment::min_in_sync`]
     minimum: usize,
-    /// The leader's.
+    /// The topic's durability as configured on the leader.
     pub(super) durability: Durability,
     proposed: Option<InSyncChange>,
-    /// Where followers are asked to start their logs.
+    /// The log start offset requested of the followers.
     log_start: Option<Offset>,
-    /// What a read has found wrong with the leader's log, until the next review.
+    /// Corruption that a read found in the leader's log. Taken by the next ISR check.
     pub(super) damage: Option<String>,
 }
 
 #[derive(Debug)]
 struct Progress {
     broker: BrokerId,
-    /// It is in the committed set.
+    /// In the committed ISR.
     is_member: bool,
     is_joining: bool,
     agreed: Option<Agreed>,
-    /// The log end that it is to meet, and since when. Absent while it has everything.
+    /// The current catch-up round: the log end offset to reach, and when the round began. `None`
+    /// while fully caught up.
     round: Option<(Offset, Instant)>,
-    /// How long it took to meet the log end the last time.
+    /// Duration of the last completed catch-up round.
     last_round: Option<Duration>,
-    /// Its durable end, when it last agreed.
+    /// The last durable end offset it reported. Survives a disconnect, for lag metrics.
     known_end: Option<Offset>,
-    /// Of the stream on which it follows in this epoch.
+    /// The echo of its replication stream in this epoch.
     echo: Option<Echo>,
-    /// It has said that it cannot go on: nobody need wait to find that out.
+    /// It reported that it cannot continue, so it leaves the ISR without waiting for the lag
+    /// timeout.
     has_given_up: bool,
 }
 
-/// A follower whose log is a beginning of the leader's.
+/// State of a follower that has passed the divergence check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Agreed {
     pub(super) broker_epoch: i64,
     pub(super) reached: Reached,
-    /// The leader's, when it agreed.
+    /// The leader's value at the time of the check.
     pub(super) dropped_tombstones_end: Offset,
 }
 
-/// Below these offsets all who count hold the log.
+/// End offsets reached by all followers that the high watermark waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ends {
     /// At the topic's durability.
@@ -80,13 +84,14 @@ pub(super) struct Ends {
     pub(super) flushed: Offset,
 }
 
-/// Where the leader stands.
+/// The leader's offsets, as input to an ISR check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaderMarks {
     pub(super) log_start: Offset,
     pub(super) epoch_start: Offset,
     pub(super) high_watermark: Offset,
-    /// Below it lie the batches and markers that transactions of this epoch were told are flushed everywhere.
+    /// End of this epoch's transactional batches and markers that were acknowledged as fsynced on
+    /// the ISR.
     pub(super) transactions_end: Offset,
     pub(super) log_end: Offset,
 }
@@ -104,7 +109,7 @@ impl Ends {
 }
 
 impl InSync {
-    /// Takes the set that the controller has committed. A proposal from before it can be made no more.
+    /// Applies the committed ISR. A change of either epoch invalidates the pending proposal.
     pub(super) fn update(&mut self, assignment: &Assignment<'_>) {
         self.minimum = assignment.min_in_sync;
         let epochs = Some((assignment.leader_epoch, assignment.partition_epoch));
@@ -131,7 +136,7 @@ impl InSync {
         }
     }
 
-    /// Notes what came of comparing a follower's log with the leader's. False if the broker has no replica.
+    /// Records the result of a divergence check. Returns false if the broker is not a replica.
     pub(super) fn compared(&mut self, broker: BrokerId, agreed: Option<Agreed>) -> bool {
         let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) else {
             return false;
@@ -147,18 +152,20 @@ impl InSync {
         true
     }
 
-    /// A follower has named this epoch on the stream whose echo this is.
+    /// Records the stream on which a follower follows this epoch.
     pub(super) fn follows_on(&mut self, broker: BrokerId, echo: &Echo) {
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
             follower.echo = Some(Rc::clone(echo));
         }
     }
 
-    /// No stream carries the partition to a follower any more. One that has given up leaves the set at once.
+    /// Records the end of a follower's session. One that has given up is proposed for removal at
+    /// the next ISR check.
     pub(super) fn parted(&mut self, broker: BrokerId, has_given_up: bool, now: Instant) {
         self.compared(broker, None);
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
-            // The silence that ended the stream counts, or each idle partition would wait for it anew.
+            // Count the silence that ended the stream as lag. Otherwise each idle partition would
+            // restart the timeout.
             let heard = follower.echo.take().and_then(|it| it.get());
             if let Some(heard) =
                 heard.filter(|at| follower.is_member && now.duration_since(*at) > LONG_SILENCE)
@@ -170,27 +177,28 @@ impl InSync {
         }
     }
 
-    /// At this time of the leader's clock, the follower had not gone on to a later epoch.
+    /// The latest time, on the leader's clock, at which the follower is known to have been in this
+    /// epoch.
     pub(super) fn confirmed_at(&self, broker: BrokerId) -> Option<Instant> {
         self.echo_of(broker)?.get()
     }
 
-    /// Of the stream on which it follows in this epoch.
+    /// The echo of the follower's replication stream in this epoch.
     pub(super) fn echo_of(&self, broker: BrokerId) -> Option<&Echo> {
         self.follower(broker)?.echo.as_ref()
     }
 
-    /// It is in the committed set.
+    /// Whether the broker is in the committed ISR.
     pub(super) fn is_member(&self, broker: BrokerId) -> bool {
         self.follower(broker).is_some_and(|it| it.is_member)
     }
 
-    /// The high watermark waits for it.
+    /// Whether the high watermark waits for this broker.
     pub(super) fn counts(&self, broker: BrokerId) -> bool {
         self.follower(broker).is_some_and(Progress::counts)
     }
 
-    /// A [review](InSync::review) will find nothing before the log grows or a follower speaks.
+    /// Whether `review` can be skipped until the log grows or a follower reports.
     pub(super) fn is_settled(&self) -> bool {
         let is_settled = |it: &Progress| match it.is_member {
             true => it.round.is_none(),
@@ -199,7 +207,7 @@ impl InSync {
         self.proposed.is_none() && self.followers.iter().all(is_settled)
     }
 
-    /// Of each follower: where its log was last known to end, and since when it has lacked what it is to meet.
+    /// For each follower: its last known end offset, and the start of its current catch-up round.
     pub(super) fn lags(&self) -> impl Iterator<Item = (BrokerId, Option<Offset>, Option<Instant>)> {
         let lag = |it: &Progress| (it.broker, it.known_end, it.round.map(|(_, since)| since));
         self.followers.iter().map(lag)
@@ -222,17 +230,17 @@ impl InSync {
             .as_ref()
     }
 
-    /// How far a follower has the log at the leader's durability.
+    /// A follower's end offset at the leader's durability level.
     pub(super) fn durable_end_of(&self, broker: BrokerId) -> Option<Offset> {
         Some(durable_end(self.agreed(broker)?.reached, self.durability))
     }
 
-    /// Only what this follower has flushed counts, so it has to be asked to flush.
+    /// Whether only this follower's fsynced records count, so that it must be told to fsync.
     pub(super) fn needs_flush_of(&self, follower: &Agreed) -> bool {
         counts_only_flushed(follower.reached, self.durability)
     }
 
-    /// Notes how far a follower has come. False if its log was not found to agree.
+    /// Records a follower's offsets. Returns false if it has not passed the divergence check.
     pub(super) fn reached(
         &mut self,
         broker: BrokerId,
@@ -253,7 +261,7 @@ impl InSync {
         true
     }
 
-    /// How far the followers let the high watermark rise.
+    /// The limit that the followers put on the high watermark.
     pub(super) fn ends(&self) -> Ends {
         if self.shortage().is_some() {
             return Ends::NONE;
@@ -271,30 +279,32 @@ impl InSync {
             })
     }
 
-    /// The size of the committed set and the minimum, if it is below that.
+    /// The committed ISR's size and `min.insync.replicas`, if the ISR is too small.
     pub(super) fn shortage(&self) -> Option<(usize, usize)> {
         let size = 1 + self.followers.iter().filter(|it| it.is_member).count();
         (size < self.minimum && !is_planted(Canary::MinimumIgnored)).then_some((size, self.minimum))
     }
 
-    /// Has followers start their logs at a committed offset. True if that is news.
+    /// Asks the followers to advance their log start to a committed offset. Returns true if that is
+    /// higher than before.
     pub(super) fn ask_for_log_start(&mut self, start: Offset) -> bool {
         let is_news = self.log_start < Some(start);
         self.log_start = self.log_start.max(Some(start));
         is_news
     }
 
-    /// Where followers are to start their logs, if the leader's starts at `own`.
+    /// The log start offset to send to followers, given the leader's `own`.
     pub(super) fn log_start_for_followers(&self, own: Offset) -> Offset {
         self.log_start.map_or(own, |asked| asked.max(own))
     }
 
-    /// How much of what was asked for all who count have deleted.
+    /// The requested log start offset, capped at what the ISR and joining followers have reached.
     pub(super) fn confirmed_log_start(&self) -> Offset {
         (self.log_start).map_or(Offset::ZERO, |asked| asked.min(self.lowest_log_start()))
     }
 
-    /// Of all who count. Zero below the minimum, where one that has left may lead next.
+    /// The lowest log start offset of the ISR and joining followers. Zero below
+    /// `min.insync.replicas`, since an ELR member may lead next.
     pub(super) fn lowest_log_start(&self) -> Offset {
         if self.shortage().is_some() {
             return Offset::ZERO;
@@ -305,9 +315,9 @@ impl InSync {
             .unwrap_or(Offset::ZERO)
     }
 
-    /// Looks who is to join or to leave, and returns the change that is under way: the same one again, until the
-    /// controller has answered. A follower may take `lag_max` to meet the log end. `is_live` says whether a
-    /// broker is unfenced, under that broker epoch.
+    /// Checks whether the ISR should shrink or expand, and returns the pending change. It stays the
+    /// same until the controller has decided on it. A follower has `lag_max` to catch up. `is_live`
+    /// tells whether a broker is unfenced at the given broker epoch.
     pub(super) fn review(
         &mut self,
         leader: LeaderMarks,
@@ -317,7 +327,7 @@ impl InSync {
     ) -> Option<&InSyncChange> {
         let (leader_epoch, partition_epoch) = self.epochs?;
         let log_start = self.log_start_for_followers(leader.log_start);
-        // Nobody knows where the transactions of earlier leaders end.
+        // Any record of an earlier epoch may be transactional.
         let flushed_end = leader.transactions_end.max(leader.epoch_start);
         let (mut joining, mut leaving) = (Vec::new(), Vec::new());
         for follower in &mut self.followers {
@@ -359,12 +369,12 @@ impl InSync {
         self.proposed.as_ref()
     }
 
-    /// The controller has not made this change, and never will.
+    /// Clears a proposal that the controller has definitively rejected.
     pub(super) fn refused(&mut self, change: &InSyncChange) {
         self.proposed.take_if(|proposed| proposed == change);
     }
 
-    /// How far each has come who counts.
+    /// The offsets of each follower that the high watermark waits for.
     fn counted(&self) -> impl Iterator<Item = Option<Reached>> {
         let is_leaving = |broker| self.proposed.iter().any(|it| it.leaving.contains(&broker));
         let is_let_go = move |broker| is_planted(Canary::ShrinkNotAwaited) && is_leaving(broker);
@@ -395,9 +405,12 @@ impl Progress {
         self.is_member || self.is_joining
     }
 
-    /// Ends its round if it has met that log end, and begins the next if the log has grown. Time counts only
-    /// while it lacks something, so the followers of an idle partition need not say a word. What it has is what is
-    /// durable: one whose disk stalls holds everybody up as much as one that hears nothing.
+    /// Ends the catch-up round if the follower has reached its target, and starts another if the
+    /// log has grown.
+    ///
+    /// Lag accrues only while the follower is behind, so followers of an idle partition need not
+    /// report. Progress means durable progress: a stalled disk delays producers as much as a dead
+    /// link.
     fn chase(&mut self, log_end: Offset, durability: Durability, now: Instant) {
         let has = self.agreed.map(|it| durable_end(it.reached, durability));
         if has >= Some(log_end) {
@@ -411,7 +424,8 @@ impl Progress {
     }
 }
 
-/// A follower tells what is durable by the setting that it knows, which may be weaker than the leader's.
+/// A follower reports its durable end offset under its own durability setting, which may be weaker
+/// than the leader's.
 fn durable_end(reached: Reached, durability: Durability) -> Offset {
     match counts_only_flushed(reached, durability) {
         true => reached.durable_end_offset.min(reached.flushed_end_offset),
@@ -419,7 +433,8 @@ fn durable_end(reached: Reached, durability: Durability) -> Offset {
     }
 }
 
-/// A follower at `memory` does not tell what it has written.
+/// A follower at `memory` does not report its written offset, so the fsynced offset stands in for
+/// it.
 fn counts_only_flushed(reached: Reached, durability: Durability) -> bool {
     match durability {
         Durability::Sync => true,

@@ -1,10 +1,9 @@
-//! Which leader wrote which part of a log, as a leader tells readers who want to know whether what
-//! they have read is still in it (KIP-101, KIP-320).
+//! Leader epoch lookups, by which consumers and followers detect log truncation (KIP-101, KIP-320).
+//! The counterpart of Kafka's `LeaderEpochFileCache`.
 //!
-//! A leader's epoch begins where the log ends when it takes over, and counts from then on, also
-//! before its first record: a reader that asks about an earlier epoch must learn where that ended
-//! from the first moment, and of an empty log too. What lies before the log's start is forgotten,
-//! and an epoch that ended there ends at the start.
+//! An epoch starts at the log end offset when its leader takes over, even before it has a record:
+//! OffsetForLeaderEpoch must return the end of earlier epochs right away, also for an empty log.
+//! Epochs that ended below the log start offset are reported as ending at it.
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
@@ -12,16 +11,16 @@ use corelog_protocol::{LeaderEpoch, Offset};
 pub(super) struct LeaderEpochs<'a> {
     /// The epochs in order, each with the offset at which it begins. The last may have no record yet.
     pub(super) written: &'a [(LeaderEpoch, Offset)],
-    /// That of the partition's leader.
+    /// The partition's current leader epoch.
     pub(super) current: LeaderEpoch,
     pub(super) log_start: Offset,
     pub(super) log_end: Offset,
 }
 
 impl LeaderEpochs<'_> {
-    /// The largest epoch up to `asked` that the log knows, and the offset behind its last record;
-    /// `asked` itself if the log begins later. `None` if no leader had so high an epoch: whoever
-    /// heard of it has read another log, or one that was longer.
+    /// Returns the largest known epoch at or below `asked` and its end offset, or `asked` itself if
+    /// the log starts later. `None` if `asked` is newer than any known epoch, which means that the
+    /// caller has read a different or longer log.
     pub(super) fn end_of(self, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let written = self.latest_written();
         let latest = written.map_or(self.current, |written| written.max(self.current));
@@ -32,7 +31,7 @@ impl LeaderEpochs<'_> {
             return Some((asked, self.log_end));
         }
         let after = self.written.partition_point(|(epoch, _)| *epoch <= asked);
-        // Without a record of a later epoch, the leader's begins where the log ends.
+        // If no later epoch has a record, the current one starts at the log end offset.
         let end = self.written.get(after);
         let end = end.map_or(self.log_end, |(_, first)| (*first).max(self.log_start));
         let known = self.written[..after].last();
@@ -40,7 +39,7 @@ impl LeaderEpochs<'_> {
         Some((known.map_or(asked, |(epoch, _)| *epoch), end))
     }
 
-    /// Who wrote the record at `offset`, or writes it if it is the next one.
+    /// The epoch of the record at `offset`; the current epoch at the log end offset.
     pub(super) fn at(self, offset: Offset) -> Option<LeaderEpoch> {
         if offset >= self.log_end || self.is_foreign() {
             return self.of_the_next_record();
@@ -49,12 +48,12 @@ impl LeaderEpochs<'_> {
         Some(self.written[..until].last()?.0)
     }
 
-    /// Who writes the next record.
+    /// The epoch that the next record will get.
     pub(super) fn of_the_next_record(self) -> Option<LeaderEpoch> {
         (!self.is_foreign()).then_some(self.current)
     }
 
-    /// Who wrote the last record, if that is known.
+    /// The epoch of the last record, if known.
     pub(super) fn of_the_last_record(self) -> Option<LeaderEpoch> {
         let with_records = self
             .written
@@ -63,7 +62,7 @@ impl LeaderEpochs<'_> {
         with_records.map(|(epoch, _)| *epoch)
     }
 
-    /// Where the records end that are older than all epochs.
+    /// The end offset of the leading records that have no epoch.
     pub(super) fn end_of_none(self) -> Offset {
         let first = self.written.first();
         first.map_or(self.log_end, |(_, first)| (*first).max(self.log_start))
@@ -73,9 +72,9 @@ impl LeaderEpochs<'_> {
         self.written.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Another cluster's leaders had higher epochs than this one's have yet. Neither count says
-    /// anything about the other: no epoch is said to have ended, and none to have written a record,
-    /// because a client would take this leader for an old one.
+    /// Whether the log was imported from a cluster with higher epochs than the current one. The two
+    /// sequences are unrelated, so no epoch is reported as ended or as a record's epoch: clients
+    /// would treat this leader as stale.
     fn is_foreign(self) -> bool {
         self.latest_written() > Some(self.current)
     }
@@ -85,7 +84,7 @@ impl LeaderEpochs<'_> {
 mod tests {
     use super::*;
 
-    /// The epochs that wrote records, the leader's, and where the log starts and ends.
+    /// The epoch start offsets, the current epoch, the log start offset and the log end offset.
     type Log = (&'static [(i32, i64)], i32, i64, i64);
 
     fn with<T>((written, current, start, end): Log, look: impl FnOnce(LeaderEpochs<'_>) -> T) -> T {
@@ -158,7 +157,7 @@ mod tests {
         assert_eq!(next, Some(LeaderEpoch::new(6)));
     }
 
-    /// A log that was taken over from a cluster that had more leaders than this one has had.
+    /// A log imported from a cluster with higher leader epochs.
     #[test]
     fn epochs_of_another_cluster_end_nowhere() {
         let log: Log = (&[(0, 0), (7, 50)], 2, 0, 80);

@@ -1,27 +1,27 @@
-//! How far a replica's log reaches, for an election that compares logs.
+//! A replica's log end offset and epoch history, for elections that compare logs.
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::Partition;
 use super::request::Refusal;
 
-/// A log between two writes.
+/// A snapshot of a log, taken while no write is in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogSummary {
-    /// That of the replica's assignment. The log takes no write of an earlier epoch any more.
+    /// The replica's current leader epoch. The log accepts no more writes from earlier epochs.
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) log_end_offset: Offset,
-    /// In order, each with the offset at which it begins. The last one has no record if it begins at the log end:
-    /// this replica has led in it. A restart may forget such an epoch.
+    /// Epochs in order, with their start offsets. The last is empty if it starts at the log end
+    /// offset, which means that this replica led in it. A restart may forget such an epoch.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl Partition {
-    /// Waits for the append or the truncation that is under way, if any. While the partition has no leader, the
-    /// answer stays true.
+    /// Waits for any append or truncation in progress. The result stays valid while the partition
+    /// has no leader.
     ///
     /// # Errors
-    /// The role has changed meanwhile, the partition is closed, or its log has failed during the wait.
+    /// The role changed, the partition was closed, or its log failed during the wait.
     pub(crate) async fn log_summary(&self) -> Result<LogSummary, Refusal> {
         let shared = &self.shared;
         let tenure = shared.replica.borrow().tenure();

@@ -1,16 +1,15 @@
-//! The produces that wait for a partition's task, in the order in which they were handed over.
+//! The FIFO queue of work for a partition's task: produces on a leader, replication commands on a
+//! follower.
 //!
-//! Order is settled by [`Mailbox::push`], which never waits. At its bound the mailbox still takes
-//! a command but says that it is full, and whoever pushed stops taking further requests off its
-//! connection until [`Mailbox::room`] resolves. So the mailbox holds at most its bound plus one
-//! request of each connection, and a later request can never overtake a waiting one.
+//! [`Mailbox::push`] never waits, so it fixes the order. A full mailbox still accepts a produce,
+//! but the caller must then stop reading its connection until [`Mailbox::room`] resolves. The
+//! mailbox thus exceeds its limit by at most one request per connection, and no request overtakes
+//! another.
 //!
-//! Batches whose producer is being enlisted stand aside, in their order. They count for the bounds and
-//! have their deadlines as all others do, and come back to the head of the line.
+//! Produces that await transaction verification are parked, in order. They still count towards the
+//! limits and can time out, and they resume at the head of the queue.
 //!
-//! A follower has no produces, but the steps that its leader asks of it, in their order too.
-//!
-//! An idle mailbox keeps no memory.
+//! An idle mailbox releases its memory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -23,11 +22,11 @@ use super::request::{ProduceCommand, Refusal};
 use super::transaction_request::{Identity, Marker};
 use crate::runtime::{Instant, Notify, oneshot};
 
-/// Bytes of batches a mailbox takes before it says that it is full: a few large requests are as
-/// much work as many small ones.
+/// The mailbox is also full at this many bytes: a few large requests are as much work as many small
+/// ones.
 pub(super) const MAILBOX_BYTES: usize = 8 << 20;
 
-/// Room for commands that an empty mailbox keeps for the next burst.
+/// Queue capacity that an empty mailbox retains for the next burst.
 const KEPT_COMMANDS: usize = 16;
 
 pub(crate) struct QueuedProduce {
@@ -42,28 +41,28 @@ pub(crate) struct QueuedStep {
     pub(crate) reply: oneshot::Sender<Result<Position, Refusal>>,
 }
 
-/// Who brought batches.
+/// The source of a queued produce.
 pub(crate) enum Origin {
-    /// A client that named no transactional id.
+    /// A client request without a transactional id.
     Client,
     Transaction(Box<Claim>),
-    /// The coordinator of the partition's groups, also in the name of producers that it had enlisted.
+    /// The group coordinator, which also writes on behalf of verified transactional producers.
     Coordinator,
     /// The batch is this marker.
     Marker(Box<Marker>),
 }
 
 pub(crate) struct Mailbox {
-    /// Commands taken before the mailbox says that it is full: `partition.mailbox.commands`.
+    /// The mailbox is full at this many produces: `partition.mailbox.commands`.
     capacity: usize,
     produces: RefCell<VecDeque<QueuedProduce>>,
     aside: RefCell<BTreeMap<Identity, Vec<QueuedProduce>>>,
     steps: RefCell<VecDeque<QueuedStep>>,
     step_bytes: Cell<usize>,
-    /// Produces in line and aside, and their bytes.
+    /// Number and total bytes of the queued and parked produces.
     count: Cell<usize>,
     bytes: Cell<usize>,
-    /// No later than the earliest deadline of a produce.
+    /// A lower bound on the produces' deadlines.
     earliest_deadline: Cell<Option<Instant>>,
     room: Notify,
 }
@@ -99,14 +98,14 @@ impl Mailbox {
         Some(produce)
     }
 
-    /// The credit that the leader was given bounds how many wait, and their bytes.
+    /// The replication stream's credit bounds the number and size of queued commands.
     pub(crate) fn push_step(&self, step: QueuedStep) {
         self.step_bytes
             .set(self.step_bytes.get() + step.step.bytes());
         self.steps.borrow_mut().push_back(step);
     }
 
-    /// Bytes of the batches in the steps that wait.
+    /// Payload bytes of the queued follower commands.
     pub(crate) fn step_bytes(&self) -> usize {
         self.step_bytes.get()
     }
@@ -122,14 +121,14 @@ impl Mailbox {
         Some(step)
     }
 
-    /// Keeps a produce until its producer is enlisted.
+    /// Parks a produce until its transaction is verified.
     pub(crate) fn put_aside(&self, producer: Identity, produce: QueuedProduce) {
         self.count_in(&produce);
         let mut aside = self.aside.borrow_mut();
         aside.entry(producer).or_default().push(produce);
     }
 
-    /// The producer's batches that stand aside come next, before its later ones.
+    /// Moves the producer's parked produces to the head of the queue, ahead of its later ones.
     pub(crate) fn bring_back(&self, producer: Identity) {
         let back = self.aside.borrow_mut().remove(&producer);
         let mut produces = self.produces.borrow_mut();
@@ -138,7 +137,7 @@ impl Mailbox {
         }
     }
 
-    /// Takes out the producer's batches that stand aside.
+    /// Removes and returns the producer's parked produces.
     pub(crate) fn take_aside(&self, producer: Identity) -> Vec<QueuedProduce> {
         let taken = self.aside.borrow_mut().remove(&producer);
         let taken = taken.unwrap_or_default();
@@ -146,7 +145,7 @@ impl Mailbox {
         taken
     }
 
-    /// Bytes of the batches that wait.
+    /// Payload bytes of the queued and parked produces.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.get()
     }
@@ -155,7 +154,7 @@ impl Mailbox {
         self.count.get() >= self.capacity || self.bytes.get() >= MAILBOX_BYTES
     }
 
-    /// Resolves when the mailbox is below its bound.
+    /// Waits until the mailbox is no longer full.
     pub(crate) async fn room(&self) {
         while self.is_full() {
             self.room.notified().await;
@@ -166,12 +165,12 @@ impl Mailbox {
         self.earliest_deadline.get()
     }
 
-    /// Takes out the produces whose deadline is over: the task has not come to them in time.
+    /// Removes and returns the produces whose deadline has passed.
     pub(crate) fn take_expired(&self, now: Instant) -> Vec<QueuedProduce> {
         self.take(|deadline| deadline <= now)
     }
 
-    /// Takes out all there are.
+    /// Removes and returns all produces, including parked ones.
     pub(crate) fn take_all(&self) -> Vec<QueuedProduce> {
         self.take(|_| true)
     }

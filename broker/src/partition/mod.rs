@@ -1,23 +1,27 @@
-//! One partition on the core that owns it.
+//! One partition replica, on the shard that owns it.
 //!
-//! `replica::Replica` decides and does no I/O; `Partition` carries its decisions out. Appends
-//! go through a mailbox to the partition's one task, which makes them one after the other, so
-//! the order in which they were handed over is the order of their offsets. Reads take no place in
-//! that line: they ask the replica how far they may read and read the log themselves, so a
-//! produce that waits for room, or a log that refuses appends, holds no reader up.
+//! `replica::Replica` is a state machine without I/O; `Partition` executes its decisions. Appends
+//! go through a mailbox to the partition's single task, so offsets are assigned in submission
+//! order. Reads bypass the mailbox: they get their upper bound from the replica and read the log
+//! directly, so a blocked or failed append never delays a fetch.
 //!
-//! A partition is here because this broker is one of its replicas. Whether it leads or follows is a
-//! role that changes (`roles`). A leader gives its log to followers (`feeding`) and keeps track of
-//! them (`in_sync`); what a follower is sent goes through the same mailbox and task (`following`),
-//! by the rules of `follower`. Whoever carries these messages (`replication`) is outside. What
-//! it calls is hidden from the crate's documentation: that is the broker's own, and may change.
+//! A partition exists here because this broker is one of its replicas, whether leader or follower.
 //!
-//! A leader that has followers may have been replaced without knowing it (`certainty`), and makes way for a
-//! successor without a loss (`hand_over`).
+//! | modules | purpose |
+//! |---|---|
+//! | `appending`, `append_rules`, `producers` | Produce: validation and deduplication |
+//! | `verification`, `transactions` | transaction verification |
+//! | `reading`, `delayed_fetch` | Fetch and ListOffsets |
+//! | `roles` | transitions between leader and follower |
+//! | `leader_replication`, `in_sync` | serving followers; the ISR |
+//! | `following`, `follower` | truncation and appends on a follower |
+//! | `leader_lease`, `leader_transfer` | fencing a deposed leader; planned leader changes |
 //!
-//! A partition that nobody uses is a parked task: no buffer, no timer, an empty mailbox.
+//! The transport between replicas is in the broker's `replication` module. The methods it calls are
+//! internal, hidden from the documentation, and may change.
 //!
-//! No borrow of the replica is held across an `.await`.
+//! An idle partition costs a parked task: no buffer and no timer. No borrow of the replica is held
+//! across an `.await`.
 
 mod append_rules;
 mod appending;
@@ -110,14 +114,14 @@ use transactions::Enlistings;
 type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
 type PartitionAnswers = Answers<ProduceReply, oneshot::Sender<()>>;
 
-/// This broker's replica of a partition, on its owning core.
+/// This broker's replica of a partition, on the shard that owns it.
 pub struct Partition {
     shared: Rc<Shared>,
-    /// Dropping it stops the partition where it stands.
+    /// Dropping it cancels the partition's task.
     _task: Task<()>,
 }
 
-/// What the partition's task and its callers have in common.
+/// State shared between the partition's task and its callers.
 struct Shared {
     replica: RefCell<PartitionReplica>,
     log: Rc<PartitionLog>,
@@ -127,18 +131,18 @@ struct Shared {
     enlistings: RefCell<Enlistings<enlisting::Caller>>,
     /// Bytes of the produce that has left the mailbox and is not in the log yet.
     appending: Cell<usize>,
-    /// The task is at a produce, or at a follower's step.
+    /// The task is executing a produce or a follower command.
     is_writing: Cell<bool>,
-    /// A leader's epoch begins when the task is done with that.
+    /// A new leader epoch is waiting for that write to finish.
     epoch_waits: Cell<bool>,
-    /// Absent where the partition has no other replica.
+    /// `None` for a single-replica partition.
     certainty: RefCell<Option<Box<Certainty>>>,
-    /// Hand-overs for which produces wait.
+    /// Number of leader transfers that are pausing produces.
     holds: Cell<u8>,
-    /// The log, a mark or the role has changed.
+    /// Notified when the log, an offset or the role changes.
     news: News,
     waker: TaskWaker,
-    /// Nothing new is taken; the task ends when all it took is answered.
+    /// New requests are rejected; the task ends once the accepted ones have completed.
     closing: Cell<bool>,
     /// The task has made its last append.
     appends_ended: Cell<bool>,
@@ -153,7 +157,7 @@ struct Shared {
     metrics: Rc<ShardMetrics>,
 }
 
-/// What went through the partition since it was opened.
+/// Produce and fetch counters since the partition was opened.
 #[derive(Default)]
 struct Traffic {
     produce_bytes: Counter,
@@ -163,7 +167,7 @@ struct Traffic {
 }
 
 impl Partition {
-    /// Leads a partition whose log is open and has no other replica, and starts its task.
+    /// Starts the leader of a single-replica partition on an open log.
     pub fn lead(
         leader_epoch: LeaderEpoch,
         config: &TopicConfig,
@@ -228,18 +232,19 @@ impl Partition {
         }
     }
 
-    /// Puts a produce in line. Its place is settled when this returns.
+    /// Enqueues a produce. Its order is fixed when this returns.
     pub fn produce(&self, command: ProduceCommand) -> SubmittedProduce {
         self.produce_batches(command.map(Batches::Received), Origin::Client)
     }
 
-    /// As [`Partition::produce`], also with batches in the name of producers that are enlisted.
+    /// Like [`Partition::produce`], but may include transactional batches on behalf of verified
+    /// producers.
     pub(crate) fn produce_as_coordinator(&self, command: ProduceCommand) -> SubmittedProduce {
         self.produce_batches(command.map(Batches::Received), Origin::Coordinator)
     }
 
-    /// Puts a marker in line. It is appended if its transaction is open here; the answer comes when no
-    /// crash can open that transaction again.
+    /// Enqueues a transaction marker, which is appended if it has a transaction to end. Completes
+    /// once no crash can reopen that transaction.
     pub(crate) fn end_transaction(&self, marker: Marker) -> SubmittedProduce {
         let record = EndMarker {
             producer_id: marker.producer.id,
@@ -252,13 +257,14 @@ impl Partition {
             leader_epoch: marker.leader_epoch,
             acks: Acks::All,
             batches: record.batch(Timestamp::new(unix_millis())).into(),
-            // One that was given up on could come after the next transaction has begun.
+            // No timeout: an abandoned marker could be appended after the next transaction has
+            // begun.
             deadline: now() + Duration::MAX,
         };
         self.produce_batches(command, Origin::Marker(Box::new(marker)))
     }
 
-    /// Memory in which to receive `length` bytes for the produce that is put in line next.
+    /// Reserves `length` bytes of log memory in which to receive the next produce.
     pub(crate) fn berth(&self, length: usize) -> Option<Berth> {
         let shared = &self.shared;
         if !shared.replica.borrow().leads() {
@@ -268,7 +274,7 @@ impl Partition {
         shared.log.berth(ahead, length)
     }
 
-    /// As [`Partition::produce`], wherever the batches lie.
+    /// Like [`Partition::produce`], but also accepts append reservations.
     pub(crate) fn produce_batches(
         &self,
         command: ProduceCommand<Batches>,
@@ -282,7 +288,7 @@ impl Partition {
         }
     }
 
-    /// Puts a produce in line, the answer going wherever `reply` leads.
+    /// Enqueues a produce whose response goes to `reply`.
     pub(crate) fn submit(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
@@ -313,7 +319,7 @@ impl Partition {
         Outcome::ok(size, self.marks())
     }
 
-    /// Counts what a reader was sent.
+    /// Adds data sent to a consumer to the fetch metrics.
     pub(crate) fn count_sent(&self, Sent { bytes, records }: Sent) {
         let Shared {
             metrics, traffic, ..
@@ -329,7 +335,7 @@ impl Partition {
             .with_leader_epochs(|epochs| epochs.of_the_last_record())
     }
 
-    /// What operators look at.
+    /// The partition's offsets, size and traffic, for metrics and admin requests.
     pub(crate) fn figures(&self, partition: PartitionIndex) -> PartitionFigures {
         let Shared { log, traffic, .. } = &*self.shared;
         PartitionFigures {
@@ -362,7 +368,7 @@ impl Partition {
         Outcome::ok(self.shared.log.with_producers(described), self.marks())
     }
 
-    /// Takes nothing new, and returns when everything taken before is answered.
+    /// Rejects new requests and waits for the accepted ones to complete.
     pub(crate) async fn close(&self) {
         self.shared.closing.set(true);
         self.stop_waiting_for_others();
@@ -371,14 +377,15 @@ impl Partition {
         self.shared.refuse_everything(stopping());
     }
 
-    /// The broker stops, and the other replicas may never answer: if there are any, it serves nothing more.
+    /// At shutdown, fails all requests of a replicated partition, since the other replicas may
+    /// never respond.
     pub(crate) fn stop_waiting_for_others(&self) {
         if !self.shared.replica.borrow().is_alone() {
             self.shared.refuse_everything(stopping());
         }
     }
 
-    /// Refuses what waits and what comes: the topic was deleted.
+    /// Rejects pending and future requests because the topic was deleted.
     pub(crate) fn forget_deleted(&self) {
         self.shared.closing.set(true);
         self.shared.refuse_everything(Refusal::new(
@@ -388,7 +395,7 @@ impl Partition {
         self.shared.waker.wake();
     }
 
-    /// Refuses what waits and what comes: this broker is no replica any more.
+    /// Rejects pending and future requests because the replica was reassigned to another broker.
     pub(crate) fn forget_moved(&self, leader: Option<RouteHint>) {
         self.shared.closing.set(true);
         self.shared.replica.borrow_mut().step_down(leader);
@@ -402,7 +409,7 @@ impl Partition {
 }
 
 impl Shared {
-    /// Looks at which leader wrote which part of the log.
+    /// Runs `look` on the log's leader epoch history.
     fn with_leader_epochs<T>(&self, look: impl FnOnce(LeaderEpochs<'_>) -> T) -> T {
         let current = self.replica.borrow().leader_epoch();
         let log_start = self.log.log_start_offset();
@@ -421,7 +428,7 @@ impl Shared {
         self.replica.borrow().refused(refusal)
     }
 
-    /// It leads, and is not closing.
+    /// Fails unless the partition is the leader and is not closing.
     fn check_takes_more(&self) -> Result<(), Refusal> {
         self.replica.borrow().check_leads()?;
         match self.closing.get() {
@@ -430,7 +437,7 @@ impl Shared {
         }
     }
 
-    /// Brings the replica up to date with the log and sends out what follows from it.
+    /// Updates the replica with the log's current offsets and sends the resulting responses.
     fn advance(&self) {
         let mut answers = PartitionAnswers::default();
         self.advance_with(&mut answers);
@@ -467,7 +474,7 @@ impl Shared {
         self.empty_mailbox(&refusal);
     }
 
-    /// Refuses all who wait outside the replica.
+    /// Rejects the queued produces and follower commands, and cancels pending verifications.
     fn empty_mailbox(&self, refusal: &Refusal) {
         for produce in self.mailbox.take_all() {
             self.refuse(produce.reply, refusal.clone());
@@ -482,7 +489,7 @@ impl Shared {
 
 fn wake_readers(answers: &mut PartitionAnswers) {
     for wake in answers.fetches.drain(..) {
-        // A reader that went away is no error.
+        // The fetch may have been cancelled.
         let _ = wake.send(());
     }
 }

@@ -1,7 +1,8 @@
-//! Who is told that a partition's log has grown, a mark has moved or its role has changed.
+//! Change notifications: a partition's log grew, one of its offsets moved, or its role changed.
 //!
-//! A task that waits for one partition is woken. One that looks after thousands has a list, [`Changed`], into which
-//! each of them enters itself: its work grows with what has happened, and an idle partition costs it nothing.
+//! A task that waits for one partition is woken directly. A task that serves thousands subscribes
+//! them to a [`Changed`], so its work is proportional to the number of changes and idle partitions
+//! cost nothing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -18,7 +19,7 @@ pub(super) struct News {
     watchers: RefCell<Vec<(Rc<Changed>, Rc<Entry>)>>,
 }
 
-/// The partitions that have news for one task, each once and by the number under which it is watched.
+/// One task's queue of changed partitions, by subscription number and without duplicates.
 #[derive(Default)]
 pub(crate) struct Changed {
     entries: RefCell<VecDeque<Rc<Entry>>>,
@@ -31,7 +32,7 @@ struct Entry {
     is_listed: Cell<bool>,
 }
 
-/// Until it is dropped, a partition enters itself into a list.
+/// Subscribes a change queue to a partition until it is dropped.
 pub(crate) struct Watch {
     shared: Rc<Shared>,
     list: Rc<Changed>,
@@ -39,7 +40,7 @@ pub(crate) struct Watch {
 }
 
 impl Partition {
-    /// From now on all that [`Partition::news`] tells of puts `number` into `list`.
+    /// Pushes `number` onto `list` on every change that [`Partition::news`] reports.
     pub(crate) fn watch(&self, list: &Rc<Changed>, number: u64) -> Watch {
         let entry = Rc::new(Entry {
             number,
@@ -69,7 +70,7 @@ impl News {
 }
 
 impl Changed {
-    /// The number that has been in the list for longest. Its watch may have ended since.
+    /// Pops the oldest subscription number. The subscription may have been dropped since.
     pub(crate) fn pop(&self) -> Option<u64> {
         let entry = self.entries.borrow_mut().pop_front()?;
         entry.is_listed.set(false);
@@ -80,7 +81,7 @@ impl Changed {
         self.entries.borrow().len()
     }
 
-    /// Ends the task's wait, or its next one.
+    /// Wakes the task from its current or next `wait`.
     pub(crate) fn ring(&self) {
         self.is_rung.set(true);
         if let Some(waker) = self.waker.take() {
@@ -88,7 +89,8 @@ impl Changed {
         }
     }
 
-    /// Returns when a number was entered or somebody has rung since the last return, and at `deadline` or before.
+    /// Waits for a change or a `notify` since the last return, at most until `deadline`. May wake
+    /// early.
     pub(crate) async fn wait(&self, alarm: &mut Alarm, deadline: Option<Instant>) {
         poll_fn(|context| {
             if self.is_rung.replace(false) || alarm.poll_until(context, deadline).is_ready() {
@@ -109,7 +111,7 @@ impl Changed {
 }
 
 impl Watch {
-    /// As if the partition had news.
+    /// Enqueues the partition as if it had changed.
     pub(crate) fn look_again(&self) {
         self.list.enter(&self.entry);
     }

@@ -1,13 +1,12 @@
-//! Whether the batches of idempotent producers are new, retries, or neither (KIP-98, KIP-360).
+//! Sequence and epoch checks for idempotent producers (KIP-98, KIP-360).
 //!
-//! Kafka's rules. Each producer counts its records per partition; a batch must go on where the one
-//! before ended. What lies within the last five runs and is sent again is a retry, and is answered
-//! with the offset it got. A higher epoch begins at sequence 0 and fences every lower one. A producer
-//! that the log does not remember may begin anywhere: it is new, or it was idle for so long that it
-//! was forgotten.
+//! The rules are Kafka's. A batch must continue its producer's sequence in the partition. A batch
+//! that falls within the producer's last five runs of consecutive offsets is a duplicate, and is
+//! acknowledged with its original offset. A higher epoch starts at sequence 0 and fences all lower
+//! ones. An unknown producer, new or expired, may start at any sequence.
 //!
-//! Only decides; the log itself notes what it takes. A produce is judged as a whole before anything
-//! of it is appended, each batch against the log and the batches before it.
+//! This module only validates; the log updates the producer state on append. A produce is validated
+//! as a whole before any of it is appended, each batch against the log and the preceding batches.
 
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
@@ -17,19 +16,19 @@ use super::canary::{Canary, is_planted};
 use super::request::{Produced, Refusal};
 use crate::log::{Producer, Producers, Run};
 
-/// What the log holds of a produce.
+/// Which batches of a produce are already in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Held {
-    /// Nothing: all of it is to be appended.
+    /// No duplicates: append the whole produce.
     Nothing,
-    /// The first batches, since an earlier attempt was appended in part. The rest begins at this
-    /// byte.
+    /// The leading batches, from a partially appended attempt. New batches start at byte
+    /// `rest_from`.
     First { held: Produced, rest_from: usize },
-    /// Everything, there.
+    /// All of them, at these offsets.
     All(Produced),
 }
 
-/// Tells retries from what is new in whole batches that the append rules have passed.
+/// Checks the sequences and epochs of validated batches, and identifies duplicates.
 pub(crate) fn judge(producers: &mut Producers, batches: &[u8]) -> Result<Held, Refusal> {
     let mut held: Option<Produced> = None;
     let mut rest_from = None;
@@ -82,7 +81,7 @@ fn extended(held: Option<Produced>, by: &Run) -> Produced {
     }
 }
 
-/// What a batch says of its producer.
+/// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug)]
 struct Stamp {
     id: ProducerId,
@@ -109,7 +108,7 @@ impl Stamp {
             .advance(1)
     }
 
-    /// What it repeats of the log; `None` when it is new and may be appended.
+    /// Returns the records that this batch duplicates, or `None` if it is new and may be appended.
     fn find(&self, known: Option<&Producer>) -> Result<Option<Run>, Refusal> {
         let Some(known) = known else {
             return Ok(None);
@@ -136,7 +135,7 @@ impl Stamp {
         Ok(None)
     }
 
-    /// Whether it may come where that epoch is the last, and that sequence the next.
+    /// Checks the batch against the producer's current `epoch` and `next` expected sequence.
     fn follows(&self, epoch: ProducerEpoch, next: Sequence) -> Result<(), Refusal> {
         if self.epoch < epoch {
             if is_planted(Canary::FenceForgotten) {
@@ -171,8 +170,8 @@ impl Stamp {
     }
 }
 
-/// The last new batch of each producer in a produce, other than the produce's last batch. Most
-/// produces hold one batch and have none.
+/// Each producer's latest new batch so far in a produce. The produce's final batch is not recorded,
+/// so the usual single-batch produce does not allocate.
 #[derive(Default)]
 struct Begun(Vec<Stamp>);
 
@@ -189,7 +188,8 @@ impl Begun {
     }
 }
 
-/// Offsets ascend within a produce; no answer could name them.
+/// A duplicate after a new batch is invalid: the response could not describe their offsets as one
+/// range.
 fn retry_behind_new(known: &Run) -> Refusal {
     Refusal::new(
         ErrorCode::InvalidRecord,

@@ -1,5 +1,5 @@
-//! What readers ask of a partition. They take no place in its line: the replica says how far they may
-//! read, and they read the log themselves.
+//! Fetch and ListOffsets. Both bypass the mailbox: they get their upper bound from the replica and
+//! read the log directly.
 
 use std::time::Duration;
 
@@ -16,10 +16,11 @@ use super::{Partition, Shared, next_offset, waiting_fetch};
 use crate::log::{Portion, ReadBatches, ReadError};
 use crate::runtime::now;
 
-/// A partition's failed reads are logged once in this time: consumers retry without a pause.
+/// Minimum interval between a partition's logged read errors, since consumers retry without
+/// backoff.
 const READ_ERROR_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Who may answer a reader.
+/// Which replicas may serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Leader,
@@ -64,7 +65,7 @@ impl Partition {
                 Ok(ReadDecision::Read { until, more }) => (until, more),
             };
             let read = shared.read(&command, until).await;
-            // A follower's log may have been cut under the read.
+            // If the role changed, the log may have been truncated during the read.
             let still_leads = shared.replica.borrow().check_tenure(tenure);
             let (read, aborted) = match still_leads.and(read) {
                 Ok(read) => read,
@@ -73,8 +74,7 @@ impl Partition {
                     return shared.refused(refusal);
                 }
             };
-            // A wait that ended, for whatever reason, ends the fetch: what there is now is the
-            // answer.
+            // A fetch waits at most once. Whatever ended the wait, return what is available.
             let bytes = read.as_ref().map_or(0, |read| read.bytes);
             let data = read.map_or(FetchedData::Empty, FetchedData::Local);
             let enough = bytes >= command.min_bytes.min(command.max_bytes);
@@ -160,8 +160,9 @@ impl Partition {
 }
 
 impl Shared {
-    /// A replica in doubt gives the records that it has. But it takes no reader's position for wrong, and does not
-    /// keep one waiting for ever while the log goes on elsewhere.
+    /// Without a lease, a replica still serves the records it has. But it redirects a consumer
+    /// rather than report divergence or OFFSET_OUT_OF_RANGE, or leave it waiting while the log
+    /// grows elsewhere.
     fn weigh(
         &self,
         decision: Result<ReadDecision, Refusal>,
@@ -179,7 +180,7 @@ impl Shared {
         }
     }
 
-    /// What a search in the log found.
+    /// Converts the result of a timestamp search.
     fn found(
         &self,
         searched: Result<Option<(Timestamp, Offset)>, ReadError>,
@@ -220,7 +221,7 @@ impl Shared {
         };
         match read {
             Ok((read, aborted)) => Ok((Some(read), aborted)),
-            // The log start moved while the read was on its way.
+            // The log start offset advanced during the read.
             Err(ReadError::OutOfRange { .. }) => {
                 let replica = self.replica.borrow();
                 Err((replica.not_leading()).unwrap_or_else(|| replica.out_of_range(from)))
@@ -242,8 +243,8 @@ impl Shared {
     }
 }
 
-/// Whole batches ended before what a reader may have does: the next one did not fit. Waiting would bring
-/// nothing that is not there already.
+/// Whether the data ends before `until` because the next batch did not fit. Waiting for `min_bytes`
+/// would then be pointless.
 pub(crate) fn has_more(data: &FetchedData, until: Offset) -> bool {
     next_offset(data).is_some_and(|next| next < until)
 }

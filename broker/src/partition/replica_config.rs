@@ -1,4 +1,4 @@
-//! What a topic's configuration means to its replicas.
+//! Derives a replica's settings from the topic configuration.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use super::replica::ReplicaConfig;
 use super::rewriting::Codec;
 use crate::config::{CompressionType, TopicConfig};
 
-/// Whatever a topic allows: a small batch can name any size, and takes its memory before anybody knows
-/// better.
+/// Hard cap, whatever the topic allows. A small batch can declare any decompressed size, and the
+/// memory is allocated before that can be verified.
 const MOST_DECOMPRESSED_BYTES: usize = 32 << 20;
 
 impl From<&TopicConfig> for ReplicaConfig {
@@ -46,7 +46,7 @@ fn codec(config: &TopicConfig) -> Option<Codec> {
     Some(Codec { compression, level })
 }
 
-/// Kafka writes "no bound" as the largest number, and adding it to a clock saturates.
+/// Kafka represents "no limit" as `i64::MAX`; the timestamp arithmetic saturates.
 fn millis(bound: Option<Duration>) -> i64 {
     bound.map_or(i64::MAX, |bound| {
         i64::try_from(bound.as_millis()).unwrap_or(i64::MAX)

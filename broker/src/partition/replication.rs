@@ -1,18 +1,19 @@
-//! What a leader and a follower of one partition tell each other, and what the leader asks of the controller.
+//! The replication messages of one partition, and the ISR change that a leader proposes to the
+//! controller.
 //!
-//! The follower says where its log ends ([`Position`]); the leader says whether that is a beginning of its
-//! own ([`Verdict`]); the follower cuts and asks again until it is (KIP-101, KIP-279). From then on the leader
-//! sends its log ([`Share`]), and the follower says how far it has come ([`Reached`]). Whoever carries these
-//! keeps their order, and begins with a new position after anything was lost or refused.
+//! The follower sends its [`Position`]. The leader's [`Verdict`] says whether that log is a prefix
+//! of its own; the follower truncates and repeats until it is (KIP-101, KIP-279). The leader then
+//! pushes its log, one [`Share`] at a time, and the follower reports [`Reached`]. The transport
+//! must preserve order, and restart with a new position after any loss or error.
 //!
-//! All of them name the leader's epoch, and count in no other.
+//! Every message carries a leader epoch and is valid only in that epoch.
 
 use std::ops::Deref;
 
 use bytes::Bytes;
 use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 
-/// How far a follower's log reaches.
+/// The offsets that a follower reports to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reached {
     pub leader_epoch: LeaderEpoch,
@@ -22,72 +23,74 @@ pub struct Reached {
     pub durable_end_offset: Offset,
     /// Everything below has reached `sync`, which transactions wait for.
     pub flushed_end_offset: Offset,
-    /// The follower took the topic's durability for `memory`. It may not have heard of a change yet, or have a
-    /// setting of its own. Below feature level 3 the leader is not told.
+    /// The follower uses durability `memory`, perhaps because of stale metadata or a broker-level
+    /// setting. Not sent below feature level 3.
     pub is_at_memory: bool,
 }
 
-/// What a leader needs to know to tell whether a follower's log is a beginning of its own.
+/// A follower's input to the divergence check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub reached: Reached,
-    /// Who wrote its last record.
+    /// The leader epoch of its last record.
     pub last_epoch: Option<LeaderEpoch>,
-    /// The log is a copy of one whose tombstones were dropped up to here.
+    /// The log was copied from one whose tombstones had been dropped up to this offset.
     pub dropped_tombstones_end: Offset,
 }
 
-/// The leader's answer to a [`Position`].
+/// The leader's response to a [`Position`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
     pub leader_epoch: LeaderEpoch,
-    /// The log end that it is about.
+    /// The follower's log end offset that was checked.
     pub asked_end_offset: Offset,
-    /// The leader's.
+    /// The leader's log start offset.
     pub log_start_offset: Offset,
     pub finding: Finding,
 }
 
-/// How a follower's log stands to its leader's.
+/// How a follower's log relates to its leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It is a beginning of it.
+    /// It is a prefix of the leader's log.
     Agreed,
-    /// They part at `end` or before.
+    /// The logs diverge at or before `end`.
     Diverged {
         /// The leader's largest epoch up to that of the follower's last record.
         epoch: Option<LeaderEpoch>,
         /// Where that epoch ends in the leader's log.
         end: Offset,
     },
-    /// Nothing of it is of use: it is copied anew, from the leader's start.
+    /// The log must be discarded and recopied from the leader's log start offset.
     Outdated {
-        /// It may hold records whose tombstones the leader has dropped. So it is no sign of a loss that committed
-        /// records have to go.
+        /// It may hold records whose tombstones the leader has dropped. Discarding committed
+        /// records is then expected, and does not indicate data loss.
         lacks_tombstones: bool,
     },
 }
 
-/// A piece of the leader's log, with its marks. One follows every agreement, if need be without batches.
+/// A range of the leader's log, with the leader's offsets. One is sent after every successful
+/// divergence check, even if it is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share<B = Bytes> {
     pub leader_epoch: LeaderEpoch,
-    /// Where the follower's log has to end. The first batch begins later where the log was compacted.
+    /// The follower's expected log end offset. In a compacted log the first batch may start later.
     pub from: Offset,
-    /// Whole batches as the leader holds them; none where only the marks are news.
+    /// Whole record batches as stored on the leader. Empty if only the offsets changed.
     pub batches: B,
     pub high_watermark: Offset,
-    /// Where the leader's epoch began. What lies below is flushed on every topic: it may hold markers.
+    /// The start offset of the leader's epoch. Earlier records may include markers, so the follower
+    /// fsyncs them at every durability.
     pub epoch_start_offset: Offset,
-    /// The leader counts only what this follower has flushed: it acknowledges at `sync`, or at `written` while the
-    /// follower is at `memory`. The follower may not have heard of that yet, or have a setting of its own.
+    /// The follower must fsync, whatever its own durability setting: the leader acknowledges at
+    /// `sync`, or at `written` while the follower is at `memory`.
     pub is_sync: bool,
-    /// The leader knows that its log leaves no offset out from `from` on: that part was never compacted, imported or
-    /// repaired. Never set below feature level 3.
+    /// The leader's log has no offset gaps from `from` on: that range was never compacted, imported
+    /// or repaired. Never set below feature level 3.
     pub is_gapless: bool,
-    /// Where the follower's log is to start.
+    /// The log start offset that the follower should advance to.
     pub log_start_offset: Offset,
-    /// Every replica that may lead has deleted what lies below.
+    /// Every electable replica has deleted the records below this offset.
     pub settled_start_offset: Offset,
     pub dropped_tombstones_end: Offset,
 }
@@ -96,7 +99,7 @@ pub struct Share<B = Bytes> {
 pub(crate) type UrgentMarks = (Offset, Offset, bool);
 
 impl<B> Share<B> {
-    /// The share without its batches.
+    /// A copy without the payload.
     pub fn marks(&self) -> Share<()> {
         Share {
             leader_epoch: self.leader_epoch,
@@ -112,7 +115,7 @@ impl<B> Share<B> {
         }
     }
 
-    /// A change of these is worth a share at once.
+    /// The fields whose change is sent to followers without delay.
     pub(crate) fn urgent_marks(&self) -> UrgentMarks {
         (
             self.log_start_offset,
@@ -121,7 +124,7 @@ impl<B> Share<B> {
         )
     }
 
-    /// The same share with its batches in another form.
+    /// Converts the payload, keeping the other fields.
     pub fn map<C>(self, change: impl FnOnce(B) -> C) -> Share<C> {
         Share {
             leader_epoch: self.leader_epoch,
@@ -138,17 +141,18 @@ impl<B> Share<B> {
     }
 }
 
-/// What a follower is asked to do.
+/// A command for a follower's partition task.
 #[derive(Clone, Debug)]
 pub enum Step<B = Bytes> {
-    /// To begin again with the leader of this epoch: only to say where it stands.
+    /// Restarts replication in this leader epoch. Leaves the log unchanged and returns its
+    /// position.
     Begin(LeaderEpoch),
     Obey(Verdict),
     Take(Share<B>),
 }
 
 impl<B: Deref<Target = [u8]>> Step<B> {
-    /// Of the batches that it brings.
+    /// The payload size.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Take(share) => share.batches.len(),
@@ -157,12 +161,14 @@ impl<B: Deref<Target = [u8]>> Step<B> {
     }
 }
 
-/// A change of the in-sync set that a leader proposes. The controller makes it only at these epochs.
+/// An ISR change that a leader proposes, like Kafka's AlterPartition. The controller applies it
+/// only at these epochs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InSyncChange {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
-    /// Each with the broker epoch under which it caught up: a later start may have another disk (KIP-903).
+    /// Each with the broker epoch in which it caught up, since a restarted broker may have lost its
+    /// disk (KIP-903).
     pub joining: Vec<(BrokerId, i64)>,
     pub leaving: Vec<BrokerId>,
 }

@@ -1,4 +1,4 @@
-//! Where the answer to a produce goes: to a task of this core, or back over the mesh.
+//! The response channel of a produce: to a task on this shard, or back over the mesh.
 
 use super::request::ProduceOutcome;
 use crate::runtime::{oneshot, remote};
@@ -10,7 +10,7 @@ pub(crate) enum ProduceReply {
 }
 
 impl ProduceReply {
-    /// Answers. Nobody listening any more is no error: the connection closed meanwhile.
+    /// Sends the response, or drops it if the connection has closed.
     pub(crate) fn send(self, outcome: ProduceOutcome) {
         let _ = match self {
             Self::Local(sender) => sender.send(outcome),

@@ -1,8 +1,7 @@
-//! What a partition is asked and what it answers.
+//! The request and response types of a partition.
 //!
-//! These types are what the listener builds from a frame of either dialect and what crosses the
-//! mesh when a request reached the wrong shard, so everything in a request is `Send` and owns or
-//! shares its bytes.
+//! The listeners build these from either wire protocol. A request that arrived on the wrong shard
+//! is forwarded over the mesh, so requests are `Send` and own or share their bytes.
 
 use std::borrow::Cow;
 
@@ -21,17 +20,17 @@ use crate::runtime::{Charge, Instant};
 #[derive(Clone, Debug)]
 pub struct ProduceCommand<B = Bytes> {
     pub topic_partition: TopicPartition,
-    /// The leader epoch the sender believes in; `None` when its dialect has none.
+    /// The client's current leader epoch; `None` if its protocol has no such field.
     pub leader_epoch: Option<LeaderEpoch>,
     pub acks: Acks,
     /// One or more whole record batches, as they arrived.
     pub batches: B,
-    /// When to answer REQUEST_TIMED_OUT instead of waiting on.
+    /// When to fail with REQUEST_TIMED_OUT.
     pub deadline: Instant,
 }
 
 impl<B> ProduceCommand<B> {
-    /// The same command with its batches in another form.
+    /// Converts the payload, keeping the other fields.
     pub(crate) fn map<C>(self, change: impl FnOnce(B) -> C) -> ProduceCommand<C> {
         ProduceCommand {
             topic_partition: self.topic_partition,
@@ -48,22 +47,23 @@ impl<B> ProduceCommand<B> {
 pub struct FetchCommand {
     pub topic_partition: TopicPartition,
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The epoch of the last record the reader has: lets the leader see that their logs part.
+    /// The epoch of the last record fetched, which lets the leader detect divergence.
     pub last_fetched_epoch: Option<LeaderEpoch>,
     pub fetch_offset: Offset,
-    /// The most to return.
+    /// Limit on the bytes returned.
     pub max_bytes: usize,
-    /// The first batch is returned even if it is larger, or nobody would get past it.
+    /// Return the first batch even if it exceeds `max_bytes`, so that the consumer can make
+    /// progress.
     pub may_exceed: bool,
     /// Wait until this much is readable, or until `deadline`.
     pub min_bytes: usize,
     pub deadline: Instant,
     pub isolation: IsolationLevel,
-    /// What happens when readers hold all the memory they may.
+    /// Whether to wait when the shard's fetch memory is exhausted.
     pub room: Room,
 }
 
-/// A question about one partition's offsets.
+/// A ListOffsets or OffsetForLeaderEpoch request for one partition.
 #[derive(Clone, Debug)]
 pub struct ListOffsetsCommand {
     pub topic_partition: TopicPartition,
@@ -72,48 +72,48 @@ pub struct ListOffsetsCommand {
     pub query: OffsetQuestion,
 }
 
-/// Which of a partition's offsets is wanted.
+/// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuestion {
     Listed(OffsetQuery),
     /// The first record with the largest timestamp (KIP-734).
     LargestTimestamp,
-    /// Where the records of the largest epoch at or below this one end (KIP-320). Absent in the
-    /// answer: no leader had so high an epoch.
+    /// The end offset of the largest epoch at or below this one (KIP-320). The response has no
+    /// offset if the epoch is newer than any known.
     EpochEnd(LeaderEpoch),
 }
 
-/// A wish to delete the oldest records of one partition.
+/// A DeleteRecords request for one partition.
 #[derive(Clone, Debug)]
 pub struct DeleteRecordsCommand {
     pub topic_partition: TopicPartition,
     pub leader_epoch: Option<LeaderEpoch>,
     pub until: DeleteUntil,
-    /// When to answer REQUEST_TIMED_OUT instead of waiting on.
+    /// When to fail with REQUEST_TIMED_OUT.
     pub deadline: Instant,
 }
 
-/// Where a partition stands. Every end is exclusive.
+/// A partition's current offsets and leader epoch. End offsets are exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marks {
     pub log_start_offset: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// What an acknowledgement of this partition means.
+    /// The durability at which the partition acknowledges produces.
     pub durability: Durability,
 }
 
-/// Why a request got no data: a code for programs, a sentence for people.
+/// A protocol error code with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub code: ErrorCode,
     pub message: Cow<'static, str>,
-    /// The records of a batch that are to blame, where it is not all of them.
+    /// The offending records, if the error concerns specific records of a batch.
     pub records: Option<Box<[RecordRefusal]>>,
 }
 
-/// Why one record of a batch, and so the whole batch, was refused.
+/// Why one record, and so its whole batch, was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRefusal {
     /// Which record, counted from 0.
@@ -131,7 +131,7 @@ impl Refusal {
         }
     }
 
-    /// Blames at least one record.
+    /// An error caused by specific records. The message describes the first.
     pub(crate) fn of_records(code: ErrorCode, records: Vec<RecordRefusal>) -> Self {
         let message = match records.first() {
             Some(first) => format!("record {}: {}", first.index, first.reason),
@@ -144,11 +144,11 @@ impl Refusal {
     }
 }
 
-/// An answer about one partition.
+/// The response for one partition.
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {
     pub result: Result<T, Refusal>,
-    /// Absent when the partition is not here to tell.
+    /// `None` if no local replica can report them.
     pub marks: Option<Marks>,
     /// Where to send the next such request: set when this one reached the wrong shard.
     pub hint: Option<RouteHint>,
@@ -171,7 +171,7 @@ impl<T> Outcome<T> {
         }
     }
 
-    /// [`ErrorCode::None`] or the refusal's code.
+    /// The error's code, or [`ErrorCode::None`] on success.
     pub fn error_code(&self) -> ErrorCode {
         match &self.result {
             Ok(_) => ErrorCode::None,
@@ -188,7 +188,7 @@ impl<T> Outcome<T> {
     }
 }
 
-/// Where the batches of a produce came to stand.
+/// The offsets assigned to a produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Produced {
     pub base_offset: Offset,
@@ -199,19 +199,19 @@ pub struct Produced {
 
 pub type ProduceOutcome = Outcome<Produced>;
 
-/// What a fetch brought, `D` being the bytes' owner: see [`FetchedData`].
+/// The result of a fetch. `D` owns the bytes: see [`FetchedData`].
 #[derive(Clone, Debug, Default)]
 pub struct Fetched<D = FetchedData> {
     pub data: D,
-    /// Set instead of data when the reader's log parted from the leader's: the last epoch they
-    /// share and where it ends.
+    /// Set instead of data if the consumer has diverged from the leader's log: the last common
+    /// epoch and its end offset.
     pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
-    /// For who reads committed: the aborted transactions that have records among the bytes.
+    /// For read_committed: the aborted transactions that overlap the data.
     pub aborted: Vec<AbortedTransaction>,
 }
 
 impl<D> Fetched<D> {
-    /// The same with its bytes in another form.
+    /// Converts the data, keeping the other fields.
     pub(crate) fn map<E>(self, change: impl FnOnce(D) -> E) -> Fetched<E> {
         Fetched {
             data: change(self.data),
@@ -223,19 +223,19 @@ impl<D> Fetched<D> {
 
 pub type FetchOutcome = Outcome<Fetched>;
 
-/// Whole record batches, in order. Dropped when the reader's socket took them: until then they count
-/// as held by readers (see `log::Lending`).
+/// Whole record batches, in order. They count against the shard's fetch memory (`log::Lending`)
+/// until they are written to the socket and dropped.
 #[derive(Debug, Default)]
 pub enum FetchedData {
     #[default]
     Empty,
     /// From a partition of this shard: the log's own memory, not copied.
     Local(ReadBatches),
-    /// From another shard. The log's buffers never leave their core, so these bytes are a copy.
+    /// Copied from another shard, because log buffers never leave their shard.
     Forwarded(CopiedData),
 }
 
-/// A copy of what another shard read, counted on the shard that received it.
+/// A copy of data read on another shard, charged to the receiving shard's memory.
 #[derive(Debug)]
 pub struct CopiedData {
     bytes: Bytes,
@@ -262,7 +262,7 @@ impl FetchedData {
         self.slices().all(<[u8]>::is_empty)
     }
 
-    /// The bytes in order, in as many pieces as they lie in memory.
+    /// The bytes in order, as contiguous slices.
     pub fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let (local, forwarded): (_, &[u8]) = match self {
             Self::Empty => (None, &[]),
@@ -277,22 +277,23 @@ impl FetchedData {
     }
 }
 
-/// The answer to a [`ListOffsetsCommand`]; all are absent when no record is that young.
+/// The result of a [`ListOffsetsCommand`]. All fields are `None` if no record matches the
+/// timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListedOffset {
     pub offset: Option<Offset>,
     pub timestamp: Option<Timestamp>,
-    /// Who wrote the record at the offset, or writes the next one; of an epoch's end, that epoch.
-    /// Absent where nobody can say.
+    /// The epoch of the record at that offset, the current epoch at the end of the log, or the
+    /// epoch found by an `EpochEnd` query. `None` if unknown.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
 pub type ListOffsetsOutcome = Outcome<ListedOffset>;
 
-/// The marks tell where the log starts now.
+/// The new log start offset is in `marks`.
 pub type DeleteRecordsOutcome = Outcome<()>;
 
-/// What `DescribeTopics` tells about a partition beside its marks.
+/// What `DescribeTopics` reports about a partition in addition to its `PartitionOffsets`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionSize {
     pub log_end_offset: Offset,
@@ -301,16 +302,16 @@ pub struct PartitionSize {
 
 pub type DescribeOutcome = Outcome<PartitionSize>;
 
-/// A producer that a partition remembers.
+/// One producer's state in a partition, for DescribeProducers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerDescription {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
-    /// That of its last record; absent when it has written none in this epoch.
+    /// The sequence of its last record; `None` if it has written none in this epoch.
     pub last_sequence: Option<Sequence>,
     /// The first offset of its open transaction.
     pub open_since: Option<Offset>,
-    /// That of its last marker.
+    /// The coordinator epoch of its last marker.
     pub coordinator_epoch: Option<i32>,
     /// When it last wrote, in ms since the epoch.
     pub last_active_ms: i64,

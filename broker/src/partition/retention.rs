@@ -1,4 +1,4 @@
-//! What a partition does about its old segments when the shard's housekeeping comes by.
+//! Retention and producer expiration for one partition, run by the shard's housekeeping.
 
 use corelog_protocol::Timestamp;
 
@@ -12,11 +12,13 @@ impl Partition {
         self.shared.log.expire_producers();
     }
 
-    /// Closes an active segment whose time is up, and moves the log's start over the segments that
-    /// the topic's retention lets go. A follower's start follows its leader's instead. Says whether files
-    /// wait for a checkpoint to let them go.
+    /// Rolls the active segment if it is due, and advances the log start offset past expired
+    /// segments. Returns true if deleted segments need a checkpoint before their files can be
+    /// removed.
     ///
-    /// On a full disk a replica waits for no other: it may take room to elect a leader, or to get a follower back.
+    /// A follower normally takes its log start offset from the leader. On a full disk every replica
+    /// deletes independently, because electing a leader or recovering a follower may need free
+    /// space.
     pub(crate) async fn enforce_retention(&self) -> Result<bool, Refusal> {
         let shared = &self.shared;
         let log = &shared.log;
@@ -36,7 +38,8 @@ impl Partition {
     async fn delete_old_segments(&self, is_pressed: bool) -> Result<(), Refusal> {
         let shared = &self.shared;
         let log = &shared.log;
-        // Ending a transaction takes room, so on a full disk an open one must not keep retention from making some.
+        // Ending a transaction needs disk space, so on a full disk an open one must not block
+        // retention.
         let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
         let segments = log.segments();
         let marks = self.marks();
@@ -61,16 +64,17 @@ impl Partition {
             })
             .await;
         if closes_active {
-            // Nothing may have been appended since, and nothing waits between the two.
+            // Delete the active segment only if nothing was appended meanwhile. There must be no
+            // `.await` between the check and the roll.
             let is_idle = log.log_end_offset() == log_start;
             if !is_idle || !log.roll_idle() {
                 let active = segments.last().map(|segment| segment.base_offset);
                 log_start = active.map_or(log_start, |base| base.max(extent.log_start));
             }
         }
-        // What the followers have not deleted yet goes in the next round.
+        // Whatever the followers have not deleted yet is left for the next retention check.
         let confirmed = shared.propose_log_start(log_start);
-        // Until its epoch has begun, a leader's log may be cut.
+        // Until the leader's epoch has begun, a truncation may still be in progress.
         let is_beginning = {
             let replica = shared.replica.borrow();
             replica.decides_log_start() && replica.epoch_start().is_none()
@@ -80,7 +84,7 @@ impl Partition {
             false => confirmed,
         };
         if log_start > extent.log_start {
-            // Also where nobody has confirmed it: readers must be able to go on.
+            // Settle it even if unconfirmed (full disk), so that consumers can reset to it.
             shared.replica.borrow_mut().settle_start(log_start);
             shared.move_log_start(log_start).await?;
         }

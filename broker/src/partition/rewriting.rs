@@ -1,5 +1,5 @@
-//! Batches that a leader cannot store as they came: their topic names another codec, or their producer left
-//! the largest timestamp out, by which records are found.
+//! Rewrites batches that cannot be stored as received: the topic's `compression.type` differs, or
+//! the producer omitted the max timestamp, which timestamp lookups need.
 
 use corelog_protocol::record::{BatchView, patch_max_timestamp, recompress, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
@@ -7,20 +7,20 @@ use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use super::append_rules::{AppendRules, refuse_batch};
 use super::request::Refusal;
 
-/// What a topic's batches are compressed with.
+/// A topic's compression settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Codec {
     pub(crate) compression: Compression,
-    /// How hard it tries, in its own numbers.
+    /// The codec-specific compression level.
     pub(crate) level: Option<i32>,
 }
 
-/// What batches need before they are stored, the dearest last.
+/// The rewrite that batches need, in order of cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rewriting {
-    /// They are stored as they came.
+    /// Stored as received.
     None,
-    /// The largest timestamp, from records that lie open.
+    /// Computing the max timestamp from uncompressed records.
     Quick,
     /// Compressing, decompressing or both.
     Slow,
@@ -39,12 +39,12 @@ impl AppendRules {
         }
     }
 
-    /// The time of the append takes its place, where that counts.
+    /// False for `LogAppendTime`, where the append overwrites the max timestamp anyway.
     fn lacks_max_timestamp(&self, batch: &BatchView<'_>) -> bool {
         self.timestamp_type == TimestampType::CreateTime && !batch.has_max_timestamp()
     }
 
-    /// Appends the batch to `out` as it is stored. It was checked before.
+    /// Appends the stored form of a validated batch to `out`.
     pub(super) fn rewrite(
         &self,
         batch: &BatchView<'_>,
@@ -77,7 +77,7 @@ impl AppendRules {
     }
 }
 
-/// The batches of a produce as they are stored.
+/// Returns the stored form of all batches of a produce.
 pub(super) fn rewritten(
     rules: &AppendRules,
     batches: &[u8],

@@ -1,8 +1,7 @@
-//! Carries out a change of role, by the rules of `replica::role`.
+//! Executes role changes, following the rules in `replica::role`.
 //!
-//! The role changes at once, whatever the partition's task is at. A leader's epoch begins where the log ends,
-//! and so only when the task is between two writes: an append of the epoch before, or a follower's cut, may be
-//! under way.
+//! The role changes immediately, whatever the partition's task is doing. A leader's epoch starts at
+//! the log end offset, so it begins only once any append or truncation in progress has finished.
 
 use corelog_protocol::{Durability, LeaderEpoch};
 
@@ -13,14 +12,15 @@ use crate::config::TopicConfig;
 use crate::log::{LogConfig, RetentionRules};
 
 impl Partition {
-    /// Takes what the metadata says of the partition now. It counts at once: a change of role refuses all
-    /// who wait. Otherwise a produce that waits is answered at the new durability, and one that is still in the
-    /// mailbox is checked by the new rules.
+    /// Applies the partition's assignment and topic configuration, with immediate effect. A role
+    /// change fails all pending requests. Otherwise appended produces complete at the new
+    /// durability, and queued ones are validated by the new rules.
     #[doc(hidden)]
     pub fn assign(&self, assignment: &Assignment<'_>, config: &TopicConfig) {
         let shared = &self.shared;
         let log_config = LogConfig::from(config);
-        // It asks for a flush and wakes the task, which a start has no time for with every partition.
+        // `set_config` requests an fsync and wakes the task, which is too slow to do for every
+        // partition at startup.
         if *shared.log.state().config() != log_config {
             shared.flush_what_was_followed_at_sync();
             shared.log.set_config(log_config);
@@ -36,7 +36,7 @@ impl Partition {
         if let Change::Role(refusal) = &change {
             shared.empty_mailbox(refusal);
         }
-        // They may have waited for followers that are gone.
+        // Queued produces may have been blocked by followers that are now gone.
         if change == Change::Epoch && shared.mailbox.bytes() > 0 {
             shared.waker.wake();
         }
@@ -46,7 +46,7 @@ impl Partition {
         }
     }
 
-    /// A coordinator writes to it, which belongs to one epoch.
+    /// Marks the partition as a coordinator's log, whose writes are tied to one leader epoch.
     pub(crate) fn become_ledger(&self) {
         self.shared.replica.borrow_mut().become_ledger();
     }
@@ -63,9 +63,9 @@ impl Partition {
         self.shared.log.with_epochs(latest)
     }
 
-    /// Returns when all that the leader's log holds by now is committed: whoever reads it from its start then
-    /// misses nothing that was acknowledged, and sees nothing that may be taken back. If the log of the only
-    /// replica has failed, what is committed is all there will be.
+    /// Waits until the high watermark reaches the leader's current log end offset. A reader then
+    /// sees everything that was acknowledged and nothing that can be truncated. Returns early if a
+    /// single replica's log has failed, since nothing more will be committed.
     pub(crate) async fn all_committed(&self) -> Result<(), Refusal> {
         let shared = &self.shared;
         let replica = || shared.replica.borrow();
@@ -82,8 +82,8 @@ impl Partition {
         shared.wait_until(tenure, is_committed).await
     }
 
-    /// Resolves when the log has grown, a mark has moved or the role has changed; also without any of that.
-    /// It counts from the call, not from the first poll.
+    /// Resolves when the log grows, an offset moves or the role changes, and may wake spuriously.
+    /// Covers changes from the time of the call, not from the first poll.
     #[doc(hidden)]
     pub fn news(&self) -> impl Future<Output = ()> + '_ {
         self.shared.news.notified()
@@ -91,7 +91,8 @@ impl Partition {
 }
 
 impl Shared {
-    /// A leader at `sync` waits to hear of that flush, whatever the follower's durability is by then.
+    /// Fsyncs what a follower appended at `sync`. The leader waits for that even if the follower's
+    /// durability is now lowered.
     fn flush_what_was_followed_at_sync(&self) {
         let replica = self.replica.borrow();
         let is_unflushed = self.log.end_offset_at(Durability::Sync) < self.log.log_end_offset();
@@ -100,7 +101,7 @@ impl Shared {
         }
     }
 
-    /// A leader begins its epoch, now or when the task is done with what it writes. It does no I/O.
+    /// Begins the leader's epoch, or defers that until the write in progress finishes. No I/O.
     pub(super) fn begin_epoch(&self) {
         self.epoch_waits.set(self.is_writing.get());
         let mut replica = self.replica.borrow_mut();
@@ -108,7 +109,8 @@ impl Shared {
             self.log.note_epoch(replica.leader_epoch());
             let marks = log_marks(&self.log, replica.durability());
             replica.begin_epoch(marks);
-            // The repetition of a marker waits for that: nobody knows where the first one stands.
+            // A duplicate marker waits for this fsync, since the original may be anywhere in the
+            // log.
             if marks.flushed_end_offset < marks.log_end_offset {
                 self.log.ask_for_flush();
             }
@@ -117,8 +119,8 @@ impl Shared {
         self.advance();
     }
 
-    /// Waits for something that comes with [news](Partition::news), as long as the role lasts, the partition
-    /// is open, and its log works.
+    /// Waits until the condition holds, rechecking on each change notification. Fails if the role
+    /// changes, the partition closes or the log fails.
     pub(super) async fn wait_until(
         &self,
         tenure: Tenure,

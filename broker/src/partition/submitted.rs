@@ -11,14 +11,14 @@ use super::Shared;
 use super::request::{Outcome, ProduceOutcome, Refusal};
 use crate::runtime::oneshot;
 
-/// Resolves to the answer. Dropping it takes nothing back: the records are appended all the same.
+/// Resolves to the produce's response. Dropping it does not cancel the append.
 pub struct SubmittedProduce {
     pub(super) shared: Rc<Shared>,
     pub(super) answer: oneshot::Receiver<ProduceOutcome>,
 }
 
 impl SubmittedProduce {
-    /// Set while the mailbox holds as much as it should: see [`super::mailbox`].
+    /// Returns a handle to wait on if the mailbox is full: see [`super::mailbox`].
     pub(crate) fn crowded(&self) -> Option<CrowdedPartition> {
         let is_full = self.shared.mailbox.is_full();
         is_full.then(|| CrowdedPartition(Rc::clone(&self.shared)))
@@ -29,7 +29,7 @@ impl SubmittedProduce {
 pub(crate) struct CrowdedPartition(Rc<Shared>);
 
 impl CrowdedPartition {
-    /// Resolves when the partition takes further produces.
+    /// Waits until the mailbox has capacity again.
     pub(crate) async fn room(&self) {
         self.0.mailbox.room().await;
     }
@@ -45,8 +45,7 @@ impl Future for SubmittedProduce {
     }
 }
 
-/// The partition was dropped with the question still open: its topic was deleted or the broker
-/// stops.
+/// The error for a produce whose partition was dropped, by topic deletion or shutdown.
 fn gone() -> Refusal {
     Refusal::new(
         ErrorCode::NotLeaderOrFollower,

@@ -1,7 +1,7 @@
-//! The task of one partition: appends in order on one side, answers on the other.
+//! The partition's task: one loop appends in order, and another completes pending requests.
 //!
-//! Both sides run in the same task, so one wake-up serves both, and an append that waits for room
-//! does not keep finished ones from being answered.
+//! Both loops run in the same task, so one wake-up serves both, and a blocked append does not delay
+//! the responses to earlier ones.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -19,13 +19,13 @@ use super::request::{Outcome, Refusal};
 use super::{PartitionAnswers, Shared, send, wake_readers};
 use crate::runtime::{Alarm, Instant, now, pend_once, yield_now};
 
-/// Bytes appended before the task lets the others of its core run.
+/// Bytes appended before yielding to the shard's other tasks.
 const BYTES_PER_TURN: usize = 1 << 20;
 
-/// Answers kept allocated for the next round; a larger list is given back.
+/// Capacity of the completion list to retain; a larger list is freed.
 const KEPT_ANSWERS: usize = 64;
 
-/// Wakes the partition's task: for a produce, for an earlier deadline, for its end.
+/// Wakes the partition's task for new work, an earlier deadline, or shutdown.
 #[derive(Default)]
 pub(super) struct TaskWaker(RefCell<Option<Waker>>);
 
@@ -65,10 +65,10 @@ async fn append_in_order(shared: &Rc<Shared>) {
                     }
                     _ => append(shared, produce).await,
                 }
-                // Followers are sent what is not flushed yet.
+                // Notify now, so that replication starts before the local fsync.
                 shared.news.notify_waiters();
             }
-            // Apart, or every partition would carry the memory of this future.
+            // Boxed, so that this future does not enlarge every partition's task.
             Work::Step(step) => Box::pin(take_step(shared, *step)).await,
         }
         shared.is_writing.set(false);
@@ -84,7 +84,7 @@ async fn append_in_order(shared: &Rc<Shared>) {
     shared.appends_ended.set(true);
 }
 
-/// What changes the log.
+/// An operation that modifies the log.
 enum Work {
     Produce(QueuedProduce),
     Step(Box<QueuedStep>),
@@ -109,12 +109,12 @@ fn next_work(shared: &Shared) -> impl Future<Output = Option<Work>> + '_ {
     })
 }
 
-/// Answers produces and wakes fetches as the log gets on, and when their time is over. Ends when
-/// the partition is closing and nobody waits for an append any more.
+/// Completes produces and wakes fetches as the log advances or they time out. Ends when the
+/// partition is closing and no produce is pending.
 async fn answer(shared: &Shared) {
     let mut answers = PartitionAnswers::default();
     let mut alarm = Alarm::default();
-    // A failed log gets no further; asking it for changes would return at once for ever.
+    // On a failed log `changed` is always ready, so polling it would spin.
     let mut failed = false;
     loop {
         let event = {
@@ -142,7 +142,8 @@ async fn answer(shared: &Shared) {
                 failed = shared.shard_log.failure().is_some();
                 shared.advance_with(&mut answers);
                 if !answers.fetches.is_empty() && !answers.produces.is_empty() {
-                    // Records go out before their acknowledgements, and have one task more on their way.
+                    // Send records to consumers before the acknowledgements. Fetches need one more
+                    // task hop, hence the yield.
                     wake_readers(&mut answers);
                     pend_once().await;
                 }

@@ -1,5 +1,5 @@
-//! What a partition is told about transactions. All of it may cross the mesh, and what has serde's traits the
-//! network: there the names of its fields are a part of the format.
+//! Transaction types shared by partitions and coordinators. All may cross the mesh. Those with
+//! serde derives are also sent between brokers, so their field names are part of the wire format.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::request::Refusal;
 use crate::runtime::Instant;
 
-/// The longest transactional id, in bytes: that of a group's id.
+/// Maximum length of a transactional id in bytes, the same as for a group id.
 const ID_BYTES_MAX: usize = 1024;
 
-/// The name under which one producer after the other writes transactions. Cheap to clone.
+/// A producer's `transactional.id`. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct TransactionalId(Arc<str>);
 
@@ -46,7 +46,7 @@ impl fmt::Display for TransactionalId {
     }
 }
 
-/// A producer in one of its epochs.
+/// A producer id and producer epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub id: ProducerId,
@@ -59,17 +59,17 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Which of Kafka's two protocols of transactions a producer speaks.
+/// The version of Kafka's transaction protocol that a producer uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// KIP-98: the producer enlists its partitions itself, and keeps its epoch from one transaction
-    /// to the next.
+    /// KIP-98: the producer calls AddPartitionsToTxn itself, and keeps its epoch across
+    /// transactions.
     V1,
-    /// KIP-890: a partition is enlisted by the first batch, and every end raises the epoch.
+    /// KIP-890: the first batch adds the partition implicitly, and every EndTxn bumps the epoch.
     V2,
 }
 
-/// Who sent batches or offsets that belong to a transaction.
+/// The client that sent transactional batches or offsets.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Sender {
     pub transactional_id: TransactionalId,
@@ -78,17 +78,18 @@ pub(crate) struct Sender {
     pub connected: Instant,
 }
 
-/// The end of a transaction, for one of its partitions.
+/// A commit or abort marker for one partition of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marker {
-    /// Whose transaction it ends: one of exactly this epoch, and no other.
+    /// The marker ends only a transaction with exactly this producer id and epoch.
     pub producer: Identity,
-    /// The epoch that it leaves behind: the same, or the next.
+    /// The producer epoch after the marker: unchanged, or bumped by one.
     pub epoch_after: ProducerEpoch,
     pub outcome: TransactionOutcome,
-    /// Absent where no coordinator has decided: the transaction was hanging.
+    /// `None` when a hanging transaction is aborted without a coordinator.
     pub coordinator_epoch: Option<LeaderEpoch>,
-    /// Of its partition, when it was sent. A later leader may have had its repetition, and the next transaction.
+    /// The partition's leader epoch at send time. Fences a delayed marker, since a later leader may
+    /// already have its retry and the next transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_epoch: Option<LeaderEpoch>,
 }

@@ -1,12 +1,12 @@
-//! Who may write a transaction's batches to a partition: no I/O.
+//! A partition's transaction verification state. No I/O.
 //!
-//! A transactional batch is appended only if its producer's transaction is open in the log, or was
-//! enlisted here since the last marker. Otherwise a batch that comes late would open a transaction
-//! which no coordinator knows, and nobody ends (KIP-890). The coordinator is asked once for each
-//! transaction. A marker voids the question if it is still under way: the answer may be from
-//! before the marker (KAFKA-18575).
+//! A transactional batch is appended only if its transaction is open in the log or was verified
+//! since the last marker. Otherwise a delayed batch would open a hanging transaction (KIP-890).
+//! Each transaction is verified once. A marker invalidates a verification in flight, because the
+//! response may predate the marker (KAFKA-18575).
 //!
-//! Nothing here outlives a role: after a start, or a change of leader, the coordinator is asked again.
+//! The state is discarded on restart and on a role change, after which transactions are verified
+//! again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,17 +14,19 @@ use corelog_protocol::{ProducerEpoch, Sequence};
 
 use super::transaction_request::Identity;
 
-/// Producers whose lowest sequence is remembered. Nothing tells that one has gone whose batches were all refused.
+/// Limit on unknown producers whose lowest sequence is tracked. Nothing else removes the entry of a
+/// producer that leaves after all its batches were rejected.
 const MOST_NEWCOMERS: usize = 256;
 
-/// The producers that are enlisted, or about whom the coordinator is asked. `W` is who waits.
+/// The producers that are verified or being verified. `W` is a waiter.
 ///
-/// Every question is answered, and every enlisted producer gets a marker: both end an entry.
+/// Entries do not leak: every verification gets a response, and every verified producer a marker.
 #[derive(Debug)]
 pub(super) struct Enlistings<W> {
     producers: BTreeMap<Identity, Enlisting<W>>,
     questions: u64,
-    /// Of producers that the log does not know, the lowest sequence that each has offered; the last to offer one at the back.
+    /// The lowest sequence seen from each producer that the log does not know, most recently seen
+    /// last.
     newcomers: VecDeque<(Identity, Sequence)>,
 }
 
@@ -53,8 +55,7 @@ impl<W> Enlistings<W> {
         matches!(self.producers.get(&producer), Some(Enlisting::Asked { .. }))
     }
 
-    /// Notes that a producer has to be enlisted. The number of a question comes out if there is
-    /// none under way already.
+    /// Starts a verification and returns its id, or joins the one in flight and returns `None`.
     pub(super) fn ask(&mut self, producer: Identity, who: Option<W>) -> Option<u64> {
         if let Some(Enlisting::Asked { waiting, .. }) = self.producers.get_mut(&producer) {
             waiting.extend(who);
@@ -69,9 +70,9 @@ impl<W> Enlistings<W> {
         Some(self.questions)
     }
 
-    /// Notes a batch of a producer that the log does not know, and returns the lowest sequence it has offered.
-    /// The log lets such a producer begin anywhere. But if its first batch was sent away to try again, and the
-    /// second got in, the first never could (KAFKA-14920).
+    /// Records a batch from an unknown producer and returns the lowest sequence seen from it. The
+    /// log accepts any first sequence, but if the first batch got a retriable error and the second
+    /// were appended, the first never could be (KAFKA-14920).
     pub(super) fn offered(&mut self, producer: Identity, sequence: Sequence) -> Sequence {
         let before = self.forget_newcomer(producer);
         let lowest = before.map_or(sequence, |it| it.min(sequence));
@@ -87,8 +88,8 @@ impl<W> Enlistings<W> {
         self.newcomers.remove(place).map(|(_, lowest)| lowest)
     }
 
-    /// The same for a producer without transactions, of which nothing else tells where it begins: it may at zero, or
-    /// with the lowest sequence that it has offered before. Otherwise the lowest by now comes out.
+    /// Checks the first sequence of an unknown non-transactional producer. It must be zero, or the
+    /// lowest sequence seen from it before. The error holds the lowest sequence so far.
     pub(super) fn begins(
         &mut self,
         producer: Identity,
@@ -101,7 +102,8 @@ impl<W> Enlistings<W> {
         Ok(())
     }
 
-    /// Takes the coordinator's answer. Who waited for it comes out; `None` if the question is void.
+    /// Applies the coordinator's response and returns the waiters, or `None` if the verification
+    /// was invalidated.
     pub(super) fn answered(
         &mut self,
         producer: Identity,
@@ -121,14 +123,15 @@ impl<W> Enlistings<W> {
         Some(waiting)
     }
 
-    /// Voids every question and every enlisting: another leader may get the markers.
+    /// Invalidates all verifications, since the markers may go to another leader.
     pub(super) fn clear(&mut self) {
         self.producers.clear();
         self.newcomers.clear();
     }
 
-    /// A marker passes that ends the transaction of `ended`. Those whose questions it voids come
-    /// out. It says nothing of later epochs, whose first batch may have overtaken it.
+    /// Clears the state for a marker that ends the transaction of `ended`, and returns the
+    /// producers whose in-flight verifications it invalidates. Later epochs are unaffected: their
+    /// first batch may overtake the marker.
     pub(super) fn marker_passes(&mut self, ended: Identity) -> Vec<Identity> {
         self.forget_newcomer(ended);
         let first = Identity {

@@ -1,8 +1,9 @@
-//! Truncations without proof that the records were never committed.
+//! Quarantines truncated records that may have been committed.
 //!
-//! A leader that is elected from the ISR holds all that was committed, so what a follower cuts for it never was. A
-//! leader that was elected uncleanly, or by comparing logs after crashes, may lack committed records of earlier epochs.
-//! Before a follower cuts such records, it copies them to the quarantine.
+//! A leader elected from the ISR has every committed record, so its followers truncate only
+//! uncommitted ones. A leader elected uncleanly, or by comparing logs after crashes, may lack
+//! committed records of earlier epochs. A follower copies such records to the quarantine before
+//! truncating them.
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
@@ -11,22 +12,23 @@ use super::leader_epochs::LeaderEpochs;
 use super::request::Refusal;
 use super::{Partition, Shared};
 
-/// More is not copied: the replica's whole folder is moved instead, which needs no room and no time.
+/// Above this size the replica's whole directory is moved instead, which is instant and needs no
+/// free space.
 const COPIED_BYTES_MAX: u64 = 64 << 20;
 
 impl Partition {
-    /// The leader may lack committed records of the epochs before this one. To be called with every
-    /// [assignment](Partition::assign), before anything else runs.
+    /// Records that the leader may lack committed records from before `epoch`. Must be called with
+    /// every [assignment](Partition::assign), without yielding in between.
     pub(crate) fn set_unproven_before(&self, epoch: Option<LeaderEpoch>) {
         self.shared.unproven_before.set(epoch);
     }
 }
 
 impl Shared {
-    /// Returns when the records that `mending` removes without proof are durably in the quarantine.
+    /// Durably copies the possibly committed records that `action` would remove to the quarantine.
     ///
     /// # Errors
-    /// They could not be copied: the log stays whole, and is set aside.
+    /// The copy failed. The log is left intact, to be quarantined as a whole.
     pub(super) async fn quarantine_before(&self, mending: Mending) -> Result<(), Refusal> {
         let unproven_before = self.unproven_before.get();
         let from = self.with_leader_epochs(|log| first_unproven(mending, log, unproven_before?));
@@ -50,7 +52,7 @@ impl Shared {
                 Ok(())
             }
             Err(error) => {
-                // It may lead by now, or its topic may be deleted.
+                // Meanwhile the replica may have become leader, or the topic may have been deleted.
                 self.replica.borrow().check_tenure(tenure)?;
                 self.replica.borrow_mut().follower()?;
                 Err(self.set_aside(&format!("{found}. They cannot be copied: {error}")))
@@ -59,7 +61,7 @@ impl Shared {
     }
 }
 
-/// From where on `mending` removes records that may have been committed, if it does.
+/// The first offset that `action` removes and that may have been committed, if any.
 fn first_unproven(
     mending: Mending,
     log: LeaderEpochs<'_>,

@@ -1,11 +1,11 @@
-//! The wait of one fetch for more to read.
+//! A fetch that waits for `min_bytes`.
 
 use super::Shared;
 use super::replica::{More, WaitTicket};
 use crate::runtime::{Instant, oneshot};
 
-/// Returns when `more` has come, at the deadline, when the partition goes away, or
-/// at once when as many fetches wait as may. Dropped, it leaves nothing behind.
+/// Waits until `more` is satisfied, the deadline passes or the partition closes. Returns
+/// immediately at the limit on delayed fetches. Cancel-safe.
 pub(super) async fn wait(shared: &Shared, more: More, deadline: Instant) {
     let (wake, woken) = oneshot::channel();
     let (ticket, timer_is_late) = {
@@ -24,7 +24,7 @@ pub(super) async fn wait(shared: &Shared, more: More, deadline: Instant) {
         shared,
         ticket: Some(ticket),
     };
-    // Woken, or the replica is gone with the wake-up: either way there is news.
+    // An error means that the replica was dropped, which also ends the wait.
     let _ = woken.await;
     place.ticket = None;
 }

@@ -1,9 +1,9 @@
-//! Transactions whose markers are in the log and not committed yet.
+//! Transactions whose markers are in the log but above the high watermark.
 //!
-//! The log takes a transaction for ended when its marker is flushed here. Readers go by what every replica in
-//! sync has: the next leader may not have that marker, and would hold back what this one has shown. After a
-//! start nothing is known of them, which shows nobody a wrong record: an outcome is final before its markers
-//! are written.
+//! The log treats a transaction as ended once its marker is fsynced locally. The last stable offset
+//! must wait for the whole ISR: a new leader without the marker would hide records that this one
+//! has exposed. This state is lost on restart, which exposes no wrong record, because an outcome is
+//! final before its markers are written.
 
 use std::collections::VecDeque;
 
@@ -13,14 +13,15 @@ use super::LogMarks;
 
 #[derive(Debug, Default)]
 pub(super) struct EndedTransactions {
-    /// The log's first unstable offset at the last look.
+    /// The log's first unstable offset at the previous call.
     seen: Option<Offset>,
-    /// Where each began, and an offset behind its marker. There are no more than markers above the high watermark.
+    /// Each transaction's first offset, and an offset past its marker. At most one entry per marker
+    /// above the high watermark.
     ended: VecDeque<(Offset, Offset)>,
 }
 
 impl EndedTransactions {
-    /// Where the earliest transaction begins that is open, or whose marker is not committed.
+    /// The first offset of the earliest transaction that is open or whose marker is not committed.
     pub(super) fn first_unstable(
         &mut self,
         log: LogMarks,
@@ -32,7 +33,7 @@ impl EndedTransactions {
         {
             self.ended.push_back((before, log.log_end_offset));
         }
-        // The log may have been cut since.
+        // The log may have been truncated since.
         let is_committed = |(_, end): &(_, Offset)| log.log_end_offset.min(*end) <= high_watermark;
         while self.ended.front().is_some_and(is_committed) {
             self.ended.pop_front();

@@ -1,26 +1,27 @@
-//! The rules of one replica: who may append and read, how far, and who waits for what.
+//! The state machine of one replica: admission of appends and reads, the high watermark and last
+//! stable offset, and delayed produces and fetches.
 //!
-//! Plain synchronous code. Time comes in as an argument; what is to be done comes out as return
-//! values and [`Answers`]. The log's marks come in through [`Replica::advance`]; nothing here
-//! reads or writes a byte of it.
+//! Synchronous and without I/O. The caller passes in the time, reports the log's offsets through
+//! [`Replica::advance`], and acts on the return values and [`Answers`].
 //!
 //! Invariants:
-//! - `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`, and none of
-//!   the last three ever moves back while the replica leads.
-//! - A produce is answered only when every offset below its end reached the topic's durability as
-//!   it is *now*: here for acks=1, on every replica in sync for acks=all. A mark of the log is
-//!   "everything below", so this holds whatever level the earlier appends were made at. What belongs
-//!   to a transaction waits for `sync` on every topic.
-//! - Nobody waits through a change of role.
 //!
-//! `P` and `F` are whom to answer and whom to wake; the replica only hands them back.
+//! - `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`. The last three
+//!   never decrease while the replica leads.
+//! - A produce is acknowledged only when all offsets up to its end have reached the topic's
+//!   *current* durability: locally for acks=1, on the whole ISR for acks=all. The log's end offsets
+//!   cover everything below them, so this holds whatever the durability of earlier appends.
+//!   Transactional data waits for `sync` on every topic.
+//! - No request stays pending across a role change.
 //!
-//! | file | holds |
+//! `P` and `F` are opaque handles for responding to a produce and waking a fetch.
+//!
+//! | file | contents |
 //! |---|---|
-//! | `role` | leading, following, and the change between them |
-//! | `produces`, `unflushed` | what may be appended, and who waits for an append |
-//! | `reads` | what may be read or deleted, and who waits for more |
-//! | `start` | whether the log's start holds under the next leader too |
+//! | `role` | leader and follower roles, and transitions |
+//! | `produces`, `fsync_waiters` | append checks and pending produces |
+//! | `reads` | read and deletion checks, delayed fetches |
+//! | `start` | whether the log start offset survives a failover |
 //! | `ended` | transactions whose markers are not committed yet |
 
 mod ended;
@@ -56,13 +57,13 @@ pub(crate) struct Replica<P, F> {
     leader_epoch: LeaderEpoch,
     role: Role,
     tenure: Tenure,
-    /// The partition has no other replica: what is durable here is committed.
+    /// The partition has a single replica, so locally durable means committed.
     is_alone: bool,
-    /// A coordinator writes to it.
+    /// The partition is a group or transaction coordinator's log.
     is_ledger: bool,
     config: ReplicaConfig,
     log_start_offset: Offset,
-    /// Every replica that may lead next has deleted what lies below.
+    /// Every electable replica has deleted the records below this offset.
     settled_start: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
@@ -74,25 +75,25 @@ pub(crate) struct Replica<P, F> {
     /// Appends above the high watermark, in offset order. Bounded by the log's memory, which an
     /// append waits for before it gets here, and by [`Replica::waits_for_followers`].
     unreached: VecDeque<UnreachedAppend<P>>,
-    /// So many of the first ones are durable here.
+    /// Number of leading `pending_appends` that are locally durable.
     durable_here: usize,
     /// Retries of appends above the high watermark.
     retries: Vec<WaitingRetry<P>>,
     unflushed: Unflushed<P>,
-    /// The last append that belonged to a transaction, or may have.
+    /// The last append that was, or may have been, transactional.
     last_transactional: Option<Produced>,
-    /// Everything below has reached `sync` on every replica in sync.
+    /// Everything below is fsynced on the whole ISR.
     flushed_end_offset: Offset,
     fetches: Vec<WaitingFetch<F>>,
     next_ticket: u64,
-    /// No later than the earliest deadline of anything that waits. An answer that came in time
-    /// leaves it behind, so that answering costs no search: the next expiry finds out.
+    /// A lower bound on the deadlines of pending requests. Completing a request does not update it,
+    /// which avoids a scan; the next `expire` does.
     earliest_deadline: Option<Instant>,
-    /// Why nothing is served any more.
+    /// Once closed, the error for all requests.
     closed: Option<Refusal>,
 }
 
-/// What the topic's configuration means to a replica.
+/// The topic settings that a replica uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReplicaConfig {
     pub(crate) durability: Durability,
@@ -101,7 +102,7 @@ pub(crate) struct ReplicaConfig {
     pub(crate) rules: AppendRules,
 }
 
-/// How far the log reaches.
+/// The local log's offsets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogMarks {
     pub(crate) log_start_offset: Offset,
@@ -110,15 +111,15 @@ pub(crate) struct LogMarks {
     pub(crate) durable_end_offset: Offset,
     /// Everything below has reached `sync`.
     pub(crate) flushed_end_offset: Offset,
-    /// Where the earliest transaction begins that is open, or whose marker is not flushed.
+    /// The first offset of the earliest transaction that is open or whose marker is not fsynced.
     pub(crate) first_unstable_offset: Option<Offset>,
 }
 
-/// Answers and wake-ups that a call brought about.
+/// Produce responses to send and fetches to wake after a call into the replica.
 #[derive(Debug)]
 pub(crate) struct Answers<P, F> {
     pub(crate) produces: Vec<(P, ProduceOutcome)>,
-    /// Look again: there is more to read, or the time is over, or the partition is gone.
+    /// Fetches to retry because data arrived, they timed out, or the partition closed.
     pub(crate) fetches: Vec<F>,
 }
 
@@ -132,8 +133,8 @@ impl<P, F> Default for Answers<P, F> {
 }
 
 impl<P, F> Replica<P, F> {
-    /// Takes over a log as it was opened, with the high watermark that was kept of it. A leader is
-    /// yet to [begin its epoch](Replica::begin_epoch).
+    /// Creates the replica for a newly opened log and its checkpointed high watermark. A leader
+    /// must then [begin its epoch](Replica::begin_epoch).
     pub(crate) fn new(
         assignment: &Assignment<'_>,
         config: ReplicaConfig,
@@ -193,17 +194,17 @@ impl<P, F> Replica<P, F> {
         &self.config.rules
     }
 
-    /// Takes a changed configuration. Appends that wait are answered at the new durability; the
-    /// caller advances the replica with that level's mark right after.
+    /// Applies a new configuration. Pending appends complete at the new durability, so the caller
+    /// must follow up with `advance`, passing that level's end offset.
     pub(crate) fn configure(&mut self, config: ReplicaConfig) {
         self.config = config;
     }
 
-    /// Takes the log's marks as they are now, raises the high watermark, and answers every
-    /// produce and wakes every fetch that this satisfies.
+    /// Applies the log's current offsets, advances the high watermark, and completes the produces
+    /// and fetches that are now satisfied.
     ///
-    /// The high watermark is the lowest offset that reached the topic's durability, over this
-    /// replica and the others that count.
+    /// The high watermark is the lowest durable end offset of this replica, the ISR and any joining
+    /// followers.
     pub(crate) fn advance(&mut self, log: LogMarks, answers: &mut Answers<P, F>) {
         assert!(log.durable_end_offset <= log.log_end_offset);
         let began_at = self.epoch_start();
@@ -214,8 +215,8 @@ impl<P, F> Replica<P, F> {
         if self.settled_start < self.log_start_offset {
             self.settle_start_by_followers();
         }
-        // An append is in the log a moment before `appended` tells of it; what is not told of is
-        // not readable yet, or its answer would be skipped.
+        // An append reaches the log shortly before `appended` reports it. Ignore it until then, or
+        // its response would be skipped.
         let durable_end = log.durable_end_offset.min(self.log_end_offset);
         let flushed_end = log.flushed_end_offset.min(self.log_end_offset);
         let durability = self.config.durability;
@@ -224,13 +225,14 @@ impl<P, F> Replica<P, F> {
         }
         let elsewhere = self.ends_elsewhere();
         let shown = self.high_watermark;
-        // After durability was raised, the new level's mark may lie below what readers were
-        // shown at the old one. They keep it; produces wait for the new level.
+        // After the durability is raised, the new level's end offset may be below the high
+        // watermark. The high watermark stays, and produces wait for the new level.
         self.high_watermark = shown.max(durable_end.min(elsewhere.durable));
         self.flushed_end_offset = (self.flushed_end_offset).max(flushed_end.min(elsewhere.flushed));
         self.raise_last_stable_offset(log);
         self.answer_produces(durable_end, answers);
-        // Nobody has counted the bytes that the leader found in its log.
+        // `readable_bytes` excludes records from earlier epochs, so exposing those wakes every
+        // fetch.
         let (has_risen, leads) = (shown < self.high_watermark, self.leads());
         let shows_inherited = has_risen && Some(shown) < began_at;
         let (bytes, stable) = (self.readable_bytes, self.last_stable_offset);
@@ -240,7 +242,7 @@ impl<P, F> Replica<P, F> {
         });
     }
 
-    /// A log that this replica does not write as a leader may have been cut, or begun anew.
+    /// Adopts the log's offsets even if they decreased: a follower's log may be truncated or reset.
     fn take_ends(&mut self, log: LogMarks) {
         (self.log_start_offset, self.log_end_offset) = (log.log_start_offset, log.log_end_offset);
         self.high_watermark = (self.high_watermark).clamp(log.log_start_offset, log.log_end_offset);
@@ -254,7 +256,7 @@ impl<P, F> Replica<P, F> {
             false => self.ended.first_unstable(log, self.high_watermark),
         };
         let stable = match unstable {
-            // Its first records may have been deleted.
+            // The transaction's first records may have been deleted.
             Some(unstable) => unstable.max(log.log_start_offset).min(self.high_watermark),
             None => self.high_watermark,
         };
@@ -266,8 +268,8 @@ impl<P, F> Replica<P, F> {
         self.earliest_deadline
     }
 
-    /// Answers what has waited until its deadline. The records of a produce that timed out stay
-    /// in the log and may yet become readable.
+    /// Completes the requests whose deadline has passed. The records of a timed-out produce stay in
+    /// the log and may still be committed.
     pub(crate) fn expire(&mut self, now: Instant, answers: &mut Answers<P, F>) {
         let of_produces = self.expire_produces(now, answers);
         self.wake_fetches(answers, |fetch| fetch.deadline <= now);
@@ -275,19 +277,19 @@ impl<P, F> Replica<P, F> {
         self.earliest_deadline = of_fetches.chain(of_produces).min();
     }
 
-    /// Serves nothing from now on: `refusal` says why, to those who wait and to all who come.
+    /// Fails all pending and future requests with `rejection`.
     pub(crate) fn close(&mut self, refusal: Refusal, answers: &mut Answers<P, F>) {
         self.send_everybody_away(&refusal, answers);
         self.closed = Some(refusal);
     }
 
-    /// Why nothing is served any more, if so.
+    /// The error for all requests, if the replica is closed.
     pub(crate) fn closed(&self) -> Option<&Refusal> {
         self.closed.as_ref()
     }
 
-    /// The answer that carries `refusal`. Only a leader's marks say anything; a follower says
-    /// where the leader is, or to a reader that is out of range where the leader's log starts.
+    /// Builds an error response. A leader attaches its offsets. A follower attaches a leader hint
+    /// or, for OFFSET_OUT_OF_RANGE, the leader's log start offset.
     pub(crate) fn refused<T>(&self, refusal: Refusal) -> Outcome<T> {
         match &self.role {
             Role::Leader(_) => Outcome::refused(refusal, Some(self.marks())),
@@ -311,8 +313,8 @@ impl<P, F> Replica<P, F> {
         self.earliest_deadline = None;
     }
 
-    /// Kafka's fencing (KIP-320): an older epoch has missed a change of leader, a newer one has
-    /// heard of a change before this broker did.
+    /// Leader epoch fencing (KIP-320). An older epoch means that the caller missed a leader change;
+    /// a newer one, that this broker has not applied it yet.
     pub(crate) fn check_leader_epoch(&self, epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
         let Some(epoch) = epoch else {
             return Ok(());

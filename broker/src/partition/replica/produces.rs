@@ -1,4 +1,5 @@
-//! What may be appended, and when whoever brought it is answered.
+//! Admission checks for appends, and produces that wait for durability or replication (Kafka's
+//! produce purgatory).
 
 use corelog_protocol::{Acks, Durability, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
@@ -8,30 +9,31 @@ use crate::partition::canary::{Canary, is_planted};
 use crate::partition::request::{Outcome, ProduceOutcome, Produced, Refusal};
 use crate::runtime::Instant;
 
-/// The most retries that wait on one partition for the durability of what they repeat. One more is
-/// told to come again, which it does anyway when an answer takes long.
+/// Limit per partition on duplicates waiting for their originals to become durable. Further ones
+/// get REQUEST_TIMED_OUT, as they would after a long wait.
 pub(crate) const MAX_WAITING_RETRIES: usize = 16_384;
 
-/// So many appends, or so many bytes, may wait for followers; then the mailbox waits.
+/// Limits on appends above the high watermark. At either limit the task stops taking produces from
+/// the mailbox.
 pub(super) const MAX_UNREPLICATED_APPENDS: usize = 65_536;
 pub(super) const MAX_UNREPLICATED_BYTES: u64 = 64 << 20;
 
-/// Room that an empty line of appends keeps after a change of role.
+/// Capacity that the queue of pending appends retains after a role change.
 const KEPT_APPENDS: usize = 16;
 
-/// An append that the log has taken.
+/// A completed append to the local log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Appended {
     pub(crate) produced: Produced,
     pub(crate) bytes: u64,
-    /// It holds batches of a transaction, or a marker.
+    /// Contains transactional batches or a marker.
     pub(crate) is_transactional: bool,
 }
 
-/// A produce that the log holds already.
+/// A duplicate produce: all its batches are already in the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retry {
-    /// Where the first attempt came to stand.
+    /// The offsets of the original append.
     pub(crate) held: Produced,
     /// Everything below has reached the topic's durability here.
     pub(crate) durable_end: Offset,
@@ -45,7 +47,7 @@ pub(super) struct UnreachedAppend<P> {
     /// `appended_bytes` after this append.
     appended_bytes: u64,
     acks: Acks,
-    /// Who waits for it; nobody after a time-out.
+    /// The reply handle and its deadline; `None` once a response has been sent.
     waiting: Option<(P, Instant)>,
 }
 
@@ -75,14 +77,14 @@ impl<P, F> Replica<P, F> {
         self.config.rules.check(writer, batches, now)
     }
 
-    /// Whether a marker may be appended now. No rule of the topic applies to it.
+    /// Checks that a marker may be appended now. The topic's validation rules do not apply.
     pub(crate) fn check_marker(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
         self.check_enough_in_sync()
     }
 
-    /// Notes what the log appended and answers `reply` when `acks` is satisfied.
+    /// Records an append, and completes `reply` once `acks` is satisfied.
     pub(crate) fn appended(
         &mut self,
         append: Appended,
@@ -92,7 +94,8 @@ impl<P, F> Replica<P, F> {
         answers: &mut Answers<P, F>,
     ) {
         let produced = append.produced;
-        // The produce may begin below the log's end, with what an earlier attempt appended of it.
+        // The base offset may be below the log end offset if an earlier attempt was partially
+        // appended.
         assert!(
             produced.last_offset >= self.log_end_offset,
             "appends come in offset order"
@@ -126,8 +129,8 @@ impl<P, F> Replica<P, F> {
         });
     }
 
-    /// Notes the first batches of a produce whose later ones the log refused. They are in the log,
-    /// so they become readable, but whoever sent them was told of the refusal.
+    /// Records batches that reached the log although their produce failed or timed out. They become
+    /// readable, but need no response.
     pub(crate) fn appended_in_part(&mut self, append: Appended) {
         self.log_end_offset = next_offset(append.produced.last_offset);
         self.appended_bytes += append.bytes;
@@ -142,8 +145,7 @@ impl<P, F> Replica<P, F> {
         });
     }
 
-    /// Answers a produce whose batches are all in the log, once they are as durable as the topic asks
-    /// for.
+    /// Acknowledges a duplicate produce once the original has reached the topic's durability.
     pub(crate) fn retried(&mut self, retry: Retry, reply: P, answers: &mut Answers<P, F>) {
         let Retry {
             held,
@@ -155,7 +157,7 @@ impl<P, F> Replica<P, F> {
         let durable_end = durable_end.min(self.log_end_offset);
         let is_durable = match acks {
             _ if is_planted(Canary::RetryNotAwaited) => true,
-            // A lone replica's high watermark may not have heard of the last flush yet.
+            // A single replica skips this, as its high watermark may lag the latest fsync.
             Acks::All if !self.is_alone => held.last_offset < durable_end.min(self.high_watermark),
             _ => held.last_offset < durable_end,
         };
@@ -178,7 +180,7 @@ impl<P, F> Replica<P, F> {
         answers.produces.push((reply, outcome));
     }
 
-    /// Answers for batches of a transaction that are all in the log, once they are flushed.
+    /// Acknowledges a duplicate transactional produce once the original is fsynced on the ISR.
     pub(crate) fn retried_in_transaction(
         &mut self,
         held: Produced,
@@ -200,14 +202,15 @@ impl<P, F> Replica<P, F> {
         answers.produces.push((reply, outcome));
     }
 
-    /// No batch or marker from here on has been answered for as flushed.
+    /// The end of the transactional batches and markers that may have been acknowledged as fsynced.
     pub(crate) fn flushed_transactions_end(&self) -> Offset {
         self.last_transactional.map_or(Offset::ZERO, |last| {
             next_offset(last.last_offset).min(self.flushed_end_offset)
         })
     }
 
-    /// Answers for a marker that has nothing to end. It may repeat one that is not flushed yet.
+    /// Acknowledges a marker that has no transaction to end. It may duplicate one that is not
+    /// fsynced yet, so it waits for the last transactional append.
     pub(crate) fn marker_not_needed(
         &mut self,
         deadline: Instant,
@@ -227,14 +230,15 @@ impl<P, F> Replica<P, F> {
             .push((reply, Outcome::ok(nothing, self.marks())));
     }
 
-    /// Followers are so far behind that no further produce is taken from the mailbox.
+    /// Whether followers lag so far that the task must stop taking produces from the mailbox.
     pub(crate) fn waits_for_followers(&self) -> bool {
         !self.is_alone
             && (self.unreached.len() >= MAX_UNREPLICATED_APPENDS
                 || self.appended_bytes - self.readable_bytes >= MAX_UNREPLICATED_BYTES)
     }
 
-    /// Answers all whom the marks satisfy. Everything below `durable_end` is durable here.
+    /// Completes the produces whose `acks` are satisfied. `durable_end` is the local durable end
+    /// offset.
     pub(super) fn answer_produces(&mut self, durable_end: Offset, answers: &mut Answers<P, F>) {
         let marks = self.marks();
         let committed_end = durable_end.min(self.high_watermark);
@@ -271,7 +275,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// Refuses those whose deadline is over, and returns the earliest of the others.
+    /// Fails the produces that have timed out, and returns the earliest remaining deadline.
     pub(super) fn expire_produces(
         &mut self,
         now: Instant,
@@ -302,8 +306,8 @@ impl<P, F> Replica<P, F> {
         deadlines.chain(self.unflushed.earliest_deadline()).min()
     }
 
-    /// Refuses every produce that waits: nothing more will become durable, or not under this leader.
-    /// Reads go on.
+    /// Fails all pending produces, when nothing more can become durable under this leader. Reads
+    /// are unaffected.
     pub(crate) fn refuse_waiting_produces(
         &mut self,
         refusal: &Refusal,
@@ -324,8 +328,9 @@ impl<P, F> Replica<P, F> {
         self.answer_retries(answers, |_| Some(refused.clone()));
     }
 
-    /// Below the minimum nothing is committed, and coordinators and markers have no deadline: who waits for the
-    /// followers is told. Who waits for this replica alone goes on.
+    /// If the ISR is below `min.insync.replicas`, fails the produces that wait for followers with
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND. Coordinator writes and markers have no timeout and would
+    /// otherwise hang. acks=1 produces are unaffected.
     pub(super) fn refuse_below_the_minimum(&mut self, answers: &mut Answers<P, F>) {
         let Err(refusal) = self.check_enough_in_sync() else {
             return;
@@ -347,7 +352,7 @@ impl<P, F> Replica<P, F> {
         });
     }
 
-    /// Forgets the appends of a role that is over. Nobody waits for them any more.
+    /// Drops the previous role's appends. Their produces must already have been failed.
     pub(super) fn forget_appends(&mut self) {
         self.unreached.clear();
         self.unreached.shrink_to(KEPT_APPENDS);
@@ -357,14 +362,14 @@ impl<P, F> Replica<P, F> {
         self.flushed_end_offset = Offset::ZERO;
     }
 
-    /// True while somebody waits for an append to reach the topic's durability.
+    /// Whether any produce is still waiting for its response.
     pub(crate) fn has_waiting_produces(&self) -> bool {
         !self.retries.is_empty()
             || self.unflushed.len() > 0
             || self.unreached.iter().any(|append| append.waiting.is_some())
     }
 
-    /// Below the minimum the high watermark stands still: the records would only wait for their deadline.
+    /// Fails fast below `min.insync.replicas`, where the high watermark cannot advance.
     fn check_enough_in_sync(&self) -> Result<(), Refusal> {
         match self.in_sync().and_then(|in_sync| in_sync.shortage()) {
             None => Ok(()),
@@ -378,7 +383,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// Answers the retries that `outcome` has one for, in the order in which they came.
+    /// Completes, in arrival order, the retries for which `outcome` returns a result.
     fn answer_retries(
         &mut self,
         answers: &mut Answers<P, F>,

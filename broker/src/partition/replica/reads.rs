@@ -1,4 +1,4 @@
-//! What may be read, asked and deleted, and the fetches that wait for more.
+//! Checks for Fetch, ListOffsets and DeleteRecords, and delayed fetches (Kafka's fetch purgatory).
 
 use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offset};
 
@@ -9,11 +9,11 @@ use crate::partition::canary::{Canary, is_planted};
 use crate::partition::request::Refusal;
 use crate::runtime::Instant;
 
-/// The most fetches that wait on one partition. One more is answered at once with what there is,
-/// which a reader has to expect anyway.
+/// Limit on delayed fetches per partition. Further ones return immediately with the available data,
+/// which the protocol allows.
 pub(crate) const MAX_WAITING_FETCHES: usize = 16_384;
 
-/// What a reader asks for.
+/// The fields of a fetch that determine its readable range.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadRequest {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
@@ -22,27 +22,27 @@ pub(crate) struct ReadRequest {
     pub(crate) isolation: IsolationLevel,
 }
 
-/// What a reader may have.
+/// The result of validating a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadDecision {
     /// Read up to `until`.
     Read { until: Offset, more: More },
-    /// The reader's log parted from this one: the last epoch both have, and its end here.
+    /// The consumer has diverged from this log: the last common epoch, and its end offset here.
     Diverged { epoch: LeaderEpoch, end: Offset },
 }
 
-/// What a reader waits for who has all there is for it.
+/// The condition that completes a delayed fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct More {
-    /// The bytes below the high watermark, from which a wait counts. Absent where a transaction
-    /// holds the reader back: the bytes that it will get are there already.
+    /// The value that the replica's `readable_bytes` must reach. `None` if an open transaction
+    /// blocks the consumer, since its data is already below the high watermark.
     readable_bytes: Option<u64>,
-    /// Who reads committed has nothing new before the last stable offset is beyond this one.
+    /// For read_committed: the offset that the last stable offset must exceed.
     stable_beyond: Option<Offset>,
 }
 
 impl More {
-    /// The wait for so many bytes more.
+    /// Raises the threshold by `missing` bytes.
     pub(crate) fn bytes(self, missing: u64) -> Self {
         Self {
             readable_bytes: self.readable_bytes.map(|bytes| bytes + missing),
@@ -50,7 +50,7 @@ impl More {
         }
     }
 
-    /// A follower counts no bytes: whatever a reader may have beyond what it had is enough.
+    /// A follower does not count bytes, so any newly readable record completes the fetch.
     pub(super) fn has_some(self, has_risen: bool, last_stable_offset: Offset) -> bool {
         (self.stable_beyond).map_or(has_risen, |it| it < last_stable_offset)
     }
@@ -61,7 +61,7 @@ impl More {
     }
 }
 
-/// Names one waiting fetch, so that a reader that goes away can take it back.
+/// Identifies a delayed fetch, for cancellation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WaitTicket(u64);
 
@@ -74,9 +74,9 @@ pub(super) struct WaitingFetch<F> {
 }
 
 impl<P, F> Replica<P, F> {
-    /// What a reader may have now.
+    /// Validates a fetch on the leader and returns its readable range.
     ///
-    /// `end_of_epoch` is [`LeaderEpochs::end_of`](crate::partition::leader_epochs::LeaderEpochs::end_of).
+    /// `end_of_epoch` is `LeaderEpochs::end_of`.
     pub(crate) fn check_read(
         &self,
         request: ReadRequest,
@@ -87,9 +87,12 @@ impl<P, F> Replica<P, F> {
         self.bound_read(request, end_of_epoch)
     }
 
-    /// As [`Replica::check_read`], where a follower will do (KIP-392). It shows what it knows to be committed. Its
-    /// log may be shorter than the leader's at both ends, and a reader that is out of range gives its position up: so
-    /// it says that only of an offset that the leader has deleted too.
+    /// Like [`Replica::check_read`], but a follower may serve the fetch up to its own high
+    /// watermark (KIP-392).
+    ///
+    /// A follower's log may be shorter than the leader's at both ends, and OFFSET_OUT_OF_RANGE
+    /// makes a consumer reset its position. So that error is returned only for offsets that the
+    /// leader has deleted too; otherwise the consumer is redirected to the leader.
     pub(crate) fn check_near_read(
         &self,
         request: ReadRequest,
@@ -136,8 +139,8 @@ impl<P, F> Replica<P, F> {
             }
         }
         let from = request.fetch_offset;
-        // Up to the log end a reader is early, not wrong: the leader before may have shown it more.
-        // Told that it is out of range, it would give its position up.
+        // An offset between the high watermark and the log end offset is valid: the previous leader
+        // may have exposed it. OFFSET_OUT_OF_RANGE would make the consumer reset its position.
         if from < self.log_start_offset || from > self.log_end_offset {
             return Err(self.out_of_range(from));
         }
@@ -150,7 +153,7 @@ impl<P, F> Replica<P, F> {
         Ok(ReadDecision::Read { until, more })
     }
 
-    /// Checks a question about offsets and returns where readable offsets end.
+    /// Validates a ListOffsets request and returns the end of the readable range.
     pub(crate) fn check_query(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -161,8 +164,8 @@ impl<P, F> Replica<P, F> {
         Ok(self.read_end(isolation))
     }
 
-    /// A new leader's high watermark may be below what the one before has shown, until it reaches the
-    /// start of its own epoch. Told of that end, a client would go back (KIP-207).
+    /// Fails with OFFSET_NOT_AVAILABLE until a new leader's high watermark reaches its epoch's
+    /// start offset. Before that, the latest offset could appear to move backwards (KIP-207).
     pub(crate) fn check_end_is_known(&self) -> Result<(), Refusal> {
         let is_known = |start| start <= self.high_watermark || is_planted(Canary::EndListedEarly);
         match self.is_alone || self.epoch_start().is_some_and(is_known) {
@@ -175,8 +178,8 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// Where the log shall start for a reader's wish to delete, at most at the high watermark:
-    /// nothing is deleted that a crash could take back, or that nobody could read yet.
+    /// Validates a DeleteRecords request and returns the new log start offset. It cannot exceed the
+    /// high watermark, so only committed, readable records are deleted.
     pub(crate) fn check_deletion(
         &self,
         leader_epoch: Option<LeaderEpoch>,
@@ -224,7 +227,8 @@ impl<P, F> Replica<P, F> {
         )
     }
 
-    /// Lets a fetch wait for more. `None`: it has come, or as many wait as may.
+    /// Registers a delayed fetch. Returns `None` if its condition already holds or the limit is
+    /// reached.
     pub(crate) fn wait_for(
         &mut self,
         more: More,
@@ -248,7 +252,7 @@ impl<P, F> Replica<P, F> {
         Some(ticket)
     }
 
-    /// Takes back a wait whose reader went away.
+    /// Removes a cancelled fetch.
     pub(crate) fn forget_fetch(&mut self, ticket: WaitTicket) {
         if let Some(index) = self.fetches.iter().position(|f| f.ticket == ticket) {
             self.fetches.swap_remove(index);
@@ -287,7 +291,7 @@ impl<P, F> Replica<P, F> {
         self.give_back_memory();
     }
 
-    /// A crowd of readers must not leave its list behind on a partition that falls idle.
+    /// Frees the list after a burst of fetches, so that an idle partition does not retain it.
     fn give_back_memory(&mut self) {
         const KEPT: usize = 64;
         if self.fetches.is_empty() && self.fetches.capacity() > KEPT {

@@ -1,10 +1,12 @@
-//! Leading, following, and the change from one to the other.
+//! The leader and follower roles, and the transitions between them.
 //!
-//! A change of role first refuses all who wait. Otherwise the next leader's records would move the high
-//! watermark over their offsets, and they would be told that lost records are safe (KAFKA-20634). A leader in
-//! a new epoch has changed its role too: others may have led in between. That cannot be where there are no
-//! others, or where the epoch is the very next one: then who waits goes on waiting. Refused, they would send again what
-//! the log keeps.
+//! A role change first fails all pending requests. Otherwise the next leader's records would move
+//! the high watermark past their offsets, and lost records would be acknowledged (KAFKA-20634).
+//!
+//! Leading in a new epoch also counts as a role change, because another broker may have led in
+//! between. That is impossible with a single replica or if the epoch increased by exactly one.
+//! Requests then stay pending, since failing them would make producers resend records that the log
+//! keeps.
 
 use corelog_protocol::{ErrorCode, Offset, RouteHint};
 
@@ -18,31 +20,31 @@ use crate::partition::request::{Produced, Refusal};
 #[derive(Debug)]
 pub(super) enum Role {
     Leader(Leadership),
-    /// Also of nobody.
+    /// Also the role while the partition has no leader.
     Follower(Follower),
 }
 
 #[derive(Debug)]
 pub(super) struct Leadership {
-    /// The log end at which it took over. Absent while the role before is still writing.
+    /// The epoch's start offset. `None` while a write of the previous role or epoch is in progress.
     began_at: Option<Offset>,
-    /// It has led until just now, and an append that is under way is its own.
+    /// The replica also led the previous epoch, so any append in progress is its own.
     goes_on: bool,
-    /// Absent where the partition has no other replica.
+    /// `None` for a single-replica partition.
     in_sync: Option<Box<InSync>>,
 }
 
-/// Tells one stay in a role from the next. Whoever has waited looks whether it is still the same.
+/// Incremented on each role change. Compare it after an `.await` to detect one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tenure(u64);
 
-/// What an assignment has brought about.
+/// The effect of applying an assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     None,
-    /// It leads on in another epoch, and nobody else has led in between.
+    /// Still the leader, in a new epoch, with no other leader in between.
     Epoch,
-    /// All who wait are refused with this.
+    /// The role changed. Pending requests fail with this error.
     Role(Refusal),
 }
 
@@ -73,8 +75,8 @@ impl Leadership {
 }
 
 impl<P, F> Replica<P, F> {
-    /// Takes what the metadata says now. After a change the caller has a leader
-    /// [begin its epoch](Replica::begin_epoch).
+    /// Applies an assignment. After any change, the caller must have a leader [begin its
+    /// epoch](Replica::begin_epoch).
     pub(crate) fn assign(
         &mut self,
         assignment: &Assignment<'_>,
@@ -93,7 +95,7 @@ impl<P, F> Replica<P, F> {
                 Change::None
             }
             Role::Leader(_) if is_to_lead && stays_alone => Change::Epoch,
-            // Its followers begin anew, as with any leader.
+            // Followers repeat the divergence check, as in any new epoch.
             Role::Leader(leadership) if is_to_lead && is_next_epoch && !self.is_ledger => {
                 leadership.goes_on |= leadership.began_at.take().is_some();
                 leadership.in_sync = None;
@@ -118,18 +120,21 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// From now on nobody waits for followers through a new epoch: a coordinator ends with its own, and the shard waits
-    /// for that before it applies the image that may let a dead follower go.
+    /// Makes every epoch bump of a replicated partition fail its pending produces. A coordinator
+    /// ends with its epoch, and the shard waits for that before it applies the next image, which
+    /// may be the one that removes a dead follower from the ISR.
     pub(crate) fn become_ledger(&mut self) {
         self.is_ledger = true;
     }
 
-    /// It is told of every append, also while its epoch has not begun.
+    /// Whether every append is reported through `appended`, which can hold before the epoch has
+    /// begun.
     pub(super) fn knows_its_log_end(&self) -> bool {
         matches!(&self.role, Role::Leader(it) if it.began_at.is_some() || it.goes_on)
     }
 
-    /// Its broker is no replica any more. Whoever is refused from now on is told of that leader.
+    /// Becomes a follower because the replica was reassigned. Later errors carry `leader` as their
+    /// hint.
     pub(crate) fn step_down(&mut self, leader: Option<RouteHint>) {
         self.role = Role::Follower(Follower::new(&Assignment {
             leader: leader.map_or(Leader::Nobody, Leader::Other),
@@ -138,7 +143,8 @@ impl<P, F> Replica<P, F> {
         self.tenure.0 += 1;
     }
 
-    /// Nothing of an earlier role is on its way into the log any more: a leader takes it over as it is.
+    /// Starts the leader's epoch at the log end offset. No write of an earlier role may be in
+    /// progress.
     pub(crate) fn begin_epoch(&mut self, log: LogMarks) {
         let Role::Leader(Leadership {
             began_at: began_at @ None,
@@ -149,7 +155,8 @@ impl<P, F> Replica<P, F> {
         };
         *began_at = Some(log.log_end_offset);
         self.take_ends(log);
-        // What it has found may end in a marker that no other replica has. A repetition of it waits.
+        // The log may end in a marker that is not yet replicated or fsynced. A duplicate of it must
+        // wait.
         if !self.is_alone || log.flushed_end_offset < log.log_end_offset {
             let last = log.log_end_offset.get() - 1;
             self.last_transactional = (last >= 0).then(|| Produced {
@@ -168,7 +175,8 @@ impl<P, F> Replica<P, F> {
         self.is_alone
     }
 
-    /// The only replica need not lead for that: on a full disk it may need the room to get there.
+    /// A single replica enforces retention even while not the leader: on a full disk it may need
+    /// the space to become one.
     pub(crate) fn decides_log_start(&self) -> bool {
         self.leads() || self.is_alone
     }
@@ -177,7 +185,7 @@ impl<P, F> Replica<P, F> {
         self.tenure
     }
 
-    /// The log end at which a leader took over, once it has.
+    /// The start offset of the leader's epoch, once it has begun.
     pub(crate) fn epoch_start(&self) -> Option<Offset> {
         match &self.role {
             Role::Leader(leadership) => leadership.began_at,
@@ -185,7 +193,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// What a client is told if this replica does not lead.
+    /// NOT_LEADER_OR_FOLLOWER, if this replica is a follower.
     pub(crate) fn not_leading(&self) -> Option<Refusal> {
         match &self.role {
             Role::Leader(_) => None,
@@ -193,7 +201,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// It is open, and it leads.
+    /// Fails unless the replica is open and is the leader.
     pub(crate) fn check_leads(&self) -> Result<(), Refusal> {
         match &self.closed {
             Some(refusal) => Err(refusal.clone()),
@@ -201,7 +209,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// Its role has not changed since.
+    /// Fails if the role has changed since `role_generation` was read.
     pub(crate) fn check_tenure(&self, tenure: Tenure) -> Result<(), Refusal> {
         match tenure == self.tenure {
             true => Ok(()),
@@ -209,7 +217,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// The followers of a leader that has some.
+    /// The ISR state, on the leader of a replicated partition.
     pub(in crate::partition) fn in_sync(&self) -> Option<&InSync> {
         match &self.role {
             Role::Leader(leadership) => leadership.in_sync.as_deref(),
@@ -224,7 +232,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// The follower that it is, if it is open.
+    /// The follower state. Fails if the replica is closed or is the leader.
     pub(in crate::partition) fn follower(&mut self) -> Result<&mut Follower, Refusal> {
         match (&self.closed, &mut self.role) {
             (Some(refusal), _) => Err(refusal.clone()),
@@ -236,10 +244,10 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    /// How far the other replicas let this one's marks rise.
+    /// The limit that the other replicas put on this one's high watermark.
     pub(super) fn ends_elsewhere(&self) -> Ends {
         match &self.role {
-            // The log may yet be cut.
+            // A truncation may still be in progress.
             Role::Leader(Leadership { began_at: None, .. }) => Ends::NONE,
             _ if self.is_alone => Ends::ALL,
             Role::Leader(leadership) => leadership

@@ -1,8 +1,9 @@
-//! Whether the log's start may be told.
+//! Keeps the log start offset that clients see from moving backwards across failovers.
 //!
-//! Followers delete first, and the leader last. If it ends in between, the next one may start later than a replica that
-//! leads after it. So a start is told only once it is *settled*: every replica that may lead has it. Followers hear
-//! that from their leader, so a new leader seldom has to wait.
+//! Followers delete first and the leader last. If the leader fails in between, the replicas are
+//! left with different log start offsets. So one is exposed only when it is *settled*: every
+//! electable replica has reached it. The leader replicates the settled offset, so a new leader
+//! rarely has to wait.
 
 use corelog_protocol::{ErrorCode, Offset};
 
@@ -10,12 +11,12 @@ use super::Replica;
 use crate::partition::request::Refusal;
 
 impl<P, F> Replica<P, F> {
-    /// No later leader starts before this.
+    /// A lower bound on the log start offset of every future leader.
     pub(crate) fn settled_start(&self) -> Offset {
         self.settled_start.min(self.log_start_offset)
     }
 
-    /// All other replicas that may lead have deleted what lies below `start`.
+    /// Records that all other electable replicas have deleted the records below `start`.
     pub(crate) fn settle_start(&mut self, start: Offset) {
         self.settled_start = self.settled_start.max(start);
     }
@@ -29,7 +30,8 @@ impl<P, F> Replica<P, F> {
         self.settle_start(lowest);
     }
 
-    /// For who would be told where the log starts, with the code that it retries.
+    /// Fails with `code`, which the client must treat as retriable, until the log start offset is
+    /// settled.
     pub(crate) fn check_start_is_settled(&self, code: ErrorCode) -> Result<(), Refusal> {
         match self.is_alone || self.settled_start >= self.log_start_offset {
             true => Ok(()),

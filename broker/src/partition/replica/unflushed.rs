@@ -1,7 +1,7 @@
-//! Who waits for a transaction's batches and markers to be flushed.
+//! Transactional produces and markers that wait for fsync.
 //!
-//! They are acknowledged at `sync`, whatever the topic's durability. Otherwise a power cut would take
-//! back one partition's part of what others show as committed.
+//! They are acknowledged at `sync` whatever the topic's durability. Otherwise a power failure could
+//! lose one partition's part of a transaction that other partitions expose as committed.
 
 use std::collections::VecDeque;
 
@@ -10,13 +10,13 @@ use corelog_protocol::Offset;
 use crate::partition::request::Produced;
 use crate::runtime::Instant;
 
-/// Room that an empty line keeps.
+/// Capacity that the empty queue retains.
 const KEPT: usize = 16;
 
-/// `P` is whom to answer.
+/// `P` is the reply handle.
 #[derive(Debug)]
 pub(super) struct Unflushed<P> {
-    /// Appends come in offset order. A retry may stand behind a later append, and waits with it.
+    /// In offset order, except that a retry may follow a later append, and then completes with it.
     waiting: VecDeque<(Produced, P, Instant)>,
 }
 
@@ -37,7 +37,7 @@ impl<P> Unflushed<P> {
         self.waiting.push_back((produced, reply, deadline));
     }
 
-    /// The next one whose records all lie below `flushed_end`.
+    /// Pops the first waiter if all its records are below `flushed_end`.
     pub(super) fn pop_flushed(&mut self, flushed_end: Offset) -> Option<(Produced, P)> {
         if self.waiting.front()?.0.last_offset >= flushed_end {
             return None;
@@ -49,7 +49,7 @@ impl<P> Unflushed<P> {
         Some((produced, reply))
     }
 
-    /// Takes out those whose deadline `is_over`.
+    /// Removes and returns the waiters whose deadline `is_over`.
     pub(super) fn take(&mut self, is_over: impl Fn(Instant) -> bool) -> Vec<(Produced, P)> {
         let mut over = Vec::new();
         for (produced, reply, deadline) in std::mem::take(&mut self.waiting) {
