@@ -1,4 +1,4 @@
-//! The replicas of a shard that cannot be trusted, from when that is found until they are set aside.
+//! The shard's corrupt or diverged replicas, from detection until they are quarantined.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,14 +15,14 @@ pub(crate) struct Damaged {
 /// What is wrong with a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Harm {
-    /// Its files are damaged, or lack what they must hold.
+    /// Its files are corrupt or incomplete.
     Damaged,
     /// It may hold the last copy of records, such as committed ones that its leader lacks.
     Diverged,
 }
 
 impl Damaged {
-    /// True if that is news.
+    /// Records a faulty replica. Returns false if it was already recorded.
     pub(crate) fn note(&self, id: TopicPartition, harm: Harm) -> bool {
         let is_news = !self.contains(id);
         if is_news {
@@ -44,7 +44,7 @@ impl Damaged {
         self.replicas.borrow_mut().remove(&id)
     }
 
-    /// Resolves when another one is noted.
+    /// Resolves when another replica is recorded.
     pub(crate) fn found(&self) -> Notified<'_> {
         self.found.notified()
     }

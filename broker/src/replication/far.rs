@@ -1,7 +1,8 @@
-//! Catching up: which lane a follower belongs on, and the reads that take time.
+//! Catch-up replication: chooses a follower's stream priority, and paces its disk reads.
 //!
-//! Whom the high watermark waits for stays on the near lane, and is neither paced nor throttled. Anybody else who is
-//! far behind gets a connection of its own, so that no acknowledgement queues behind its megabytes.
+//! Followers that the high watermark waits for stay on the in-sync stream, and are never paced or
+//! throttled. Any other follower that is far behind moves to a separate connection, so its bulk
+//! data does not delay acknowledgements.
 
 use std::rc::Rc;
 
@@ -14,21 +15,22 @@ use crate::log::{Pace, ReadBatches};
 use crate::partition::{Refusal, Share};
 use crate::runtime::{Semaphore, sleep};
 
-/// The batches of one share, unless a single one is larger.
+/// Payload limit of one replica batch, unless a single record batch is larger.
 pub(super) const SHARE_BYTES: usize = 1 << 20;
 
-/// Who lacks more than this leaves the near lane, and comes back when it lacks no more than a share.
+/// A follower that lags by more moves to the catch-up stream. It returns once it lags by at most
+/// one replica batch.
 const FAR_BYTES: u64 = 4 << 20;
-/// Reads of a shard at a time, for all who catch up.
+/// Concurrent catch-up reads per shard.
 const FAR_READS: usize = 2;
-/// Under a throttle, a share takes one part in so many of a second's bytes.
+/// Under a throttle, each second's quota is split into this many replica batches.
 const SHARES_PER_SECOND: u64 = 8;
 
-/// What the reads of one shard for those who catch up have in common.
+/// Limits shared by all of a shard's catch-up reads.
 pub(super) struct FarReads {
     places: Semaphore,
     pace: Pace,
-    /// Looks for damage, one at a time.
+    /// Allows one corruption check at a time.
     checks: Semaphore,
 }
 
@@ -43,8 +45,9 @@ impl Default for FarReads {
 }
 
 impl Leading {
-    /// The lane for a follower that is on `lane` and is to get the log from `from` on. One that `has_caught_up` was
-    /// sent to the near lane a moment ago, and lacks what has come since.
+    /// Chooses the priority for a follower that is now at `priority` and needs the log from offset
+    /// `from`. `has_caught_up` means that it just returned to the in-sync stream, and lacks only
+    /// what was appended since.
     pub(super) fn lane_for(
         &self,
         led: &Led,
@@ -69,7 +72,8 @@ impl Leading {
         }
     }
 
-    /// Reads a share, from the disk if need be, and at the pace of its lane.
+    /// Reads a replica batch, from disk if necessary, paced and throttled according to its
+    /// priority.
     pub(super) async fn read(
         &self,
         led: &Led,
@@ -113,15 +117,16 @@ impl Leading {
         read
     }
 
-    /// A follower has found damage in what it was sent from `from` on. It is this replica's, or the network's.
+    /// Validates the local log after a follower received corrupt data at `from`. The cause is
+    /// either this replica or the network.
     pub(super) async fn look_for_damage(self: Rc<Self>, led: Rc<Led>, from: Offset) {
-        // Without a place the follower will find it again.
+        // Safe to skip: the follower will report it again.
         if let Some(_place) = self.far_reads.checks.try_acquire(1) {
             led.partition.check_log(from, SHARE_BYTES).await;
         }
     }
 
-    /// Of the leader's and the follower's throttles, where one holds.
+    /// The lower of the leader's and the follower's throttle rates, if either applies.
     fn lower_rate(&self, led: &Led, follower: BrokerId) -> Option<u64> {
         let image = self.home.image.borrow();
         let own = Side::Leader.rate_of(&image, self.home.parts.broker, led.id);

@@ -1,7 +1,8 @@
-//! The leader's end of one connection: one task that reads the follower's reports and writes frames.
+//! The leader's end of a replication stream: one task that reads the follower's reports and writes
+//! frames.
 //!
-//! It is woken by an append, and sends slices of the tails while the leader's own flush is still under way. What
-//! comes while a frame is being written makes up the next one.
+//! An append wakes the task, which sends slices of the log tails while the leader's own fsync is in
+//! flight. Data appended during a write is batched into the next frame.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,20 +17,20 @@ use crate::partition::{Changed, Echo, StreamEcho};
 use crate::peer::{Broken, Stream, StreamReader, StreamWriter};
 use crate::runtime::{Alarm, Instant, Notify, now, yield_now};
 
-/// An idle connection carries a stamp so often.
+/// An idle stream sends an empty, timestamped frame at this interval.
 const STAMP_EVERY: Duration = Duration::from_millis(250);
 
 struct Feeder {
     leading: Rc<Leading>,
     feeds: RefCell<Feeds>,
     changed: Rc<Changed>,
-    /// Stamps count the nanoseconds since then.
+    /// Frame timestamps are nanoseconds since this instant.
     began: Instant,
     echo: Echo,
     has_written: Notify,
 }
 
-/// Returns when the connection has ended.
+/// Serves a follower's stream until the connection ends.
 pub(super) async fn feed(leading: Rc<Leading>, stream: Stream) {
     let Stream {
         node,
@@ -65,7 +66,7 @@ pub(super) async fn feed(leading: Rc<Leading>, stream: Stream) {
 impl Feeder {
     async fn read(&self, mut reader: StreamReader) -> Result<std::convert::Infallible, Ended> {
         loop {
-            // Who asks and does not listen is not read any further.
+            // Backpressure: stop reading from a follower that does not read its responses.
             while self.feeds.borrow().unsent_answers() > ITEMS_PER_FRAME {
                 self.has_written.notified().await;
             }
@@ -76,7 +77,7 @@ impl Feeder {
         }
     }
 
-    /// Returns how many reports the frame had.
+    /// Handles one frame. Returns its number of reports, or `None` if it is malformed.
     fn hear(&self, frame: &[u8]) -> Option<usize> {
         let fields = &mut FieldReader::new(frame);
         let head = ReportHead::read(fields)?;
@@ -88,7 +89,7 @@ impl Feeder {
             reports += 1;
         }
         feeds.grant(head.credit);
-        // Last: it confirms nothing that this frame has forgotten.
+        // Apply the echo last, so that it renews no lease for a session that this frame ended.
         let sent_at = head.echo.map(|it| self.began + Duration::from_nanos(it));
         if sent_at <= Some(now()) {
             self.echo.set(self.echo.get().max(sent_at));

@@ -1,7 +1,8 @@
-//! The partitions of one connection at the leader, and what the follower's reports do to them.
+//! The leader's replication sessions on one stream, one per partition, and the handling of follower
+//! reports.
 //!
-//! A follower may hear of an epoch before its leader does. It is not refused for that: its question waits here, and
-//! is answered in the turn in which the partition is led.
+//! A follower may learn of a leader epoch before the leader does. Its request is not rejected: it
+//! waits here and is served as soon as this shard leads the partition.
 
 mod frame;
 mod sending;
@@ -21,7 +22,7 @@ use crate::partition::{Changed, Echo, Finding, Position, Reached, Watch};
 use crate::runtime::{Instant, spawn};
 use sending::{Read, Sending};
 
-/// Attempts of one connection. No shard holds as many partitions; further ones are told to try again.
+/// Sessions per stream, more than any shard has partitions. Further ones are told to retry.
 const FEEDS: usize = 1 << 18;
 
 pub(super) struct Feeds {
@@ -30,40 +31,40 @@ pub(super) struct Feeds {
     opening: Opening,
     changed: Rc<Changed>,
     echo: Echo,
-    /// It is overdrawn by one share at most.
+    /// Flow control credit in bytes. Goes negative by at most one replica batch.
     credit: i64,
-    /// By the numbers of their attempts. The lines below may name some that have ended.
+    /// By session id. The queues below may still hold the ids of ended sessions.
     feeds: BTreeMap<u64, Feed>,
-    /// Those that ask for what was not led here in this generation.
+    /// Sessions for a partition or epoch that this shard did not lead as of `generation`.
     early: BTreeSet<u64>,
     generation: u64,
-    /// All that is to be said but shares.
+    /// Outgoing messages other than replica batches.
     answers: VecDeque<(u64, Push)>,
-    /// Those that have a share to be sent.
+    /// Sessions with a replica batch to send.
     ready: VecDeque<u64>,
-    /// Those whose only news is the high watermark, and since when the first has waited.
+    /// Sessions with only a new high watermark to send, and when the first was queued.
     marks: Vec<u64>,
     marks_since: Option<Instant>,
-    /// Those whose share has to be read first, how many are being read, and what came of it.
+    /// Sessions that need an asynchronous read, the number of outstanding reads, and their results.
     unread: VecDeque<u64>,
     reads: usize,
     done_reads: Rc<RefCell<VecDeque<Read>>>,
 }
 
-/// One attempt to follow a partition.
+/// The leader's state for one replication session.
 struct Feed {
     id: TopicPartition,
     attempt: Attempt,
-    /// Once the partition is led here in the epoch that the follower names.
+    /// Set once this shard leads the partition in the epoch that the follower named.
     led: Option<(Rc<Led>, Watch)>,
     stage: Stage,
-    /// The attempt before it was on another lane.
+    /// The previous session was on a catch-up stream.
     has_caught_up: bool,
 }
 
 enum Stage {
     Asked(Position),
-    /// The follower mends its log, and will ask again.
+    /// The follower is truncating and will send a new position.
     Diverged,
     Sending(Sending),
 }
@@ -147,7 +148,7 @@ impl Feeds {
         self.judge(number);
     }
 
-    /// Answers a follower's question, if that is possible by now.
+    /// Runs the divergence check for a session, if the partition is ready for it.
     fn judge(&mut self, number: u64) {
         let Some(feed) = self.feeds.get_mut(&number) else {
             return;
@@ -166,7 +167,7 @@ impl Feeds {
             if !led.admit(feed.attempt) {
                 return self.end_with(number, Push::Again);
             }
-            // What the attempt before it has said counts no more, and nothing of this one yet.
+            // Discard the previous session's offsets. This session's count only after the check.
             led.partition.follower_parted(self.follower, epoch, false);
             let watch = led.partition.watch(&self.changed, number);
             feed.led = Some((led, watch));
@@ -174,7 +175,8 @@ impl Feeds {
         let Some(led) = feed.current() else {
             return self.end_with(number, Push::Again);
         };
-        // It may not have begun its epoch, or not know of the follower yet. Both come with news.
+        // The epoch may not have begun, or the follower may not be a known replica yet. A change
+        // notification triggers a retry in both cases.
         let Ok(verdict) = led
             .partition
             .judge(self.follower, feed.attempt.broker_epoch, &position)
@@ -220,7 +222,7 @@ impl Feeds {
                 self.judge(number);
             }
         }
-        // What is entered meanwhile waits for the next frame.
+        // Partitions that are enqueued during this loop wait for the next frame.
         for _ in 0..self.changed.len() {
             let number = self.changed.pop().expect("only this takes any out");
             match self.feeds.get(&number).map(|feed| &feed.stage) {
@@ -231,14 +233,14 @@ impl Feeds {
         }
     }
 
-    /// Ends an attempt, and tells the follower what to do next.
+    /// Ends a session and tells the follower how to continue.
     fn end_with(&mut self, number: u64, push: Push) {
         self.end(number, false);
         self.answers.push_back((number, push));
         self.changed.ring();
     }
 
-    /// Returns the partition, if this was its follower's latest attempt.
+    /// Ends a session. Returns its partition if this was the follower's current session.
     fn end(&mut self, number: u64, has_given_up: bool) -> Option<Rc<Led>> {
         let feed = self.feeds.remove(&number)?;
         self.early.remove(&number);
@@ -256,7 +258,8 @@ impl Feeds {
 }
 
 impl Feed {
-    /// The partition, while it is led in that epoch and the follower has made no later attempt.
+    /// The partition, unless the leader epoch has ended or the follower has started a newer
+    /// session.
     fn current(&self) -> Option<&Rc<Led>> {
         let (led, _) = self.led.as_ref()?;
         (!led.is_over() && led.latest(self.attempt.follower) == Some(self.attempt)).then_some(led)

@@ -1,8 +1,9 @@
-//! The partitions of one connection at the follower: what the leader's word does to them, and what they report.
+//! The follower's replication sessions on one stream, one per partition: applies the leader's
+//! messages and generates reports.
 //!
-//! Whatever goes wrong with a partition ends its attempt and nobody else's. The next one begins after a pause, with a
-//! new comparison of the logs. Credit comes back when a tail has taken the bytes, so a follower that is slow slows
-//! its stream and nothing else.
+//! An error ends only that partition's session. The next starts after a backoff, with a new
+//! divergence check. Credit is returned once the bytes are appended to the tail, so a slow follower
+//! slows only its own stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -22,24 +23,25 @@ use crate::partition::{
 };
 use crate::runtime::{Instant, now};
 
-/// Before the attempt after one that failed; twice as long each time that no batch was taken in between.
+/// Backoff after a failed session. Doubles until a batch is appended successfully.
 const PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// At least, after damage or a refusal of the disk: each attempt has the leader send batches in vain.
+/// Minimum backoff after corruption or a storage error, since each retry makes the leader resend
+/// batches.
 const PAUSE_IN_TROUBLE: Duration = Duration::from_millis(500);
 
 pub(super) struct Followed {
     following: Rc<Following>,
     changed: Rc<Changed>,
-    /// Its lane is that of throttled replicas.
+    /// This is the stream for throttled replicas.
     is_throttled: bool,
     members: BTreeMap<TopicPartition, Member>,
-    /// The members without an attempt, by when they begin the next.
+    /// Partitions without a session, ordered by retry time.
     resting: BTreeSet<(Instant, TopicPartition)>,
     attempts: BTreeMap<u64, Attempt>,
-    /// A few for each attempt, and attempts begin only when a frame is filled.
+    /// Bounded: a session adds only a few, and sessions start only when a frame is filled.
     reports: VecDeque<(u64, Report)>,
-    /// Credit that the leader can have back, and the bytes among it that count for this broker's throttle.
+    /// Credit to return to the leader, and how much of it counts against this broker's throttle.
     freed: usize,
     throttled: usize,
 }
@@ -55,16 +57,16 @@ struct Member {
 enum State {
     RestsUntil(Instant),
     Attempts(u64),
-    /// It has refused the leader's verdict, or is too damaged to obey it.
+    /// The replica rejected the truncation, or is corrupt.
     SetAside,
 }
 
 struct Attempt {
     id: TopicPartition,
     partition: Rc<Partition>,
-    /// In the partition's mailbox, in their order.
+    /// Commands in the partition's mailbox, in order.
     steps: VecDeque<(Pending, StepAnswer)>,
-    /// Where the leader takes the log to stand, and whether it has agreed.
+    /// The offsets last reported to the leader, and whether the divergence check has passed.
     told: Option<Reached>,
     is_agreed: bool,
     _watch: Watch,
@@ -72,7 +74,7 @@ struct Attempt {
 
 #[derive(Clone, Copy)]
 enum Pending {
-    /// Its answer is the next question to the leader.
+    /// The resulting position is sent to the leader for a divergence check.
     Question,
     Agreement,
     Share {
@@ -121,7 +123,7 @@ impl Followed {
         }
     }
 
-    /// All begin again on the next one.
+    /// Ends all sessions. They restart on the next connection.
     pub(super) fn connection_ended(&mut self) {
         for attempt in std::mem::take(&mut self.attempts).into_values() {
             self.rest(attempt.id, Duration::ZERO);
@@ -161,14 +163,14 @@ impl Followed {
         }
     }
 
-    /// A share was dropped, so its attempt cannot go on.
+    /// Ends a session whose replica batch was discarded, and returns the credit.
     pub(super) fn skipped(&mut self, number: u64, length: usize, cause: Cause) {
         self.freed += cost(length);
         self.changed.ring();
         self.fail(number, cause);
     }
 
-    /// The leader has ended the attempt.
+    /// Schedules a retry after the leader has ended the session.
     pub(super) fn begin_again(&mut self, number: u64) {
         self.fail(number, Cause::MovesOn);
     }
@@ -177,7 +179,8 @@ impl Followed {
         self.freed
     }
 
-    /// So much of the freed credit goes back. Returns the bytes among it that count for the throttle.
+    /// Records that `credit` was returned to the leader. Returns how much of it counts against the
+    /// throttle.
     pub(super) fn granted(&mut self, credit: usize) -> usize {
         let throttled = self.throttled.min(credit);
         self.freed -= credit;
@@ -189,8 +192,8 @@ impl Followed {
         self.resting.first().map(|(at, _)| *at)
     }
 
-    /// Begins the attempts that are due, looks at the news, and writes the items of the next frame. False if there
-    /// are more than it takes.
+    /// Starts the sessions that are due, processes changed partitions, and encodes the next frame's
+    /// items. Returns false if some did not fit.
     pub(super) fn fill(&mut self, items: &mut Vec<u8>, now: Instant) -> bool {
         while let Some(&(at, id)) = self.resting.first()
             && at <= now
@@ -224,7 +227,7 @@ impl Followed {
         self.attempts.insert(number, attempt);
     }
 
-    /// A leader of a lower feature level cannot read a report that names `memory`.
+    /// A leader at a lower feature level cannot decode reports with the `memory` flag.
     fn may_tell_durability(&self) -> bool {
         self.following.home.image.borrow().feature_level >= COMPARISON_LEVEL
     }
@@ -291,7 +294,7 @@ impl Followed {
         let Attempt { id, partition, .. } = &self.attempts[&number];
         let (id, home) = (*id, Rc::clone(&self.following.home));
         let has_diverged = partition.has_refused_to_cut();
-        // Its own log could not be read for a cut, and never will.
+        // The local log could not be read for the truncation. A retry cannot help.
         let is_damaged =
             refusal.code == ErrorCode::CorruptMessage && matches!(pending, Pending::Question);
         if has_diverged || is_damaged {
@@ -320,7 +323,7 @@ impl Followed {
         self.fail(number, cause);
     }
 
-    /// Ends the attempt, and begins no other: the replica is to be set aside.
+    /// Ends the session without a retry, because the replica must be quarantined.
     fn give_up(&mut self, number: u64, id: TopicPartition) {
         self.end(number, Cause::GivesUp);
         self.members
@@ -343,7 +346,8 @@ impl Followed {
 
     fn end(&mut self, number: u64, cause: Cause) -> Option<TopicPartition> {
         let attempt = self.attempts.remove(&number)?;
-        // The next attempt's first step stands behind these, so no partition gathers more than one credit's worth.
+        // The next session's first command queues behind these, so a mailbox never holds more than
+        // one credit window.
         for (pending, _) in &attempt.steps {
             if let Pending::Share { length, .. } = pending {
                 self.freed += cost(*length);
@@ -369,8 +373,8 @@ impl Attempt {
             .push_back((pending, self.partition.step(step, charge)));
     }
 
-    /// What the leader has to hear. That the log has grown is no news before it is durable: so an append costs one
-    /// report, and not two.
+    /// Returns the offsets to report, if they changed. A new log end offset alone is not reported,
+    /// so an append costs one report, when it is durable.
     fn progress(&mut self, may_tell_durability: bool) -> Option<Reached> {
         let mut reached = self.is_agreed.then(|| self.partition.reached())??;
         reached.is_at_memory &= may_tell_durability;

@@ -1,4 +1,4 @@
-//! The partitions that this shard follows, and which link carries each.
+//! Maps the partitions that this shard follows to the leader links that replicate them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use crate::log::TopicPartition;
 use crate::partition::Partition;
 use crate::runtime::{Task, spawn};
 
-/// Where a link leads.
+/// Identifies a link: the leader's broker and shard, and the stream's priority.
 pub(super) type Route = (BrokerId, ShardId, Lane);
 
-/// A link, and the task that keeps it up.
+/// A link and its task.
 type Running = (Rc<Link>, Task<()>);
 
 pub(super) struct Following {
@@ -25,7 +25,7 @@ pub(super) struct Following {
     pub(super) budget: ShareBudget,
     places: RefCell<BTreeMap<TopicPartition, Place>>,
     links: RefCell<BTreeMap<Route, Running>>,
-    /// Over all links: a leader tells by it which attempt is the later one.
+    /// Shared by all links, so that the leader can order sessions across connections.
     next_attempt: Cell<u64>,
 }
 
@@ -73,7 +73,7 @@ impl Following {
         self.take(id);
     }
 
-    /// Has another link to the same leader carry a partition.
+    /// Moves a partition to the same leader's link of another priority.
     pub(super) fn change_lane(self: &Rc<Self>, id: TopicPartition, lane: Lane) {
         if let Some(mut place) = self.take(id) {
             place.route.2 = lane;
@@ -81,7 +81,7 @@ impl Following {
         }
     }
 
-    /// This broker has another epoch, under which its leaders have to know it.
+    /// Reconnects after the broker epoch has changed, since leaders learn it from the handshake.
     pub(super) fn dial_anew(&self) {
         for (link, _) in self.links.borrow().values() {
             link.interrupt();
@@ -92,7 +92,7 @@ impl Following {
         self.next_attempt.replace(self.next_attempt.get() + 1)
     }
 
-    /// Called by a link's task, as the last thing that it does.
+    /// Removes a link. Called by its task just before it exits.
     pub(super) fn retire(&self, route: Route) {
         if let Some((_, task)) = self.links.borrow_mut().remove(&route) {
             task.detach();

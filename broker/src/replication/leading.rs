@@ -1,6 +1,6 @@
-//! The partitions that this shard leads others in, and the review of their in-sync sets.
+//! The replicated partitions that this shard leads, and their periodic ISR check.
 //!
-//! A review looks only at partitions that had news since the last one, or where something is pending.
+//! A check visits only partitions that changed since the previous one, or whose ISR is not stable.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,9 +17,9 @@ use crate::metrics::Lags;
 use crate::partition::{Changed, InSyncChange, Partition, Watch};
 use crate::runtime::{Alarm, Instant, Notify, Task, now, spawn, yield_now};
 
-/// Between two reviews, unless `replica.lag.time.max.ms` asks for less.
+/// Shortened to a quarter of `replica.lag.time.max.ms` if that is less.
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
-/// Partitions that are reviewed before the shard's other tasks have their turn.
+/// Partitions checked before yielding to the shard's other tasks.
 const REVIEWS_PER_TURN: usize = 512;
 
 pub(super) struct Leading {
@@ -27,36 +27,36 @@ pub(super) struct Leading {
     pub(super) far_reads: FarReads,
     pub(super) last_echo: Cell<Option<Instant>>,
     led: RefCell<BTreeMap<TopicPartition, Rc<Led>>>,
-    /// The same, by the numbers under which they are watched.
+    /// The same partitions, by subscription number.
     numbered: RefCell<BTreeMap<u64, Rc<Led>>>,
-    /// Also tells feeders that more is led than when they last looked.
+    /// Also serves as the `generation`.
     next_number: Cell<u64>,
-    /// For the next review. Nobody waits for it.
+    /// Partitions for the next periodic check. No task waits on this queue.
     changed: Rc<Changed>,
-    /// What does not wait for the next review, and the bell that says so.
+    /// Partitions to check immediately, and the wake-up for that.
     urgent: RefCell<BTreeSet<u64>>,
     bell: Changed,
     is_review_due: Cell<bool>,
     reviewer: RefCell<Option<Task<()>>>,
-    /// The lists of the connections, which may wait for a partition to be led here.
+    /// The streams' change queues. Their sessions may be waiting for this shard to become leader.
     feeders: RefCell<Vec<Weak<Changed>>>,
     proposals: RefCell<BTreeMap<TopicPartition, InSyncChange>>,
     has_proposals: Notify,
 }
 
-/// A partition in one epoch of its leader.
+/// A partition that this shard leads, for one leader epoch.
 pub(super) struct Led {
     pub(super) id: TopicPartition,
     pub(super) partition: Rc<Partition>,
     pub(super) epoch: LeaderEpoch,
     number: u64,
     is_over: Cell<bool>,
-    /// The latest of each follower.
+    /// Each follower's latest session.
     attempts: RefCell<Vec<Attempt>>,
     watch: Watch,
 }
 
-/// Tells a follower's attempts from each other, whichever connections they have come by.
+/// Identifies and orders a follower's sessions, across connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) follower: BrokerId,
@@ -129,25 +129,26 @@ impl Leading {
         self.led.borrow().get(&id).cloned()
     }
 
-    /// Changes whenever another partition is led, or one in another epoch.
+    /// Changes whenever this shard starts leading a partition or a new epoch.
     pub(super) fn generation(&self) -> u64 {
         self.next_number.get()
     }
 
-    /// The list is rung at each new [generation](Self::generation), for as long as somebody else holds it.
+    /// Notifies `list` of each new [generation](Self::generation), until it is dropped.
     pub(super) fn add_feeder(&self, list: &Rc<Changed>) {
         let mut feeders = self.feeders.borrow_mut();
         feeders.retain(|it| it.strong_count() > 0);
         feeders.push(Rc::downgrade(list));
     }
 
-    /// A follower may be about to join or to leave.
+    /// Checks one ISR immediately, because a follower may be about to join or leave.
     pub(super) fn review_now(&self, led: &Led) {
         self.urgent.borrow_mut().insert(led.number);
         self.bell.ring();
     }
 
-    /// Brokers may have been fenced or unfenced, and changes made.
+    /// Brings the periodic check forward after a new image, which may have fenced or unfenced
+    /// brokers or committed ISR changes.
     pub(super) fn review_soon(&self) {
         self.is_review_due.set(true);
         self.bell.ring();
@@ -208,7 +209,8 @@ impl Leading {
         let image = self.home.image();
         let may_join = |broker, broker_epoch| {
             image.may_join(broker, broker_epoch)
-                // It would hold the high watermark back for as long as it takes to catch up.
+                // A follower on a catch-up stream would stall the high watermark until it has
+                // caught up.
                 && led.latest(broker).is_some_and(|it| it.lane == Lane::Near)
         };
         match led
@@ -237,7 +239,8 @@ impl Led {
         attempts.iter().find(|it| it.follower == follower).copied()
     }
 
-    /// Makes an attempt its follower's latest. False if it has made a later one: this was on its way for long.
+    /// Makes a session its follower's latest. Returns false if it arrived late and a newer one
+    /// exists.
     pub(super) fn admit(&self, attempt: Attempt) -> bool {
         let order = |it: Attempt| (it.broker_epoch, it.number);
         if self.latest(attempt.follower).map(order) > Some(order(attempt)) {

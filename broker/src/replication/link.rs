@@ -1,5 +1,6 @@
-//! The follower's end of one connection: one task that dials, hands the leader's shares to their partitions, and
-//! reports. It dials again for as long as it has partitions.
+//! The follower's end of a replication stream: one task that connects to the leader, dispatches
+//! replica batches to their partitions, and sends reports. It reconnects as long as it has
+//! partitions.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -20,14 +21,16 @@ use crate::partition::{Batches, Changed, Partition, Share};
 use crate::peer::{Stream, StreamReader, StreamWriter};
 use crate::runtime::{Alarm, Instant, Notify, now, sleep, timeout, yield_now};
 
-/// Before the first dial after a failure; twice as long before each that follows, and this at most.
+/// Initial and maximum reconnect backoff. It doubles after each failure.
 const PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// A connection without partitions stays for so long: a leader may come back, or somebody catch up again.
+/// How long a connection without partitions stays open, in case leadership returns or a replica
+/// falls behind again.
 const LINGER: Duration = Duration::from_secs(5);
-/// A stamp that came with items is echoed by itself if it is so much later than the last one echoed, in nanoseconds.
+/// A non-empty frame's timestamp gets a dedicated echo only if it is this much newer than the last
+/// one echoed.
 const ECHO_EVERY: u64 = 200_000_000;
-/// Bytes that are received before the partitions have their turn to append them.
+/// Bytes received before yielding so that the partitions can append them.
 const BYTES_PER_TURN: usize = 256 << 10;
 
 pub(super) struct Link {
@@ -35,17 +38,18 @@ pub(super) struct Link {
     route: Route,
     followed: RefCell<Followed>,
     changed: Rc<Changed>,
-    /// Another partition has come, so the leader may be up; or the connection is to end.
+    /// `added` shortens the backoff, since a new partition suggests that the leader is up.
+    /// `interrupted` ends the connection.
     added: Notify,
     interrupted: Notify,
 }
 
-/// What one connection's reading and writing have in common.
+/// State shared by a connection's read and write halves.
 #[derive(Default)]
 struct Exchange {
     stamp: Cell<Option<u64>>,
     echoed: Cell<Option<u64>>,
-    /// What the leader has left of its credit.
+    /// The leader's remaining credit.
     credit: Cell<i64>,
     has_reported: Cell<bool>,
     is_report_due: Cell<bool>,
@@ -112,14 +116,14 @@ impl Link {
         self.following.retire(self.route);
     }
 
-    /// The credit that the leader has while the partitions have taken all that it sent.
+    /// The flow control window: the leader's credit when everything it sent has been appended.
     fn window(&self) -> u32 {
         let of_lane: u32 = match self.route.2 {
             Lane::Near => 8 << 20,
             Lane::Far => 4 << 20,
             Lane::Throttled => 1 << 20,
         };
-        // What the budget has no room for would wait in the kernel's memory.
+        // Anything beyond the receive budget would only pile up in socket buffers.
         of_lane.min(
             self.following
                 .budget
@@ -132,7 +136,7 @@ impl Link {
     async fn carry(&self, stream: Stream) -> Result<Infallible, Ended> {
         let exchange = Exchange::default();
         exchange.credit.set(self.window().into());
-        // The leader has to hear of a follower also while a large frame is on its way.
+        // Keep sending keepalives while a large frame is being received.
         let silence = stream.reader.silence(|| {
             if !exchange.has_reported.take() {
                 exchange.is_report_due.set(true);
@@ -163,7 +167,7 @@ impl Link {
             exchange
                 .stamp
                 .set(Some(fields.u64().ok_or(Ended::Unreadable)?));
-            // The leader may be waiting for the echo of a stamp that comes alone.
+            // Echo an empty frame immediately: the leader may be waiting for a confirmation.
             if fields.rest().is_empty() {
                 exchange.is_report_due.set(true);
                 self.changed.ring();
@@ -200,7 +204,7 @@ impl Link {
         }
     }
 
-    /// Large shares are received in the memory from which they will be written.
+    /// Receives a replica batch's payload. Large ones go directly into an append reservation.
     async fn receive(
         &self,
         number: u64,
@@ -243,7 +247,7 @@ impl Link {
         Ok(())
     }
 
-    /// Drops a share without holding it in memory, and ends its attempt.
+    /// Discards a payload without buffering it, and ends its session.
     async fn skip(
         &self,
         number: u64,
@@ -288,7 +292,8 @@ impl Link {
                 || exchange.is_echo_due()
                 || grant >= self.window() / 4;
             if is_due || !items.is_empty() {
-                // An echo says that nothing else is forgotten.
+                // An echo confirms every session not reported as ended, so it must wait until all
+                // reports are sent.
                 if is_all_said {
                     exchange.echoed.set(exchange.stamp.get());
                 }
@@ -315,7 +320,7 @@ impl Link {
         }
     }
 
-    /// The credit that may go back now, and when to look again if the throttle holds it.
+    /// The credit that can be returned now, and when to retry if the throttle withholds it.
     fn grantable(&self, now: Instant) -> (u32, Option<Instant>) {
         let freed = self.followed.borrow().freed_credit();
         let throttle = &self.following.home.parts.throttles.follower;

@@ -1,4 +1,5 @@
-//! The leaders whose stream has just broken. Most likely their process has ended, and the controller is about to say so.
+//! Leaders whose replication stream has just failed. Most likely they crashed and a failover is
+//! imminent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use corelog_protocol::BrokerId;
 
 use crate::runtime::Instant;
 
-/// A killed leader is replaced well within this, also where it was the controller.
+/// Failover from a killed leader takes well under this, even if it was also the controller.
 pub(crate) const SUCCESSION: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -19,7 +20,7 @@ impl LostLeaders {
         self.0.entry(leader).or_insert(now + SUCCESSION);
     }
 
-    /// It has answered again.
+    /// Called when the leader is reachable again.
     pub(super) fn forget(&mut self, leader: BrokerId) {
         self.0.remove(&leader);
     }

@@ -1,8 +1,9 @@
-//! What the frames of a stream hold, as bytes: `protocol/docs/peers.md` shows them.
+//! The wire format of replication streams, specified in `protocol/docs/peers.md`.
 //!
-//! A frame's metadata is a head and a list of items, which count in their order. An item names its partition by the
-//! number of an *attempt*: the follower draws a new and higher one whenever it begins again, and that number stands
-//! for one leader epoch. So whatever was on its way from before means nothing to either side.
+//! A frame's metadata is a header and an ordered list of items. Each item refers to its partition
+//! by a *session* id. The follower allocates a higher id whenever it restarts replication of a
+//! partition, and a session belongs to one leader epoch. Both sides therefore ignore messages still
+//! in flight from earlier sessions.
 
 use corelog_protocol::{LeaderEpoch, Offset};
 
@@ -11,13 +12,14 @@ use crate::log::TopicPartition;
 use crate::partition::{Finding, Position, Reached, Share, Verdict};
 use crate::peer::Broken;
 
-/// The only version of these messages there is.
+/// The only supported version.
 const VERSION: u16 = 1;
 
-/// Items in a frame, at most.
+/// Maximum number of items in a frame.
 pub(super) const ITEMS_PER_FRAME: usize = 2048;
 
-/// What a share costs of the credit beside its batches: that bounds how many wait at the follower.
+/// Credit that a replica batch costs on top of its payload. Bounds how many can queue at the
+/// follower.
 const SHARE_COST: usize = 256;
 
 /// Why a stream has ended.
@@ -33,14 +35,14 @@ pub(super) enum Ended {
     Retired,
 }
 
-/// Which of the connections between two shards this is.
+/// The traffic class of a stream. Each has its own connection between two shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// For followers that keep up. Nothing here is paced.
+    /// Followers that keep up. Never paced.
     Near,
-    /// For those that catch up.
+    /// Followers that are catching up.
     Far,
-    /// For those that catch up under a throttle.
+    /// Followers that are catching up under a replication throttle.
     Throttled,
 }
 
@@ -49,52 +51,53 @@ pub(super) enum Lane {
 pub(super) struct Opening {
     pub(super) lane: Lane,
     pub(super) broker_epoch: i64,
-    /// The leader sends shares for as long as it has any.
+    /// The initial credit. The leader sends while its credit is positive.
     pub(super) credit: u32,
 }
 
-/// The head of a follower's frame.
+/// The header of a follower's frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReportHead {
-    /// The last stamp that it has got. It still follows all that it has not forgotten by the end of this frame.
+    /// The latest timestamp received. Confirms every session that has not ended by the end of this
+    /// frame.
     pub(super) echo: Option<u64>,
-    /// More of it.
+    /// Additional credit.
     pub(super) credit: u32,
 }
 
-/// What a follower says of one attempt.
+/// A follower's message about one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Report {
-    /// Begins the attempt, or goes on with it after a verdict that was no agreement.
+    /// Requests a divergence check, to start the session or to continue it after a truncation.
     Follow(TopicPartition, Position),
     Reached(Reached),
     Forget(Cause),
 }
 
-/// Why a follower ends an attempt.
+/// Why a follower ends a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// Its role has changed, or it begins again.
+    /// Its role has changed, or it will start a new session.
     MovesOn,
-    /// It cannot write, and is not to be waited for.
+    /// It cannot write, and should be removed from the ISR immediately.
     GivesUp,
-    /// What it was sent from this offset on is damaged.
+    /// The data it received from this offset on is corrupt.
     Damage(Offset),
 }
 
-/// What a leader says of one attempt. Its frame's head is a stamp of its clock.
+/// A leader's message about one session. The frame's header is a timestamp from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Push {
     Verdict(Verdict),
-    /// With the length of its batches, which are the next of the frame's payload.
+    /// Carries the length of its batches, which come next in the frame's payload.
     Share(Share<u32>),
-    /// The attempt is over: the follower begins another one after a pause.
+    /// Ends the session. The follower starts another after a backoff.
     Again,
-    /// The attempt is over: the follower begins another one at once, on that lane.
+    /// Ends the session. The follower immediately starts another at this priority.
     Move(Lane),
 }
 
-/// The credit that a share with so many bytes of batches takes.
+/// The credit consumed by a replica batch with `length` bytes of payload.
 pub(super) fn cost(length: usize) -> usize {
     length + SHARE_COST
 }

@@ -1,27 +1,30 @@
-//! The streams on which one shard gives its logs to followers, and copies those of its leaders.
+//! The replication transport: streams between one shard and its leaders and followers on other
+//! brokers.
 //!
-//! A follower's shard dials the leader's shard. One connection carries all partitions that the two share, and one
-//! frame what all of them got meanwhile. The follower says from where, and grants credit; it never asks twice.
+//! Replication is push-based, unlike Kafka's replica fetcher. The follower's shard connects to the
+//! leader's shard, opens a *session* for each partition at its log end offset, and grants credit in
+//! bytes. One connection carries all partitions that the two shards share, and each frame batches
+//! their new data.
 //!
-//! | at the leader | |
+//! | leader side | |
 //! |---|---|
-//! | `leading` | the partitions that are led here, and the changes of their in-sync sets |
-//! | `feeder` | one connection: when it reads, and when it writes |
-//! | `feeds` | its partitions: what a follower's word does, and what the next frame holds |
-//! | `far` | who is catching up, and the reads from the disk |
+//! | `leading` | the partitions led here, and their ISR checks |
+//! | `follower_connection` | one connection's read and write loops |
+//! | `leader_sessions` | its sessions: handles reports, fills frames |
+//! | `catch_up` | stream priorities and paced disk reads |
 //!
-//! | at the follower | |
+//! | follower side | |
 //! |---|---|
-//! | `following` | which connection carries which partition |
-//! | `link` | one connection: dialling, reading and writing |
-//! | `followed` | its partitions: what the leader's word does, and what the next frame holds |
-//! | `share_budget` | the memory for what is received and not appended yet |
-//! | `lost_leaders` | whose stream has just broken |
+//! | `following` | maps partitions to connections |
+//! | `link` | one connection: connect, read and write |
+//! | `follower_sessions` | its sessions: applies leader messages, generates reports |
+//! | `receive_budget` | memory for data received but not yet appended |
+//! | `lost_leaders` | leaders whose stream has just failed |
 //!
-//! What is compared, cut, appended and committed is the partition's decision. Nothing is done for a partition that
-//! has no news, and a shard without replicated partitions has no task here.
+//! The partition makes all decisions about divergence, truncation, appends and commits. Idle
+//! partitions cost nothing, and a shard without replicated partitions runs no task here.
 //!
-//! Formats: `protocol/docs/peers.md`.
+//! Wire format: `protocol/docs/peers.md`.
 
 mod damaged;
 mod far;
@@ -61,7 +64,7 @@ use following::Following;
 use leading::Leading;
 use lost_leaders::LostLeaders;
 
-/// One shard's part in replication. It does nothing before it is started.
+/// One shard's replication service. Inert until it is started.
 #[derive(Default)]
 pub(crate) struct Replication(OnceCell<Started>);
 
@@ -71,7 +74,7 @@ struct Started {
     following: Rc<Following>,
 }
 
-/// What replication needs of its shard.
+/// The shard's resources and settings that replication uses.
 pub(crate) struct ReplicationParts {
     pub(crate) broker: BrokerId,
     pub(crate) peers: Rc<Peers>,
@@ -90,7 +93,7 @@ pub(crate) fn share_budget_of(config: &BrokerConfig) -> usize {
     config.shard_memory_bytes.as_usize() / 8
 }
 
-/// What both ends have in common.
+/// State shared by the leader and follower sides.
 struct Home {
     parts: ReplicationParts,
     image: RefCell<Arc<MetadataImage>>,
@@ -99,16 +102,16 @@ struct Home {
     log_limit: RefCell<LogLimit>,
 }
 
-/// What a replica has to do with others.
+/// A replica's role in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Duty {
-    /// It leads others in this epoch.
+    /// Serve followers in this epoch.
     Feed(LeaderEpoch),
     Follow(RouteHint, LeaderEpoch),
 }
 
 impl Replication {
-    /// Once, before any partition has a duty.
+    /// Must be called once, before any partition is assigned a role.
     pub(crate) fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
         let home = Rc::new(Home {
             parts,
@@ -124,7 +127,7 @@ impl Replication {
         });
     }
 
-    /// Takes the image by which duties are given from now on.
+    /// Sets the metadata image that subsequent role assignments come from.
     pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) {
         let Some(started) = self.running() else {
             return;
@@ -137,8 +140,8 @@ impl Replication {
         started.leading.review_soon();
     }
 
-    /// To be called in the very turn in which a partition takes its role: a stream that confirmed an epoch after
-    /// that would leave its leader certain of what is over.
+    /// Must be called when the partition changes role, without yielding in between. Otherwise a
+    /// stream could still confirm the old epoch and renew a deposed leader's lease.
     pub(crate) fn assign(&self, id: TopicPartition, partition: &Rc<Partition>, duty: Option<Duty>) {
         let Some(started) = self.running() else {
             return;
@@ -148,7 +151,7 @@ impl Replication {
                 started.following.remove(id);
                 started.leading.lead(id, partition, epoch);
             }
-            // With its old log it must not join a set again.
+            // A faulty replica must not rejoin the ISR with its old log.
             Some(Duty::Follow(..)) if started.home.parts.damaged.contains(id) => self.remove(id),
             Some(Duty::Follow(leader, epoch)) => {
                 started.leading.remove(id);
@@ -158,7 +161,7 @@ impl Replication {
         }
     }
 
-    /// The partition has no duty any more, or leaves the shard.
+    /// Stops replicating a partition.
     pub(crate) fn remove(&self, id: TopicPartition) {
         if let Some(started) = self.running() {
             started.leading.remove(id);
@@ -166,7 +169,7 @@ impl Replication {
         }
     }
 
-    /// A read has found a follower's log damaged. It follows no more, and is set aside.
+    /// Stops following and schedules the replica's quarantine, after a read found its log corrupt.
     pub(crate) fn give_up(&self, id: TopicPartition, reason: &str) {
         if let Some(started) = self.running() {
             started.following.remove(id);
@@ -182,8 +185,8 @@ impl Replication {
         }
     }
 
-    /// Waits for changes of in-sync sets, and takes up to `most` of them. One that no image has ended comes again.
-    /// `None` once the shard closes.
+    /// Waits for proposed ISR changes and takes up to `most`. A proposal recurs until an image
+    /// resolves it. Returns `None` once the shard closes.
     pub(crate) async fn proposals(
         &self,
         most: usize,
@@ -193,24 +196,25 @@ impl Replication {
         started.home.until_closing(proposals).await
     }
 
-    /// Of each broker that follows something here: the bytes that it lacks, and the longest time that it is behind.
+    /// For each follower broker: its total lag in bytes and its maximum lag in time.
     pub(crate) fn lags(&self) -> Lags {
         let lags = self.running().map(|started| started.leading.lags());
         lags.unwrap_or_default()
     }
 
-    /// Whether `matters` holds for a leader whose stream has broken less than [`SUCCESSION`] ago, and is not back.
+    /// Whether `matters` holds for any leader whose stream failed within [`SUCCESSION`] and has not
+    /// reconnected.
     pub(crate) fn has_just_lost(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.running()
             .is_some_and(|it| it.home.lost_leaders.borrow().at(now()).any(matters))
     }
 
-    /// When the latest stamp was sent that any follower has echoed.
+    /// Send time of the latest timestamp that any follower has echoed.
     pub(crate) fn last_echo(&self) -> Option<Instant> {
         self.running()?.leading.last_echo.get()
     }
 
-    /// Ends all streams, for good.
+    /// Closes all streams permanently.
     pub(crate) fn close(&self) {
         if let Some(started) = self.running() {
             started.home.closing.trigger();
@@ -224,7 +228,7 @@ impl Replication {
     }
 }
 
-/// Links and their tasks hold on to each other.
+/// Breaks the reference cycles between links and their tasks.
 impl Drop for Replication {
     fn drop(&mut self) {
         self.close();
@@ -240,7 +244,7 @@ impl Home {
         &self.parts.metrics
     }
 
-    /// Of this broker's last registration.
+    /// The epoch of this broker's latest registration.
     fn broker_epoch(&self) -> Option<i64> {
         let image = self.image.borrow();
         Some(image.brokers.get(&self.parts.broker)?.broker_epoch)
@@ -256,14 +260,14 @@ impl Home {
         }
     }
 
-    /// Thousands of partitions may have the same trouble.
+    /// Logs a rate-limited warning: thousands of partitions may hit the same fault.
     fn warn(&self, words: std::fmt::Arguments<'_>) {
         if let Some(suppressed) = self.log_limit.borrow_mut().allow(now()) {
             tracing::warn!(suppressed, "{words}");
         }
     }
 
-    /// A partition as operators know it: by its folder.
+    /// The partition's `topic-index` name, for log messages.
     fn name_of(&self, id: TopicPartition) -> String {
         let image = self.image.borrow();
         let topic = image.topic_by_id(id.topic_id);
@@ -279,7 +283,7 @@ impl Home {
     }
 }
 
-/// Runs both until one ends. If both can, it is the first.
+/// Returns the output of whichever future completes first, preferring `first`.
 async fn first_of<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
     let (first, second) = (std::pin::pin!(first), std::pin::pin!(second));
     let ended = futures_util::future::select(first, second).await;

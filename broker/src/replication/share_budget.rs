@@ -1,7 +1,8 @@
-//! Memory for the shares that a follower's shard has received and not appended yet, over all its links. Shares in
-//! berths are charged to the tails instead.
+//! Bounds the memory of replica batches that a shard has received but not yet appended, across all
+//! its links. Append reservations are charged to the log tails instead.
 //!
-//! One leader gets half at most, so that a broker that is cut off in the middle of its shares holds up no other.
+//! One leader may use at most half, so a leader that becomes unreachable mid-frame cannot block the
+//! others.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,14 +15,15 @@ use futures_util::FutureExt;
 use crate::partition::ShareCharge;
 use crate::runtime::{Semaphore, timeout};
 
-/// A share that is not read keeps its leader's memory, and that broker may be waiting for this one in the same way.
-/// So it is dropped, and sent again, if nothing was given back for so long.
+/// If no budget is released for this long, the batch is discarded and later resent. This breaks a
+/// deadlock: an unread batch pins its leader's memory, and that broker may be waiting for this one
+/// in the same way.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct ShareBudget {
     all: Semaphore,
     of_leaders: RefCell<BTreeMap<BrokerId, Semaphore>>,
-    /// A larger share counts as so much.
+    /// One leader's quota. A larger batch is charged only this much.
     pub(super) per_leader: usize,
 }
 
@@ -34,7 +36,8 @@ impl ShareBudget {
         }
     }
 
-    /// Waits in line while other shares are appended, and calls `still_waiting` now and then. `None` if none is.
+    /// Waits for budget, calling `still_waiting` periodically. Returns `None` if none is released
+    /// for `STALL_TIMEOUT`.
     pub(super) async fn charge(
         &self,
         leader: BrokerId,
@@ -56,7 +59,7 @@ impl ShareBudget {
         }
         loop {
             let mut released = pin!(self.all.released());
-            // It counts from its first poll.
+            // Poll once to register: it only sees releases after its first poll.
             released.as_mut().now_or_never();
             if let Ok(charge) = timeout(STALL_TIMEOUT, &mut charged).await {
                 return Some(charge);

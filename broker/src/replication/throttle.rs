@@ -1,8 +1,7 @@
-//! Kafka's throttles of replication (KIP-73): a rate for each broker as a leader and as a follower, which holds for
-//! the replicas that a topic lists, while they are not in sync.
+//! Replication throttles (KIP-73). Each broker has a leader rate and a follower rate, which apply
+//! to the replicas that a topic lists as throttled while they are outside the ISR.
 //!
-//! A rate is the broker's, whichever of its shards use it. So this is shared between them, and only touched for
-//! what is throttled.
+//! The rates are per broker, so all shards share this state. Only throttled traffic takes the lock.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -14,19 +13,19 @@ use crate::log::TopicPartition;
 use crate::metadata::{MetadataImage, SettingsOwner};
 use crate::runtime::{Instant, now};
 
-/// Nobody sleeps longer: the rate may have been raised.
+/// Maximum sleep, so that a raised rate takes effect promptly.
 const LONGEST_WAIT: Duration = Duration::from_millis(250);
-/// Time in which nothing was spent is saved up to this, so that a timer that is late costs nothing of the rate.
+/// Unused quota accumulates for this long, so that a late timer does not lower the rate.
 const SAVED: Duration = Duration::from_millis(50);
 
-/// What all shards of a broker have spent.
+/// A broker's throttle state, shared by its shards.
 #[derive(Debug, Default)]
 pub(crate) struct Throttles {
     pub(super) leader: Throttle,
     pub(super) follower: Throttle,
 }
 
-/// The bytes that time has not paid for yet, and when that was worked out.
+/// A token bucket: the debt in bytes, and when it was last updated.
 #[derive(Debug, Default)]
 pub(super) struct Throttle(Mutex<Option<(f64, Instant)>>);
 
@@ -37,7 +36,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// Bytes a second that a broker has on this side, if there is a bound.
+    /// The broker's rate for this side in bytes per second, if one is set.
     pub(super) fn rate(self, image: &MetadataImage, broker: BrokerId) -> Option<u64> {
         let name = match self {
             Self::Leader => LEADER_THROTTLE,
@@ -52,7 +51,7 @@ impl Side {
             .filter(|rate| *rate < i64::MAX.unsigned_abs())
     }
 
-    /// That rate, if it holds for the broker's replica of a partition.
+    /// The rate, if the broker's replica of the partition is listed as throttled.
     pub(super) fn rate_of(
         self,
         image: &MetadataImage,
@@ -82,7 +81,8 @@ impl Throttle {
         self.settle(rate, bytes);
     }
 
-    /// Returns the debt. Without a rate there is none.
+    /// Refills the bucket, charges `spent`, and returns the debt. Without a rate the debt is
+    /// cleared.
     fn settle(&self, rate: Option<u64>, spent: usize) -> f64 {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(rate) = rate.map(|rate| rate as f64) else {

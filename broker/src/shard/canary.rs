@@ -1,12 +1,12 @@
-//! Bugs that the simulation of whole brokers must catch.
+//! Injectable bugs that the cluster simulation must detect.
 
 use crate::canary::canaries;
 
 canaries! {
-    /// A partition is here only while this broker leads it, and its files go with the leadership.
+    /// A partition's files are deleted when the broker loses its leadership.
     DeletedWhenNotLed,
-    /// A start leads what its image says that the broker led before, in the same epoch.
+    /// After a restart, the broker resumes leading in the old epoch before it has registered.
     LeadsBeforeRegistration,
-    /// A coordinator loads what is below the high watermark that its partition has when it takes over.
+    /// A coordinator loads only up to the high watermark at the time it takes over.
     GroupsLoadedShort,
 }

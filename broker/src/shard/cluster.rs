@@ -1,4 +1,4 @@
-//! What a shard asks of its broker's metadata thread.
+//! Requests from a shard to its broker's metadata thread.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::replication::SUCCESSION;
 use crate::runtime::remote::ReplySender;
 use crate::runtime::{now, timeout};
 
-/// In the mesh the control thread sits behind the shards, and the metadata thread behind that.
+/// The mesh indexes the shards first, then the HTTP thread, then the metadata thread.
 pub(crate) fn metadata_seat(shards: u16) -> usize {
     usize::from(shards) + 1
 }
@@ -24,7 +24,7 @@ impl ShardState {
         self.ask_metadata_thread(question).await
     }
 
-    /// This shard has done all that the image at `offset` asks of it.
+    /// Reports that this shard has fully applied the image at `offset`.
     pub(super) async fn report_applied(&self, offset: i64) {
         let report = ShardMessage::Applied { offset };
         self.mesh.send(metadata_seat(self.shards), report).await;
@@ -41,17 +41,18 @@ impl ShardState {
 }
 
 impl Router {
-    /// Resolves when this shard has an image of which that holds.
+    /// Waits until this shard's image satisfies `holds`.
     pub(crate) async fn image_in_which(&self, holds: impl Fn(&MetadataImage) -> bool) {
         while !holds(&self.image()) {
             self.shard.image_changed.notified().await;
         }
     }
 
-    /// For who is about to say that a topic does not exist: waits until this shard has all metadata that its broker
-    /// knows to be committed. False if that takes too long, and the topic may exist. No other node is asked.
+    /// Waits until this shard has applied all metadata that its broker knows to be committed,
+    /// without contacting other nodes. Call it before reporting an unknown topic. Returns false on
+    /// timeout, in which case the topic may exist.
     pub(crate) async fn catch_up_with_metadata(&self) -> bool {
-        /// Requests behind it on a Kafka connection wait too.
+        /// Short, because later requests on a Kafka connection wait too.
         const PATIENCE: Duration = Duration::from_secs(1);
         if self.image().brokers.len() <= 1 {
             return true;
@@ -72,12 +73,13 @@ impl Router {
         self.shard.replication.has_just_lost(matters)
     }
 
-    /// Waits while a broker that seems to have just died `leads` what is asked about, for [`SUCCESSION`] at most.
+    /// Waits for a failover, at most [`SUCCESSION`], while `leads` holds for a broker that seems to
+    /// have just died.
     pub(crate) async fn wait_for_successors(
         &self,
         leads: impl Fn(&MetadataImage, BrokerId) -> bool,
     ) {
-        /// A stream that is back brings no image.
+        /// Polled, because a reconnected stream produces no new image.
         const LOOK_EVERY: Duration = Duration::from_millis(10);
         let began = now();
         while self.has_just_lost(|leader| leads(&self.image(), leader))
@@ -87,7 +89,7 @@ impl Router {
         }
     }
 
-    /// The members of the quorum, and how far each is. Answers without a controller too.
+    /// The quorum's members and their progress. Works without an active controller.
     pub(crate) async fn quorum(&self) -> Result<ClusterView, ControllerError> {
         let question = |reply| ShardMessage::ViewCluster { reply };
         self.shard.ask_metadata_thread(question).await

@@ -1,4 +1,4 @@
-//! Compacting this shard's logs in the background: one at a time, below what readers may see.
+//! The shard's log cleaner loop: compacts one log at a time, up to its last stable offset.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use super::state::ShardState;
 use crate::config::CLEANER_BACKOFF;
 use crate::runtime::{now, sleep, yield_now};
 
-/// After so long a changed pause counts.
+/// A changed backoff setting takes effect within this time.
 const LONGEST_SLEEP: Duration = Duration::from_secs(15);
 
-/// Compacts the log that needs it most, again and again; looks anew after `backoff` when none does.
-/// Ends when the log directory has stopped, which says why itself.
+/// Repeatedly compacts the dirtiest log, sleeping for `backoff` when there is no work. Ends when
+/// the shard's log has stopped, which logs the reason itself.
 pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
     loop {
-        // The topic may not be compacted any more, or keep its tombstones for longer.
+        // Wait for current metadata: the cleanup policy or tombstone retention may have changed.
         shard.registered().await;
         let readable = |id| match shard.partitions.get(id) {
             Some(Slot::Open(partition)) => Some(partition.marks().last_stable_offset),
@@ -29,7 +29,7 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
     }
 }
 
-/// The pause between two looks, which somebody may change meanwhile.
+/// Sleeps for the cleaner backoff, which can be reconfigured meanwhile.
 async fn pause(shard: &ShardState, backoff: Duration) {
     let begin = now();
     loop {

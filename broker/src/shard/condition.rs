@@ -1,4 +1,4 @@
-//! What a shard tells its broker's heartbeats.
+//! The health status that a shard contributes to its broker's heartbeats.
 
 use std::time::Duration;
 
@@ -6,19 +6,20 @@ use super::state::ShardState;
 
 #[derive(Default, Debug)]
 pub(crate) struct ShardCondition {
-    /// Why it should lead nothing. A full disk is no reason: it is still read, and made room on.
+    /// A fault that disqualifies the shard from leading. A full disk is not one: it still serves
+    /// reads and deletions.
     pub(crate) trouble: Option<String>,
     pub(crate) is_disk_full: bool,
-    /// Some follower has lately confirmed one of its leaders.
+    /// A follower has recently echoed a timestamp from this shard.
     pub(crate) is_followed: bool,
-    /// While appends wait: a number that changes when any of them gets on.
+    /// Set while appends are pending: a counter that changes whenever one makes progress.
     pub(crate) append_progress: Option<u64>,
     /// A partition that it should lead and has not opened, while other replicas are in the ISR.
     pub(crate) unserved: Option<String>,
 }
 
 impl ShardState {
-    /// A disk may take `patience` for one write or flush.
+    /// A write or fsync that takes longer than `max_wait` counts as a fault.
     pub(super) fn condition(&self, patience: Duration) -> ShardCondition {
         let (stalled, image) = (self.log.stalled_for(), self.image());
         ShardCondition {

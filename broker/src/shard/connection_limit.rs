@@ -1,15 +1,15 @@
-//! How many client connections the broker has.
+//! Counts the broker's client connections.
 
 use std::sync::Arc;
 
 use crate::runtime::{self, Instant};
 
-/// Counts the connections of all shards. Kept by the shard that accepts; the permits travel with
-/// the connections, and giving one back needs no message.
+/// Counts the connections of all shards. The accepting shard owns it; permits migrate with their
+/// connections and are released without a message.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionLimit(Arc<()>);
 
-/// One open connection, wherever it is served. Given back on drop.
+/// One open connection, on any shard. Released on drop.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     _counted: Arc<()>,
@@ -17,14 +17,14 @@ pub(crate) struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
-    /// When the connection was accepted, on whichever core: what tells the newer of two connections.
+    /// When the connection was accepted. Orders connections across shards.
     pub(crate) fn accepted(&self) -> Instant {
         self.accepted
     }
 }
 
 impl ConnectionLimit {
-    /// For a connection that has just been accepted.
+    /// Issues the permit for a newly accepted connection.
     pub(crate) fn permit(&self) -> ConnectionPermit {
         ConnectionPermit {
             _counted: Arc::clone(&self.0),
@@ -32,7 +32,7 @@ impl ConnectionLimit {
         }
     }
 
-    /// Permits that are out.
+    /// The number of outstanding permits.
     pub(crate) fn open(&self) -> usize {
         Arc::strong_count(&self.0) - 1
     }

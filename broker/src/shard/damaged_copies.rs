@@ -1,5 +1,6 @@
-//! The `.damaged` folders in `quarantine`. One is removed when the replica's new copy is in sync. If an unclean
-//! election comes first, it may hold the last copy of committed records, and is kept for the operator.
+//! Cleans up the `.damaged` directories in `quarantine`. One is removed when the recopied replica
+//! has joined the ISR. If an unclean election happens first, it may hold the last copy of committed
+//! records, and is kept for the operator.
 
 use std::rc::Rc;
 
@@ -10,8 +11,8 @@ use crate::log::DamagedCopy;
 use crate::metadata::{MetadataImage, PartitionImage, shard_of};
 use crate::runtime::Event;
 
-/// Runs until the shard closes. While there are such folders it looks at every image: the mark of an unclean election
-/// lasts only until all replicas are in sync.
+/// Runs until the shard closes. While such directories exist it checks every image, because an
+/// unclean election is flagged only until all replicas are in the ISR.
 pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
     while !shard.log.is_closing() {
         has_copies.wait().await;
@@ -19,7 +20,7 @@ pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
         let (before, changed) = (shard.image(), shard.image_changed.notified());
         let mut waits = false;
         let disposed = shard.log.dispose_of_damaged(|folder| {
-            // The folder may be newer than the image from before the listing.
+            // The directory may be newer than the image taken before the listing.
             let decision = match decide(&shard, &before, folder) {
                 Some(DamagedCopy::Keep) => Some(DamagedCopy::Keep),
                 _ => decide(&shard, &shard.image(), folder),
@@ -40,7 +41,7 @@ pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
     }
 }
 
-/// For the partition that has this folder. `None` if it is another shard's.
+/// Decides what to do with a partition's corrupt copy. `None` if another shard owns the partition.
 fn decide(shard: &ShardState, image: &MetadataImage, folder: &str) -> Option<DamagedCopy> {
     let (name, index) = folder.rsplit_once('-')?;
     let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;

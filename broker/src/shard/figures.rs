@@ -1,4 +1,4 @@
-//! How far this shard's partitions have come, and its groups, for the control thread.
+//! Collects the shard's per-partition stats and committed group offsets for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use super::state::ShardState;
 use crate::metrics::{CommittedOffset, ShardFigures};
 use crate::runtime::{timeout, yield_now};
 
-/// Partitions that are looked at before the shard's other tasks have their turn.
+/// Partitions visited before yielding to the shard's other tasks.
 const PARTITIONS_PER_TURN: usize = 256;
-/// A coordinator that does not answer keeps nobody from the rest.
+/// Keeps an unresponsive coordinator from blocking the scrape.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl ShardState {
@@ -40,12 +40,12 @@ impl ShardState {
         figures
     }
 
-    /// Adds what the groups have committed, of the first ones that have at most `max` offsets together.
+    /// Adds the committed offsets of the first groups by name, up to `max` offsets in total.
     async fn add_committed(&self, max: usize, figures: &mut ShardFigures) {
         let coordinators = self.groups.all().into_iter();
         let coordinators = coordinators.filter(|it| it.present().groups.get() > 0);
         let mut answers: FuturesUnordered<_> = coordinators
-            // Who loads its groups, or is about to move, has nothing to tell.
+            // A coordinator that is loading or moving is skipped.
             .map(async |coordinator| timeout(PATIENCE, coordinator.committed(max)).await)
             .collect();
         let mut groups = BTreeMap::new();

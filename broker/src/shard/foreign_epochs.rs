@@ -1,7 +1,7 @@
-//! Logs that were taken over from another cluster may hold records of higher leader epochs than their
-//! partition has here. Clients remember the highest epoch that they saw, and take whoever has a lower one
-//! for a leader of the past: they would wait for a newer one for ever. So the partition's epoch goes on
-//! from there.
+//! Raises a partition's leader epoch past those in a log imported from another cluster.
+//!
+//! Clients remember the highest epoch they have seen and treat a leader with a lower one as stale,
+//! so they would otherwise wait forever for a newer leader.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,21 +16,23 @@ use crate::log::TopicPartition;
 use crate::partition::Partition;
 use crate::runtime::{sleep, spawn};
 
-/// No leader in good faith gets near the last epoch, and each start of the broker needs another one.
+/// Higher epochs are not adopted. No real cluster gets this far, and every broker restart needs a
+/// new one.
 const EPOCHS_END: i32 = i32::MAX - 1_000_000;
 
-/// Before the second attempt to raise them; twice as long before each that follows, and this at most.
+/// Initial and maximum retry backoff. It doubles after each failure.
 const PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 type ByTopic = BTreeMap<TopicId, Vec<(PartitionIndex, LeaderEpoch)>>;
 
-/// Partitions whose records are ahead, with the epoch of the last ones.
+/// Partitions whose log is ahead of their leader epoch, with the log's latest epoch.
 #[derive(Default)]
 pub(super) struct ForeignEpochs(RefCell<ByTopic>);
 
 impl ForeignEpochs {
-    /// Takes note of a partition that has just taken a role, if it leads and its records are ahead.
+    /// Called after a role change. Records the partition if it leads and its log has a higher
+    /// epoch.
     pub(super) fn note(&self, id: TopicPartition, partition: &Partition) {
         let Some(leader_epoch) = partition.leads_in() else {
             return;
@@ -54,7 +56,7 @@ impl ForeignEpochs {
 }
 
 impl ShardState {
-    /// Has the cluster raise the epochs of the partitions whose records are ahead of them.
+    /// Asks the controller to raise the epochs of the recorded partitions.
     pub(super) fn raise_leader_epochs(self: &Rc<Self>) {
         let topics = self.foreign_epochs.0.take();
         if !topics.is_empty() {
@@ -63,7 +65,7 @@ impl ShardState {
     }
 }
 
-/// Tries until it is done: until then clients may wait.
+/// Retries until it succeeds, since clients may be blocked until then.
 async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
     let (mut is_told, mut pause) = (false, PAUSE);
     while let Some(shard) = shard.upgrade() {

@@ -1,10 +1,9 @@
-//! The way of requests to one other shard: in order, and bounded.
+//! Forwards requests to one other shard, in order and with a limit on those in flight.
 //!
-//! A forwarder has a number of places. A request takes one when it is handed over and gives it back
-//! when it is answered, so what is under way to, at, and back from the other shard is bounded, and
-//! the mesh's own queues cannot overflow. Like a partition's mailbox, a forwarder settles the order at
-//! once and never waits: beyond its bound it keeps taking requests, but says that it is full, and
-//! the connection that handed one over stops reading until there is room.
+//! A request occupies a slot from when it is sent until its response arrives, which bounds the load
+//! on the mesh and on the other shard. Like a partition's mailbox, a forwarder fixes the order
+//! immediately and never waits. When full it still queues requests, but the submitting connection
+//! must stop reading until there is capacity.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -22,9 +21,9 @@ pub(crate) struct Forwarder {
     metrics: Rc<ShardMetrics>,
     to: usize,
     places: usize,
-    /// Sent and not yet answered.
+    /// Requests sent that have no response yet.
     under_way: Cell<usize>,
-    /// Not yet sent: there was no place, or the mesh's queue was full.
+    /// Requests not yet sent, because no slot was free or the mesh queue was full.
     line: RefCell<VecDeque<ShardMessage>>,
     courier_runs: Cell<bool>,
     room: Notify,
@@ -52,7 +51,7 @@ impl Forwarder {
         })
     }
 
-    /// Hands a request over. Its place among this forwarder's requests is settled when this returns.
+    /// Submits a request. Its order within this forwarder is fixed when this returns.
     pub(crate) fn send<T: Send + 'static>(
         self: &Rc<Self>,
         request: impl FnOnce(remote::ReplySender<T>) -> ShardMessage,
@@ -76,12 +75,13 @@ impl Forwarder {
         }
     }
 
-    /// From here on a dropped request starts no task to wait for its answer: the executor ends.
+    /// Called before the executor stops. Dropped requests then no longer spawn a task to await
+    /// their response.
     pub(crate) fn close(&self) {
         self.closed.set(true);
     }
 
-    /// Sends what may be sent, in order.
+    /// Sends queued requests, in order, while slots are free.
     fn dispatch(self: &Rc<Self>) {
         if self.courier_runs.get() {
             return;
@@ -106,7 +106,7 @@ impl Forwarder {
         Some(message)
     }
 
-    /// Waits for the mesh in the place of those who must not wait.
+    /// Spawns a task that waits for mesh capacity, because `send` must not block.
     fn start_courier(self: &Rc<Self>) {
         self.courier_runs.set(true);
         let forwarder = Rc::clone(self);
@@ -129,7 +129,7 @@ impl Forwarder {
     }
 }
 
-/// The answer to a request on another shard; `None` when that shard is gone.
+/// Resolves to the response from another shard, or `None` if that shard has stopped.
 pub(crate) struct Forwarded<T: Send + 'static> {
     forwarder: Rc<Forwarder>,
     answer: Option<remote::ReplyReceiver<T>>,
@@ -159,8 +159,8 @@ impl<T: Send + 'static> Future for Forwarded<T> {
     }
 }
 
-/// A connection that closes abandons its requests, but the other shard still works on them: the
-/// place is given back when it has answered.
+/// A closing connection abandons its requests, but the other shard still executes them. The slot is
+/// freed only when the response arrives.
 impl<T: Send + 'static> Drop for Forwarded<T> {
     fn drop(&mut self) {
         if let Some(answer) = self.answer.take()

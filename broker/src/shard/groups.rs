@@ -1,5 +1,5 @@
-//! The coordinators of a shard, and the way from a group to its own: here, or one hop away. A client that
-//! asks the wrong broker is told the right one.
+//! The shard's group coordinators, and the routing of group requests to the owning shard. A request
+//! sent to the wrong broker gets NOT_COORDINATOR with a hint.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashSet};
@@ -22,7 +22,7 @@ use crate::log::TopicPartition;
 use crate::metadata::OFFSETS_TOPIC;
 use crate::partition::Refusal;
 
-/// How the topic of offsets is made, where nobody made it.
+/// Settings for auto-creating `__consumer_offsets`.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsTopicOptions {
     /// `offsets.topic.num.partitions`
@@ -46,18 +46,18 @@ impl OffsetsTopicOptions {
     }
 }
 
-/// The coordinators of one shard.
+/// The group coordinators of one shard.
 pub(super) struct Groups {
     pub(super) config: CoordinatorConfig,
     pub(super) topic: OffsetsTopicOptions,
-    /// The topic where the coordinators write, once it is there.
+    /// The id of `__consumer_offsets`, once it exists.
     offsets_topic: Cell<Option<TopicId>>,
     coordinators: RefCell<BTreeMap<TopicPartition, Rc<GroupCoordinator>>>,
-    /// The topics of the image that was last asked for.
+    /// Cached topic metadata, rebuilt on demand when the image has changed.
     topics: RefCell<Rc<Topics>>,
 }
 
-/// The answer about one group.
+/// The response to a group command.
 #[derive(Debug)]
 pub(crate) struct GroupOutcome {
     pub result: Result<Answer, Refusal>,
@@ -76,7 +76,7 @@ impl Groups {
         }
     }
 
-    /// Only coordinators write to the topic.
+    /// Whether this is `__consumer_offsets`, which only coordinators may write to.
     pub(super) fn is_offsets_topic(&self, topic: TopicId) -> bool {
         self.offsets_topic.get() == Some(topic)
     }
@@ -90,7 +90,7 @@ impl Groups {
         self.coordinators.borrow().values().cloned().collect()
     }
 
-    /// How many groups there are, and how many heartbeats wait.
+    /// The number of groups and of parked heartbeats.
     pub(super) fn present(&self) -> (u64, u64) {
         let coordinators = self.coordinators.borrow();
         let present = coordinators.values().map(|it| it.present());
@@ -102,7 +102,8 @@ impl Groups {
         })
     }
 
-    /// Ends the coordinator of a partition whose epoch is over, or that is not this shard's any more.
+    /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
+    /// this shard.
     pub(super) async fn end(&self, id: TopicPartition) {
         let coordinator = self.coordinators.borrow_mut().remove(&id);
         if let Some(coordinator) = coordinator {
@@ -110,7 +111,7 @@ impl Groups {
         }
     }
 
-    /// Ends all of them: the partitions are about to close.
+    /// Stops all coordinators, before their partitions close.
     pub(super) async fn close(&self) {
         for coordinator in self.all() {
             coordinator.close().await;
@@ -119,7 +120,7 @@ impl Groups {
 }
 
 impl ShardState {
-    /// Starts the coordinators of those partitions of the offsets' topic that are led here.
+    /// Starts a coordinator for each `__consumer_offsets` partition that this shard leads.
     pub(super) fn start_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(OFFSETS_TOPIC);
@@ -143,7 +144,7 @@ impl ShardState {
         }
     }
 
-    /// The topics as groups see them now.
+    /// The current topic metadata, in the form that groups use.
     pub(super) fn topics(&self) -> Rc<Topics> {
         let image = self.image();
         let mut topics = self.groups.topics.borrow_mut();
@@ -153,7 +154,7 @@ impl ShardState {
         Rc::clone(&topics)
     }
 
-    /// Carries out a command of a group that is coordinated here.
+    /// Executes a command for a group that this shard coordinates.
     pub(super) async fn coordinate(
         &self,
         partition: TopicPartition,
@@ -185,8 +186,8 @@ impl ShardState {
 }
 
 impl Router {
-    /// Has a group's command carried out. Answers when the outcome is durable; a heartbeat that finds its
-    /// coordinator here may wait so long until there is something to answer.
+    /// Routes a group command to its coordinator, and responds once the result is durable. A
+    /// heartbeat whose coordinator is on this shard may be parked for up to `max_wait`.
     pub(crate) async fn group(
         &self,
         group_id: GroupId,
@@ -233,7 +234,7 @@ impl Router {
         }
     }
 
-    /// Finds the coordinator of a group. The first who asks has the topic of offsets made.
+    /// Finds a group's coordinator, creating `__consumer_offsets` on first use.
     pub(crate) async fn coordinator(
         &self,
         group_id: &GroupId,
@@ -268,14 +269,15 @@ impl Router {
     }
 }
 
-/// Enlisting is refused in words for those who produce. Of what passes, who commits offsets knows only that a
-/// coordinator is not ready.
+/// Verification fails with Produce error codes. Maps the transient ones to
+/// COORDINATOR_LOAD_IN_PROGRESS, which clients retry for TxnOffsetCommit.
 fn not_enlisted(refusal: Refusal) -> Refusal {
     match refusal.code {
         ErrorCode::NotEnoughReplicas
         | ErrorCode::NotLeaderOrFollower
         | ErrorCode::KafkaStorageError
-        // It is the transaction's coordinator that has moved, or has not heard of the topic yet.
+        // These concern the transaction coordinator, which has moved or does not know the topic
+        // yet.
         | ErrorCode::NotCoordinator
         | ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition

@@ -1,4 +1,4 @@
-//! Connections that other shards handed to this one and that its listeners have not taken up yet.
+//! Queues connections migrated from other shards until this shard's listeners adopt them.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use super::message::{HandedOff, Listening};
 use crate::runtime::Notify;
 
-/// Waiting connections of one listener at most. One more is closed; its client tries again.
+/// Queue limit per listener. Further connections are closed, and their clients reconnect.
 const MAX_WAITING: usize = 1024;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct Line {
 }
 
 impl HandOffs {
-    /// Gives the connection back when too many wait.
+    /// Returns the connection as the error if the queue is full.
     pub(super) fn push(&self, connection: HandedOff) -> Result<(), HandedOff> {
         let line = self.line(connection.listening);
         let mut waiting = line.waiting.borrow_mut();

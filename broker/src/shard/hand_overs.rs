@@ -1,7 +1,8 @@
-//! Planned moves of leaders. The controller names a successor in the image; for as long as it does, the leader tries
-//! again and again to [hand over](crate::partition::Hold) to it.
+//! Drives leader transfers. While the metadata image names a successor for a partition, its leader
+//! keeps trying to transfer the leadership; see `TransferGuard`.
 //!
-//! Each such partition has a task. The offers of those that get ready together travel in one command.
+//! Each such partition has a task. Offers that become ready together go to the controller in one
+//! command.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -17,24 +18,25 @@ use crate::metrics::Histogram;
 use crate::partition::{Hold, LEASE, Offer, Partition};
 use crate::runtime::{Event, Notify, now, sleep, spawn, timeout};
 
-/// Before another look at a partition whose produces did not have to wait. It doubles, up to the next.
+/// Backoff after an attempt that did not pause produces. Doubles up to `BACKOFF`.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// Produces go on for so long before they have to wait again.
+/// How long produces run between two attempts that pause them.
 const PAUSE: Duration = Duration::from_millis(250);
-/// So long produces wait for the controller. Then those at acks=all go on, and the others are sent to look for the leader.
+/// How long produces stay paused for the controller's response. After that, acks=all produces
+/// resume and the others fail with NOT_LEADER_OR_FOLLOWER.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
-/// Partitions whose followers report together get ready within this time.
+/// Batches the offers of partitions whose followers report in the same frame.
 const GATHER: Duration = Duration::from_millis(1);
 
-/// Nothing here has more than one entry for each partition.
+/// Each collection holds at most one entry per partition.
 #[derive(Default)]
 pub(super) struct HandOvers {
     wished: RefCell<Vec<TopicPartition>>,
-    /// Those that are wished or have their task.
+    /// Partitions whose transfer is requested or running.
     under_way: RefCell<BTreeSet<TopicPartition>>,
     ready: RefCell<Vec<Rc<Attempt>>>,
     stirred: Notify,
-    /// For how long produces had to wait, where it came about.
+    /// How long successful transfers paused produces.
     pub(super) times: Histogram,
 }
 
@@ -47,7 +49,7 @@ struct Attempt {
 }
 
 impl HandOvers {
-    /// The image names a successor for a partition that is led here.
+    /// Starts a transfer for a partition that this shard leads, unless one is running.
     pub(super) fn wish(&self, id: TopicPartition) {
         if self.under_way.borrow_mut().insert(id) {
             self.wished.borrow_mut().push(id);
@@ -56,7 +58,7 @@ impl HandOvers {
     }
 }
 
-/// Runs for ever, and sets no timer while nothing is wished.
+/// Runs forever. Sets no timer while there are no transfers.
 pub(super) async fn make_hand_overs(shard: Rc<ShardState>) {
     let hand_overs = &shard.leadership.hand_overs;
     loop {
@@ -75,7 +77,8 @@ pub(super) async fn make_hand_overs(shard: Rc<ShardState>) {
 async fn hand_over(shard: Rc<ShardState>, id: TopicPartition) {
     let mut pause = FIRST_PAUSE;
     while let Some((partition, successor)) = shard.wished_hand_over(id) {
-        // Without the voters an offer would not be answered, and leave the partition in doubt.
+        // Without contact to the quorum, an offer would get no response and leave the lease
+        // suspended.
         let as_of = shard.leadership.freshness.borrow().as_of();
         let hold = match as_of.is_some_and(|at| at.elapsed() < LEASE) {
             true => partition.hold_for(successor).await,
@@ -94,7 +97,7 @@ async fn hand_over(shard: Rc<ShardState>, id: TopicPartition) {
     hand_overs.under_way.borrow_mut().remove(&id);
 }
 
-/// True if the successor leads.
+/// Returns true if the controller accepted the transfer.
 async fn attempt(
     shard: &ShardState,
     id: TopicPartition,
@@ -147,7 +150,7 @@ async fn offer(shard: Rc<ShardState>, attempts: Vec<Rc<Attempt>>) {
         let is_taken = match &answer {
             Ok(Outcome::HandedOver(results)) => results.get(position).map(Result::is_ok),
             Err(ControllerError::NoController) => Some(false),
-            // It may still be.
+            // Unknown: the offer may still be accepted.
             Ok(_) | Err(_) => None,
         };
         match is_taken {

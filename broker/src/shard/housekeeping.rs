@@ -1,9 +1,9 @@
-//! What a shard does on its own, time and again: old segments go, idle ones are closed, producers
-//! that were idle for too long are forgotten, hanging transactions are aborted.
+//! The shard's periodic maintenance: enforces retention, rolls idle segments, expires idle
+//! producers and aborts hanging transactions.
 //!
-//! Each partition is looked at once in every `log.retention.check.interval.ms`, one after the other
-//! and evenly spread over that time, so that ten thousand partitions cost no burst and an append
-//! never waits behind the others' deletions. Shards begin at a random moment of the interval.
+//! Each partition is visited once per `log.retention.check.interval.ms`. Visits are spread evenly
+//! over the interval, so ten thousand partitions cause no burst and appends never queue behind
+//! other partitions' deletions. Each shard starts at a random phase.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use super::router::Router;
 use super::state::ShardState;
 use crate::runtime::{ShutdownSignal, random_u64, sleep};
 
-/// Runs until `stop`; whatever it is at is finished first.
+/// Runs until `stop`, finishing the current partition first.
 pub(super) async fn keep_house(shard: Rc<ShardState>, interval: Duration, stop: ShutdownSignal) {
     let phase = random_u64() as f64 / u64::MAX as f64;
     if !pause(interval.mul_f64(phase), &stop).await {
@@ -26,10 +26,10 @@ pub(super) async fn keep_house(shard: Rc<ShardState>, interval: Duration, stop: 
     while round(&router, interval, &stop).await {}
 }
 
-/// Looks at every partition once. False when it is time to stop.
+/// Visits every partition once. Returns false if stopped.
 async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bool {
     let shard = &router.shard;
-    // Ids: a topic that is deleted meanwhile is not kept alive.
+    // Hold ids only, so that a partition deleted meanwhile is not kept alive.
     let ids = shard.partitions.ids();
     let between = interval / u32::try_from(ids.len().max(1)).unwrap_or(u32::MAX);
     let mut files_wait = false;
@@ -37,8 +37,9 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
         if shard.log.failure().is_none()
             && let Some(Slot::Open(partition)) = shard.partitions.get(*id)
         {
-            // Retention may have been raised while the broker was away. On a full disk it may need the room to
-            // learn of that.
+            // Wait for current metadata, since retention may have been raised while the broker was
+            // down. The exception is a full disk, where fetching the metadata may itself need
+            // space.
             if shard.is_registered() || shard.log.is_disk_full().await {
                 match partition.enforce_retention().await {
                     Ok(wait) => files_wait |= wait,
@@ -65,7 +66,7 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
     !ids.is_empty() || pause(between, stop).await
 }
 
-/// Sleeps. False when it is time to stop.
+/// Sleeps. Returns false if stopped.
 async fn pause(duration: Duration, stop: &ShutdownSignal) -> bool {
     match select(pin!(sleep(duration)), pin!(stop.wait())).await {
         Either::Left(_) => true,

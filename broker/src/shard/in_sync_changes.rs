@@ -1,8 +1,9 @@
-//! Carries the changes that this shard's leaders propose for their in-sync sets to the controller.
+//! Sends the ISR changes that this shard's leaders propose to the controller, like Kafka's
+//! `AlterPartitionManager`.
 //!
-//! One command is under way at a time, and the next takes all that has gathered meanwhile. No answer is acted on: a
-//! copy of a proposal may still be on its way when another is refused. Only an image ends a proposal, and until then
-//! it is made again.
+//! One command is in flight at a time, and the next batches everything proposed meanwhile.
+//! Responses never clear a proposal, because a duplicate may still be in flight when one is
+//! rejected. A proposal is resent until a metadata image resolves it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::partition::InSyncChange;
 use crate::runtime::sleep;
 
 const PROPOSALS_PER_COMMAND: usize = 4096;
-/// After a command that has changed nothing.
+/// Backoff after a command that changed nothing.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Runs until the shard closes.

@@ -1,5 +1,5 @@
-//! What a shard's leaders go by beside their assignments: how fresh the image is that gave them their roles, who could
-//! take their place, and to whom they are to hand over.
+//! Shard-wide leadership state: the read index and electable replicas that leader leases depend on,
+//! and pending leader transfers.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -20,18 +20,19 @@ use crate::runtime::{Instant, now};
 #[derive(Default)]
 pub(super) struct Leadership {
     pub(super) freshness: Rc<RefCell<Freshness>>,
-    /// By which the open partitions have their roles. The shard's own follows when others are opened and deleted.
+    /// The image that the open partitions have their roles from. The shard's own image catches up
+    /// once partitions have been opened and deleted.
     image: RefCell<Option<Arc<MetadataImage>>>,
     pub(super) hand_overs: HandOvers,
 }
 
 impl Leadership {
-    /// At that time no image beyond `offset` was committed.
+    /// Records that no metadata beyond `offset` was committed at time `at`.
     pub(super) fn vouch(&self, at: Instant, offset: i64) {
         self.freshness.borrow_mut().vouch(at, offset);
     }
 
-    /// Until then others may lead in this broker's place without its knowing.
+    /// Records that, up to `until`, this broker may lose its leaderships without learning of it.
     pub(super) fn note_trouble(&self, until: Instant, asks_to_be_fenced: bool) {
         self.freshness.borrow_mut().outdated_until = Some(until);
         if asks_to_be_fenced {
@@ -39,7 +40,8 @@ impl Leadership {
         }
     }
 
-    /// To be called in the turn in which the open partitions take their roles from it.
+    /// Must be called when the open partitions take their roles from `image`, without yielding in
+    /// between.
     pub(super) fn go_by(&self, image: &Arc<MetadataImage>) {
         self.freshness.borrow_mut().reach(image.offset);
         self.image.replace(Some(Arc::clone(image)));
@@ -47,7 +49,8 @@ impl Leadership {
 }
 
 impl ShardState {
-    /// To be called when a partition was opened or has taken an assignment. It had `led_in` that epoch before.
+    /// Must be called after a partition is opened or given an assignment. `led_in` is the epoch in
+    /// which it led before, if any.
     pub(super) fn give_terms(
         &self,
         owned: &OwnedPartition,
@@ -70,7 +73,7 @@ impl ShardState {
             partition_epoch: state.partition_epoch,
             rivals: others.copied().filter(could_lead).collect(),
             beginning: match leads_in {
-                // Nobody else has led in between.
+                // No other broker has led in between.
                 Some(epoch) if led_in.is_some_and(|it| epoch.get() - it.get() <= 1) => {
                     Beginning::Earlier
                 }
@@ -85,8 +88,8 @@ impl ShardState {
         }
     }
 
-    /// Tells all who wait at partitions that `image` takes from this shard. Their files go later, one after the other,
-    /// and until then they must not be certain by that image.
+    /// Fails the requests of the partitions that `image` removes from this shard. Their files are
+    /// deleted later, and until then that image must not renew their leases.
     pub(super) fn send_away(&self, image: &MetadataImage, deleted: &[TopicPartition]) {
         for &id in deleted {
             let Some(Slot::Open(partition)) = self.partitions.get(id) else {
@@ -106,15 +109,16 @@ impl ShardState {
 }
 
 impl Router {
-    /// This shard's image names its own broker as the leader, which has most likely been replaced. Clients are then
-    /// told of no leader, or they would keep coming here.
+    /// Whether the image names this broker as leader although it has most likely been replaced.
+    /// Metadata responses then report no leader, or clients would keep coming back.
     pub(crate) fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id)
             && partition.holders().nth(1).is_some()
             && self.shard.leadership.freshness.borrow().is_outdated(now)
     }
 
-    /// As [`Router::image`], or newer while that is applied: it names the leader for whom a partition has just refused.
+    /// Like [`Router::image`], but includes an image that is still being applied. It names the new
+    /// leader of a partition that has just rejected a request.
     pub(crate) fn image_of_roles(&self) -> Arc<MetadataImage> {
         self.shard.image_of_roles()
     }

@@ -1,6 +1,8 @@
-//! Reports this shard's logs to the controller while their partitions have no leader, so that it can compare them.
+//! Reports the logs of leaderless partitions to the controller, which compares them to elect a
+//! leader.
 //!
-//! No answer is acted on: a report is sent until an image holds it, or the partition has a leader.
+//! Responses are ignored: a report is resent until it appears in an image or the partition has a
+//! leader.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -53,7 +55,8 @@ pub(super) async fn report_logs(shard: Rc<ShardState>) {
 }
 
 impl ShardState {
-    /// This shard's partitions of several replicas that have no leader, or whose leader is a damaged replica here.
+    /// This shard's replicated partitions that have no leader, or whose leader is a corrupt local
+    /// replica.
     fn offline_partitions(&self, image: &MetadataImage) -> Vec<OwnedPartition> {
         let mut offline = Vec::new();
         if !image.compares_logs() || image.brokers.len() < 2 {
@@ -76,7 +79,7 @@ impl ShardState {
         offline
     }
 
-    /// The report on this replica, unless the image holds it.
+    /// Builds this replica's report, unless the image already has it.
     async fn new_report(&self, owned: &OwnedPartition) -> Option<LogOfReplica> {
         let state = owned.state();
         let log = match self.partitions.get(owned.id)? {
@@ -87,7 +90,7 @@ impl ShardState {
                 let start = partition.figures(owned.id.partition).log_start_offset;
                 Some(LogSummary::new(start, log.log_end_offset, &log.epochs))
             }
-            // The election waits for a log that it needs and that is going to be opened.
+            // The election needs this log and opening it will be retried, so let the election wait.
             Slot::Unusable(_)
                 if self.postponed.contains(owned.id)
                     && state.compared().any(|it| it == self.broker_id) =>

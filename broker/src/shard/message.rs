@@ -1,4 +1,4 @@
-//! What crosses the mesh between the shards, the metadata thread and the control thread.
+//! Mesh messages between the shards, the metadata thread and the HTTP thread.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::partition::{
 use crate::runtime::{AcceptedSocket, Instant, remote};
 use crate::transaction;
 
-/// A fetch's answer on the mesh: a copy, because the log's buffers never leave their core.
+/// The response to a forwarded fetch. The data is copied, because log buffers never leave their
+/// shard.
 pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 
 #[derive(Debug)]
@@ -39,7 +40,7 @@ pub(crate) enum ShardMessage {
     },
     ListOffsets {
         command: ListOffsetsCommand,
-        /// When the client's request came.
+        /// When the client's request arrived.
         asked: Instant,
         reply: remote::ReplySender<ListOffsetsOutcome>,
     },
@@ -51,13 +52,13 @@ pub(crate) enum ShardMessage {
     Group {
         partition: TopicPartition,
         group_id: GroupId,
-        /// Apart, because queues have room for the largest message at each of their places.
+        /// Boxed, because every queue slot is as large as the largest message.
         command: Box<group::coordinator::Command>,
         reply: remote::ReplySender<Result<group::coordinator::Answer, Refusal>>,
     },
-    /// Markers for partitions of the receiver; the answers come in their order.
+    /// Transaction markers for the receiver's partitions. The results are in the same order.
     EndTransactions {
-        /// Their coordinator's ledger and round, if it can move.
+        /// The coordinator's partition and marker round, if that partition is replicated.
         round: Option<(TopicPartition, Round)>,
         markers: Vec<(TopicPartition, Marker)>,
         reply: remote::ReplySender<Vec<Result<(), Refusal>>>,
@@ -107,40 +108,42 @@ pub(crate) enum ShardMessage {
         change: controller::VoterChange,
         reply: remote::ReplySender<Result<(), ControllerError>>,
     },
-    /// To the metadata thread: the sender has done all that the metadata image at `offset` asks of it.
+    /// To the metadata thread: the sender has fully applied the image at `offset`.
     Applied {
         offset: i64,
     },
-    /// From the metadata thread, for its heartbeats: what is wrong here? A disk may take `patience`.
+    /// From the metadata thread: a health probe for its heartbeats. Disk I/O may take up to
+    /// `max_wait`.
     Pulse {
         patience: Duration,
         reply: remote::ReplySender<super::ShardCondition>,
     },
-    /// From the metadata thread: at that time no image beyond `offset` was committed.
+    /// From the metadata thread: no metadata beyond `offset` was committed at time `at`.
     Vouched {
         at: Instant,
         offset: i64,
     },
-    /// From the metadata thread: until then others may lead in this broker's place without its knowing.
+    /// From the metadata thread: up to `until`, this broker may lose its leaderships without
+    /// learning of it.
     Troubled {
         until: Instant,
         asks_to_be_fenced: bool,
     },
     HandOff(HandedOff),
-    /// From the control thread to the metadata thread, for `/metrics` and `/health`.
+    /// From the HTTP thread to the metadata thread, for `/metrics` and `/health`.
     ClusterSnapshot {
         reply: remote::ReplySender<ClusterSnapshot>,
     },
-    /// From the control thread, for `/metrics` and `/health`.
+    /// From the HTTP thread, for `/metrics` and `/health`.
     Snapshot {
         reply: remote::ReplySender<ShardSnapshot>,
     },
-    /// From the control thread, for `/metrics`. Of more than so many committed offsets it asks for no more.
+    /// From the HTTP thread, for `/metrics`. Returns at most `offsets_max` committed offsets.
     Figures {
         offsets_max: usize,
         reply: remote::ReplySender<ShardFigures>,
     },
-    /// From the control thread, for `/metrics`.
+    /// From the HTTP thread, for `/metrics`.
     Lags {
         reply: remote::ReplySender<Lags>,
     },
@@ -150,36 +153,36 @@ pub(crate) enum ShardMessage {
     },
 }
 
-/// What a connection speaks.
+/// The wire protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listening {
     Native,
     Kafka,
 }
 
-/// A connection on its way to the shard that is to serve it.
+/// A connection that is migrating to the shard that will serve it.
 #[derive(Debug)]
 pub(crate) struct HandedOff {
     pub listening: Listening,
     pub socket: AcceptedSocket,
     /// What the accepting shard read from the socket, a Hello included.
     pub bytes_read: BytesMut,
-    /// Its place among the broker's connections.
+    /// Counts it against the broker's connection limit.
     pub permit: ConnectionPermit,
 }
 
-/// The steps of a clean stop. Every shard finishes a step before any shard begins the next.
+/// The phases of a controlled shutdown. Every shard finishes a phase before any starts the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StopPhase {
-    /// The metadata thread has other brokers take over what this one leads.
+    /// The metadata thread transfers this broker's leaderships.
     Leaders,
-    /// Accept nothing more, tell the connections, answer what they asked, close them.
+    /// Stop accepting, notify the connections, complete their requests and close them.
     Connections,
     /// Close the partitions, write the logs out and checkpoint them. The metadata thread has the broker fenced.
     Logs,
-    /// End the thread. The metadata thread closes its log before.
+    /// Exit the thread. The metadata thread closes its log first.
     Exit,
 }
 
-/// A thread has finished a step of the stop: what went wrong on the way.
+/// Reports that a thread has finished a shutdown phase, with any error.
 pub(crate) type StopReply = remote::ReplySender<Result<(), String>>;

@@ -1,16 +1,16 @@
-//! Everything one core owns, and the way from a request to the partition it is about.
+//! The state that one shard owns, and the routing of requests to partitions.
 //!
-//! A shard is one thread's worth of broker: partitions, their log and journal, buffers, metrics
-//! and the connections its listener serves. All of it is `Rc` and `Cell`; other cores reach it
-//! only through the mesh ([`message::ShardMessage`]), and it reaches them only through its forwarders
-//! (`forwarder::Forwarder`), which are bounded.
+//! A shard is one thread of the broker, with its own partitions, log, journal, buffers, metrics and
+//! connections. Its state is `Rc` and `Cell`. Other threads reach it only through the mesh
+//! ([`message::ShardMessage`]), and it sends them requests through bounded forwarders
+//! (`forwarder::Forwarder`).
 //!
-//! Listeners hold a [`Router`]. Which shard owns a partition is computed from its id and the
-//! number of shards ([`crate::metadata::shard_of`]); it is stored nowhere.
+//! Listeners hold a [`Router`]. A partition's shard is computed from its id and the shard count
+//! ([`crate::metadata::shard_of`]), and is never stored.
 //!
-//! The shard follows the metadata: for each image it gives its partitions their roles (`roles`), deletes
-//! and opens some (`ownership`), and only then acknowledges the image, so that whoever created a topic finds it
-//! on every shard.
+//! For each metadata image the shard updates its partitions' roles (`roles`), deletes and opens
+//! partitions (`ownership`), and only then acknowledges the image. A client that has created a
+//! topic therefore finds it on every shard.
 
 pub(crate) mod canary;
 mod cluster;
@@ -79,7 +79,7 @@ use crate::runtime::latest::Subscriber;
 use crate::runtime::{Progress, queue, spawn};
 use state::{ShardState, Start};
 
-/// One shard, as the broker starts and stops it.
+/// The handle through which the broker starts and stops a shard.
 pub(crate) struct Shard(Rc<ShardState>);
 
 impl Shard {
@@ -93,8 +93,8 @@ impl Shard {
         }
     }
 
-    /// Opens the partitions that `image` gives to this shard, as the start found them, and tells
-    /// `progress` of each. It leads none of them before an image holds the registration of this start.
+    /// Opens this shard's partitions in `image` from their recovered state, reporting each to
+    /// `progress`. None becomes leader until an image contains this incarnation's registration.
     pub(crate) async fn open_partitions(
         &self,
         image: Arc<MetadataImage>,
@@ -108,30 +108,31 @@ impl Shard {
         self.0.apply(image, Some(start)).await;
     }
 
-    /// Follows the metadata from now on, and tells the controller of each image when all that it
-    /// changes here is done.
+    /// Starts applying metadata images, acknowledging each to the metadata thread once it is fully
+    /// applied.
     pub(crate) fn follow(&self, images: Subscriber<MetadataImage>) {
         let shard = Rc::clone(&self.0);
         spawn(async move { shard.follow(images).await }).detach();
     }
 
-    /// Has the cluster raise leader epochs that records from another cluster are ahead of. What is opened
-    /// later is looked after by itself.
+    /// Asks the controller to raise leader epochs that are behind imported records. This happens
+    /// automatically for partitions opened later.
     pub(crate) fn raise_leader_epochs(&self) {
         self.0.raise_leader_epochs();
     }
 
-    /// Compacts logs in the background, looking for work after every `backoff` without any.
+    /// Starts the log cleaner, which sleeps for `backoff` when it has no work.
     pub(crate) fn compact_logs(&self, backoff: Duration) {
         spawn(compaction::compact_logs(Rc::clone(&self.0), backoff)).detach();
     }
 
-    /// Has every partition's old segments looked at once in `interval`, until the logs close.
+    /// Starts the housekeeping task, which visits each partition once per `interval` until the logs
+    /// close.
     pub(crate) fn keep_house(&self, interval: Duration) {
         self.0.keep_house(interval);
     }
 
-    /// Serves the other shards and the control thread. The steps of the broker's stop come out.
+    /// Starts serving mesh messages. Returns the queue of shutdown requests.
     pub(crate) fn serve(&self) -> queue::Receiver<StopRequest> {
         let (stops, stop_requests) = queue::bounded(1);
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
@@ -140,18 +141,20 @@ impl Shard {
         stop_requests
     }
 
-    /// Closes every partition, then the log; everything taken before is answered.
+    /// Closes every partition, completing its accepted requests, and then the log.
     pub(crate) async fn close_logs(&self) -> Result<(), LogError> {
         self.0.close_logs().await
     }
 
-    /// Also after a stop that found no room on the disk, which is no error, and may lose what was only in memory.
+    /// Also true after a shutdown on a full disk, which returns no error but may lose data that was
+    /// only in memory.
     pub(crate) fn has_log_failed(&self) -> bool {
         self.0.log.failure().is_some()
     }
 
-    /// Resolves when the logs have ended: with the error, if files of them have disappeared and there are other brokers
-    /// to copy from. A single broker had better keep serving what it still has open.
+    /// Resolves when the log has stopped. Yields the error if files have disappeared and there are
+    /// other brokers to recopy them from. A single broker is better off serving the files it still
+    /// has open.
     pub(crate) fn lost_files(&self) -> impl Future<Output = Option<String>> + use<> {
         let shard = Rc::clone(&self.0);
         async move {
@@ -161,7 +164,7 @@ impl Shard {
         }
     }
 
-    /// Nothing of this shard starts a task any more: its executor is about to end.
+    /// Stops the shard from spawning tasks, because its executor is about to exit.
     pub(crate) fn end(&self) {
         self.0.close_forwarders();
     }

@@ -1,7 +1,9 @@
-//! A reader that names its rack is served by a replica in that rack, if one is in sync (KIP-392).
+//! Fetch from follower (KIP-392): a consumer that sends its rack is served by an ISR member in that
+//! rack, if there is one.
 //!
-//! It asks the leader, which checks its position and names the replica instead of giving records. That one sends the
-//! reader back for whatever the leader may have and it lacks. Both decide by their image, and keep nothing of the reader.
+//! The consumer first fetches from the leader, which validates its position and returns a preferred
+//! read replica instead of records. That replica redirects it to the leader for offsets that only
+//! the leader may have. Both decide from their metadata image and keep no per-consumer state.
 
 use std::rc::Rc;
 
@@ -14,25 +16,25 @@ use crate::metadata::{BrokerRegistration, shard_of};
 use crate::partition::{FetchCommand, FetchOutcome, Source};
 use crate::runtime::now;
 
-/// No broker has a longer one, as far as readers are concerned: a connection keeps it.
+/// Longer rack ids are ignored, which bounds the memory that a connection retains.
 const RACK_BYTES_MAX: usize = 1024;
 
-/// A client that has said where it is.
+/// A consumer that has sent its rack id.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
     rack: Rc<str>,
-    /// Not every broker speaks Kafka's protocol.
+    /// It can only be sent to brokers that have a Kafka listener.
     is_kafkas: bool,
 }
 
-/// A follower that is to serve a reader.
+/// The follower that should serve a consumer.
 enum Near {
     ThisBroker,
     Other(RouteHint),
 }
 
 impl Reader {
-    /// `None` for a rack without a name.
+    /// `None` if the rack id is empty or too long.
     pub(crate) fn native(rack: &str) -> Option<Self> {
         (1..=RACK_BYTES_MAX).contains(&rack.len()).then(|| Self {
             rack: rack.into(),
@@ -53,7 +55,7 @@ impl Reader {
 }
 
 impl Router {
-    /// As [`Router::fetch`]. In place of records the answer may name a [nearer replica](Router::nearer_replica).
+    /// Like [`Router::fetch`], but may return a preferred read replica instead of records.
     pub(crate) async fn fetch_for(
         &self,
         reader: Option<&Reader>,
@@ -61,12 +63,12 @@ impl Router {
     ) -> FetchOutcome {
         match reader.and_then(|reader| self.near(reader, command.topic_partition)) {
             None => self.fetch(command).await,
-            // Apart, or every fetch would carry the memory of this future.
+            // Boxed, so that this path does not enlarge every fetch's future.
             Some(near) => Box::pin(self.fetch_near(near, command)).await,
         }
     }
 
-    /// The broker that the reader is to ask from now on.
+    /// The broker that the consumer should fetch from next, if `outcome` redirects it.
     pub(crate) fn nearer_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
         let hint = outcome.hint.filter(|_| outcome.result.is_ok())?;
         (hint.broker != self.broker_id()).then_some(hint.broker)
@@ -97,7 +99,7 @@ impl Router {
         }
     }
 
-    /// `None`: the leader serves, or sends the reader on.
+    /// Selects a follower in the consumer's rack. `None` means an ordinary fetch from the leader.
     fn near(&self, reader: &Reader, id: TopicPartition) -> Option<Near> {
         let (image, me) = (self.image(), self.broker_id());
         let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;

@@ -1,4 +1,4 @@
-//! For tests of a whole shard: a cluster of one broker, which has one topic.
+//! Test fixture: the metadata of a single-broker cluster with one topic.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,7 +1,7 @@
-//! What a new metadata image changes for one shard.
+//! Computes which partitions a new metadata image opens, updates or deletes on one shard.
 //!
-//! A partition is on a shard because its broker is one of the replicas. Who leads has no say in that: the
-//! files of a partition go only with its topic, or when this broker is no replica any more.
+//! A shard holds a partition because its broker is a replica, regardless of leadership. The files
+//! are removed only when the topic is deleted or the replica is reassigned.
 
 use std::sync::Arc;
 
@@ -13,22 +13,22 @@ use crate::metadata::{Incarnation, MetadataImage, PartitionImage, TopicImage, sh
 use crate::partition::{Assignment, Leader};
 use crate::replication::Duty;
 
-/// Which partitions are a shard's: those of which its broker is a replica, and that are placed on it.
+/// Selects a shard's partitions: those that its broker replicates and that map to this shard.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Owner {
     pub(super) broker: BrokerId,
-    /// This start of the broker.
+    /// Identifies this run of the broker process.
     pub(super) incarnation: Incarnation,
     pub(super) shard: ShardId,
     pub(super) shards: u16,
 }
 
-/// The steps from one image to a later one. Deletions come before openings: a topic that was deleted and
-/// created again has the folders of its predecessor.
+/// The difference between two images. Apply deletions before openings, because a recreated topic
+/// reuses its predecessor's directory names.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) deleted: Vec<TopicPartition>,
-    /// Their role or their configuration may be another. They tell that themselves.
+    /// Their role or configuration may have changed. Each partition detects that itself.
     pub(super) updated: Vec<OwnedPartition>,
     pub(super) opened: Vec<OwnedPartition>,
 }
@@ -40,7 +40,7 @@ pub(super) struct OwnedPartition {
 }
 
 impl OwnedPartition {
-    /// The partition's folder below `data/`, named as Kafka names it.
+    /// The partition's directory under `data/`, named as in Kafka.
     pub(super) fn folder(&self) -> String {
         self.topic.partition_folder(self.id.partition)
     }
@@ -73,7 +73,7 @@ impl Owner {
             if may_lead_as_before && old_topic.is_some_and(|old| Arc::ptr_eq(old, topic)) {
                 continue;
             }
-            // A change of one in-sync set is nothing to the thousands of other partitions of its topic.
+            // One ISR change must not touch the topic's thousands of other partitions.
             let like_before =
                 old_topic.filter(|old| may_lead_as_before && old.config == topic.config);
             for (index, state) in topic.indexed_partitions() {
@@ -117,7 +117,7 @@ impl Owner {
         })
     }
 
-    /// What `image`, in which the partition was found, means to its replica here.
+    /// The local replica's assignment. `owned` must come from `image`.
     pub(super) fn assignment<'a>(
         self,
         image: &MetadataImage,
@@ -136,8 +136,8 @@ impl Owner {
         }
     }
 
-    /// What its replica here has to do with the others. It follows only by the registration of this start: its
-    /// leaders know it by that broker epoch.
+    /// The local replica's replication role. It has none until this incarnation is registered,
+    /// because leaders identify a follower by its broker epoch.
     pub(super) fn duty(self, image: &MetadataImage, owned: &OwnedPartition) -> Option<Duty> {
         let state = owned.state();
         if state.replicas.len() == 1 || !self.is_registered(image) {
@@ -150,8 +150,9 @@ impl Owner {
         }
     }
 
-    /// Who leads a partition. What an earlier start of this broker led, this one does not: the cluster may have
-    /// gone on without it, and nothing is appended under an epoch that another start has used.
+    /// The partition's leader. Leadership is not inherited from an earlier incarnation of this
+    /// broker: the cluster may have moved on, and two incarnations must never append in the same
+    /// epoch.
     pub(super) fn leader(
         self,
         image: &MetadataImage,
@@ -176,7 +177,7 @@ impl Owner {
             && shard_of(topic.id, index, self.shards) == self.shard
     }
 
-    /// The image holds the registration of this start, so it is no older than that.
+    /// Whether the image contains this incarnation's registration, and so is at least that recent.
     pub(super) fn is_registered(self, image: &MetadataImage) -> bool {
         let registration = image.brokers.get(&self.broker);
         registration.is_some_and(|it| it.incarnation == self.incarnation)
@@ -184,7 +185,7 @@ impl Owner {
     }
 }
 
-/// Where a broker has its replica of a partition, by the number of shards that it has registered.
+/// Locates a broker's replica, using the shard count from its registration.
 fn route_to(image: &MetadataImage, broker: BrokerId, id: TopicPartition) -> Option<RouteHint> {
     let shards = image.brokers.get(&broker)?.shards;
     let shard = shard_of(id.topic_id, id.partition, shards);

@@ -12,8 +12,8 @@ use crate::partition::{Partition, Refusal};
 #[derive(Clone)]
 pub(super) enum Slot {
     Open(Rc<Partition>),
-    /// The partition is this shard's, but its files cannot be trusted or opened. It is neither
-    /// led nor read; everyone who asks is told why.
+    /// The partition belongs to this shard, but its files are suspect or cannot be opened. All
+    /// requests fail with this error.
     Unusable(Refusal),
 }
 
@@ -28,7 +28,7 @@ impl Partitions {
         self.slots.borrow().get(&id).cloned()
     }
 
-    /// The partition if it is open and leads, with the epoch in which it does.
+    /// The partition and its leader epoch, if it is open and is the leader.
     pub(super) fn led(&self, id: TopicPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
         match self.get(id)? {
             Slot::Open(partition) => partition.leads_in().map(|epoch| (partition, epoch)),
@@ -53,7 +53,7 @@ impl Partitions {
         self.slots.borrow().len()
     }
 
-    /// Partitions that are not served.
+    /// The number of unusable partitions.
     pub(super) fn unusable(&self) -> usize {
         self.unusable.borrow().len()
     }

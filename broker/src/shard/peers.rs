@@ -1,6 +1,6 @@
-//! The shards of other brokers, as this one calls them and is called.
+//! Calls and replication streams between this shard and the shards of other brokers.
 //!
-//! Their addresses come from the image, when they are needed: a broker that is alone does nothing here.
+//! Addresses are taken from the metadata image on demand, so a single broker does no work here.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -25,13 +25,13 @@ use crate::runtime::spawn;
 #[derive(Default)]
 pub(super) struct OtherBrokers {
     peers: OnceCell<Rc<Peers>>,
-    /// The offset of the image whose addresses `peers` has, and its brokers.
+    /// The offset and broker ids of the image that `peers` was last updated from.
     offset: Cell<Option<i64>>,
     known: RefCell<Vec<BrokerId>>,
 }
 
 impl Shard {
-    /// From now on this shard calls those of other brokers, and answers their calls.
+    /// Enables calls to other brokers, and starts serving their connections.
     pub(crate) fn meet_peers(&self, config: &BrokerConfig, mut arrivals: Arrivals) {
         let router = self.router();
         router.shard.others.peers.get_or_init(|| Peers::new(config));
@@ -48,8 +48,8 @@ impl Shard {
         spawn(welcome).detach();
     }
 
-    /// From now on its replicas feed and follow those of other brokers. After [`Shard::meet_peers`], and before it
-    /// follows the metadata.
+    /// Starts replication. Must be called after [`Shard::meet_peers`] and before the shard follows
+    /// the metadata.
     pub(crate) fn replicate(&self, config: &BrokerConfig, throttles: Arc<Throttles>) {
         let shard = &self.0;
         let parts = ReplicationParts {
@@ -83,7 +83,7 @@ impl ShardState {
         }
     }
 
-    /// Asks a shard of another broker.
+    /// Calls a shard of another broker.
     pub(super) async fn call<C: Call>(
         &self,
         to: RouteHint,
@@ -97,7 +97,8 @@ impl ShardState {
             .await
     }
 
-    /// Before the partitions take their roles in `image`: the leaders that it names are dialled at once.
+    /// Must run before partitions take their roles from `image`, because followers connect to their
+    /// new leaders immediately.
     pub(super) fn tell_replication(&self, image: &Arc<MetadataImage>, deleted: &[TopicPartition]) {
         for &id in deleted {
             self.replication.remove(id);
@@ -109,12 +110,12 @@ impl ShardState {
         self.replication.set_image(image);
     }
 
-    /// With the addresses of the present image.
+    /// The peer client, with addresses from the current image.
     fn peers(&self) -> Option<Rc<Peers>> {
         self.peers_by(&self.image())
     }
 
-    /// With the addresses of this image, or of a later one.
+    /// The peer client, with addresses from `image` or a later one.
     fn peers_by(&self, image: &MetadataImage) -> Option<Rc<Peers>> {
         let OtherBrokers {
             peers,

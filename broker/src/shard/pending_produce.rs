@@ -1,4 +1,4 @@
-//! A produce on its way through the router.
+//! The future of a routed produce, and its backpressure signal.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,8 +11,8 @@ use corelog_protocol::RouteHint;
 use super::forwarder::{Forwarded, Forwarder};
 use crate::partition::{CrowdedPartition, Outcome, ProduceOutcome, Refusal, SubmittedProduce};
 
-/// Resolves to the answer of one partition. Its place in that partition's order was settled when
-/// [`super::Router::produce`] returned it; dropping it takes nothing back.
+/// Resolves to one partition's response. The produce's order was fixed when
+/// [`super::Router::produce`] returned; dropping this does not cancel it.
 #[must_use = "a connection has to answer, or at least to mind `room`"]
 pub(crate) struct PendingProduce(State);
 
@@ -42,9 +42,9 @@ impl PendingProduce {
         Self(State::Forwarded { answer, hint })
     }
 
-    /// Set when the partition, or the way to its shard, has as much to do as it takes on: the
-    /// connection must not read another request before [`Crowded::room`] resolves. This is how
-    /// back-pressure reaches the sender, and what bounds the memory of waiting requests.
+    /// Returns `Some` if the partition's mailbox or the forwarder is full. The connection must then
+    /// read no further request until [`Crowded::room`] resolves. This pushes back on the producer
+    /// and bounds the memory of queued requests.
     pub(crate) fn crowded(&self) -> Option<Crowded> {
         match &self.0 {
             State::Here(produce) => produce.crowded().map(|full| Crowded(Full::Partition(full))),
@@ -56,7 +56,7 @@ impl PendingProduce {
     }
 }
 
-/// What has to come to less work before a connection may bring more.
+/// A full queue that a connection must wait for before reading more requests.
 pub(crate) struct Crowded(Full);
 
 enum Full {
@@ -65,7 +65,7 @@ enum Full {
 }
 
 impl Crowded {
-    /// Resolves when further requests are taken.
+    /// Waits until the queue has capacity again.
     pub(crate) async fn room(&self) {
         match &self.0 {
             Full::Partition(partition) => partition.room().await,
@@ -93,10 +93,10 @@ impl Future for PendingProduce {
     }
 }
 
-/// A forwarded answer, with the advice where to ask next time.
+/// Adds a routing hint for the owning shard to a forwarded response.
 pub(super) fn hinted<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome<T> {
     let mut outcome = outcome.unwrap_or_else(|| Outcome::refused(shard_gone(), None));
-    // A shard that does not lead has said where the leader is, if there is one.
+    // With this error the other shard has already set a leader hint, if there is a leader.
     if outcome.error_code() != ErrorCode::NotLeaderOrFollower {
         outcome.hint = Some(hint);
     }

@@ -1,5 +1,5 @@
-//! Partitions that a full disk, a lack of file descriptors, or the folder of a deleted topic kept from being
-//! opened: they are tried again until they are open.
+//! Retries opening partitions that failed for a transient reason: a full disk, too few file
+//! descriptors, or a deleted topic's leftover directory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,16 +11,16 @@ use super::state::ShardState;
 use crate::log::{PartitionStart, TopicPartition};
 use crate::runtime::{sleep, spawn};
 
-/// Before the first attempt; twice as long before each that follows, ...
+/// Initial retry backoff. It doubles after each attempt.
 const PAUSE: Duration = Duration::from_secs(1);
-/// ... and this at most: an attempt may read a whole folder again, and changes of topics wait for it.
+/// Long, because an attempt may reread a whole directory and blocks metadata changes meanwhile.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Postponed {
-    /// With what the start found of them.
+    /// Each with its state from startup recovery.
     partitions: RefCell<BTreeMap<TopicPartition, Option<PartitionStart>>>,
-    /// There is a task that tries them.
+    /// The retry task is running.
     is_tried: Cell<bool>,
 }
 
@@ -39,7 +39,7 @@ impl Postponed {
 }
 
 impl ShardState {
-    /// Called behind whatever may have postponed a partition.
+    /// Starts the retry task if needed. Call it after anything that may have deferred an open.
     pub(super) fn look_after_postponed(self: &Rc<Self>) {
         if !self.postponed.is_empty() && !self.postponed.is_tried.replace(true) {
             spawn(open_postponed(Rc::downgrade(self))).detach();

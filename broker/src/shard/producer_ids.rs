@@ -1,10 +1,10 @@
-//! The producer ids that this shard gives out.
+//! Producer id allocation for InitProducerId.
 //!
-//! The controller hands out blocks of ids, each once and durably; a shard gives out the ids of its
-//! block one by one and asks for the next block when none is left. What is left of a block at a stop is
-//! never given out: there are enough.
+//! The controller durably allocates blocks of ids. A shard assigns the ids of its block in order
+//! and requests another when it runs out. Ids unused at shutdown are discarded.
 //!
-//! Among several brokers the controller may be away when it is needed, so there a shard asks ahead.
+//! In a multi-broker cluster the controller may be unavailable when needed, so the next block is
+//! prefetched.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,27 +18,28 @@ use crate::controller::{Command, ControllerError, Outcome, ProducerIdBlock};
 use crate::partition::Refusal;
 use crate::runtime::{Notify, Semaphore, Task, sleep, spawn};
 
-/// The last epoch that a producer is given; the one behind it is left for who fences it (Kafka's
-/// `TransactionMetadata.isEpochExhausted`).
+/// The highest epoch given to a producer. The next one is reserved for fencing it, as in Kafka's
+/// `TransactionMetadata.isEpochExhausted`.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
-/// With fewer ids left, the next block is asked for ahead.
+/// The next block is prefetched when fewer ids remain.
 const LOW: u16 = ProducerIdBlock::IDS / 2;
-/// So often in a row, with this pause. Then it takes a new image or a new producer to ask again.
+/// Consecutive prefetch attempts and their backoff. After that, only a new image or a new producer
+/// triggers another.
 const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct ProducerIds {
     block: Cell<ProducerIdBlock>,
-    /// The block to go on with.
+    /// The block to use when `block` is exhausted.
     next: Cell<ProducerIdBlock>,
-    /// Held by who asks the controller: the others want ids of the same block.
+    /// Held during a request to the controller, so that concurrent callers share one block.
     asking: Semaphore,
-    /// How often that has failed, and why the last time.
+    /// The number of failed requests, and the latest error.
     failures: RefCell<(u64, Option<Refusal>)>,
-    /// Asks ahead. A single broker has none.
+    /// Not started on a single broker.
     stocking: RefCell<Option<Task<()>>>,
-    /// There may be a reason to ask ahead.
+    /// Wakes the prefetch task.
     changed: Notify,
     is_closed: Cell<bool>,
 }
@@ -58,7 +59,7 @@ impl Default for ProducerIds {
 }
 
 impl ProducerIds {
-    /// An id of those in stock, if one is left.
+    /// Takes an id from the allocated blocks, if any is left.
     pub(super) fn take(&self) -> Option<ProducerId> {
         let mut block = self.block.get();
         if block.left == 0 {
@@ -76,7 +77,7 @@ impl ProducerIds {
         self.block.get().left < LOW && self.next.get().left == 0
     }
 
-    /// Nothing is asked for ahead any more.
+    /// Stops prefetching.
     pub(super) fn close(&self) {
         self.is_closed.set(true);
         drop(self.stocking.take());
@@ -98,11 +99,12 @@ impl ShardState {
         let failures = ids.failures.borrow().0;
         let _asking = ids.asking.acquire(1).await;
         loop {
-            // Who asked before may have brought a block for all who waited.
+            // The previous holder of the lock may have fetched a block.
             if let Some(id) = ids.take() {
                 return Ok(id);
             }
-            // Or a failure: else the last in line would wait for the time-outs of all before it.
+            // Share its failure too, or the last waiter would sit through all the earlier waiters'
+            // timeouts.
             if let (since, Some(refusal)) = &*ids.failures.borrow()
                 && *since > failures
             {
@@ -112,7 +114,7 @@ impl ShardState {
         }
     }
 
-    /// For who holds `asking`, while there is no next block.
+    /// Fetches the next block. The caller must hold `asking`, and `next` must be empty.
     async fn fetch_producer_ids(&self) -> Result<(), Refusal> {
         let ids = &self.producer_ids;
         let block = match self.control(Command::AllocateProducerIds).await {
@@ -131,8 +133,8 @@ impl ShardState {
         Ok(())
     }
 
-    /// After each image. The shards of a broker see it at the same time, so the controller mostly grants all their
-    /// blocks in one write.
+    /// Called after each image. A broker's shards see it together, so the controller usually
+    /// allocates all their blocks in one write.
     pub(super) fn stock_producer_ids(self: &Rc<Self>) {
         let ids = &self.producer_ids;
         if self.wants_producer_ids() && !ids.is_closed.get() {
@@ -142,7 +144,7 @@ impl ShardState {
         }
     }
 
-    /// Few are left, and this start of the broker serves among others.
+    /// Whether ids are low and this incarnation is live in a multi-broker cluster.
     fn wants_producer_ids(&self) -> bool {
         let (image, me) = (self.image(), self.owner());
         self.producer_ids.is_low()
@@ -169,8 +171,8 @@ impl ShardState {
 }
 
 impl Router {
-    /// A new producer id with epoch 0; for a producer that has an id, the same with the next epoch, which
-    /// fences the one it has, or a new id when there is no further epoch.
+    /// Returns a new producer id with epoch 0. Given a `current` id, bumps its epoch instead, which
+    /// fences the old one, unless the epochs are exhausted.
     pub(crate) async fn init_producer_id(
         &self,
         current: Option<(ProducerId, ProducerEpoch)>,
@@ -179,8 +181,8 @@ impl Router {
             let image = self.image();
             match next_epoch(epoch) {
                 Some(next) if id < image.next_producer_id => return Ok((id, next)),
-                // Another broker may have given it out of a block that this one has not heard of yet. Nobody can
-                // tell that from an id that was made up, and a new id serves either.
+                // Another broker may have assigned it from a block that this image lacks. That is
+                // indistinguishable from an invented id, and a new id works in both cases.
                 _ if id < image.next_producer_id || image.brokers.len() > 1 => {}
                 _ => {
                     return Err(Refusal::new(
@@ -197,7 +199,8 @@ impl Router {
     }
 }
 
-/// Producers know nothing of controllers. Kafka tells them the same while it waits for a block.
+/// Maps an unavailable controller to COORDINATOR_LOAD_IN_PROGRESS, as Kafka does while it waits for
+/// a block.
 fn no_block(error: &ControllerError) -> Refusal {
     let code = match error {
         ControllerError::NoController | ControllerError::Unanswered => {

@@ -1,5 +1,5 @@
-//! What lies in the broker's `quarantine` for an operator. The folder is listed when somebody asks, so what the operator
-//! has removed is gone from the next answer.
+//! Lists the directories in `quarantine` that need an operator. The listing is refreshed on
+//! request, so removals show up in the next response.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,9 +12,9 @@ use super::state::ShardState;
 use crate::log::quarantine_in;
 use crate::runtime::{Notify, spawn, timeout};
 
-/// After so long, who asks gets the last listing: `/health` must not wait for a slow disk.
+/// After this time the caller gets the previous listing: `/health` must not wait for a slow disk.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// Folders that an answer names.
+/// Maximum number of directory names in a response.
 const NAMED: usize = 100;
 
 #[derive(Default)]
@@ -25,14 +25,14 @@ pub(super) struct QuarantineListing {
 }
 
 impl QuarantineListing {
-    /// The folders of the last listing.
+    /// The number of directories in the latest listing.
     pub(super) fn count(&self) -> usize {
         self.folders.borrow().len()
     }
 }
 
 impl ShardState {
-    /// One listing is under way at most, however many ask.
+    /// Refreshes the listing. Concurrent callers share one directory scan.
     pub(super) async fn list_quarantine(self: &Rc<Self>) {
         let done = self.quarantine.done.notified();
         if !self.quarantine.is_under_way.replace(true) {
@@ -55,7 +55,7 @@ impl ShardState {
 }
 
 impl Router {
-    /// `None` if nothing in it waits for an operator.
+    /// Describes the quarantine; `None` if nothing in it needs an operator.
     pub(crate) async fn quarantine(&self) -> Option<Quarantine> {
         let shard = &self.shard;
         shard.list_quarantine().await;

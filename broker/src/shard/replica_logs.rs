@@ -1,4 +1,5 @@
-//! How far this broker's replicas reach, whether they lead or follow: for operators.
+//! Offsets and sizes of this broker's leader and follower replicas, for admin requests such as
+//! DescribeLogDirs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +15,17 @@ use super::state::ShardState;
 use crate::log::TopicPartition;
 use crate::runtime::yield_now;
 
-/// Partitions that are looked at before the shard's other tasks have their turn.
+/// Partitions visited before yielding to the shard's other tasks.
 const PARTITIONS_PER_TURN: usize = 256;
 
 pub(crate) type ReplicaLogs = BTreeMap<TopicPartition, OwnReplica>;
 
-/// What a broker knows of one of its replicas.
+/// The status of one local replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnReplica {
     /// Absent if it cannot be opened.
     pub(crate) log: Option<ReplicaLog>,
-    /// It was found damaged, and is not being copied anew yet.
+    /// Corruption was detected, and the replica is not being recopied yet.
     pub(crate) is_damaged: bool,
 }
 
@@ -64,7 +65,7 @@ impl ShardState {
                 id,
                 OwnReplica {
                     log: Some(log),
-                    // A partition's only replica is never noted for copying.
+                    // A single replica cannot be recopied, so it is never in `damaged`.
                     is_damaged: is_damaged || partition.has_read_corruption(),
                 },
             );

@@ -1,8 +1,9 @@
-//! Leading and following: the roles of a shard's partitions, and the coordinators that come and go with them.
+//! Applies leader and follower roles to a shard's partitions, and starts and stops their
+//! coordinators.
 //!
-//! A shard does not see every image, so no role is derived from the image before. Each partition compares the
-//! epoch that it has with the one that it is given. A coordinator belongs to one epoch of its partition: it
-//! ends with it, and the next is loaded from the log only when it has ended (KAFKA-10614).
+//! A shard may skip images, so role changes are not derived from the previous image: each partition
+//! compares its own epoch with the new one. A coordinator belongs to one leader epoch, and its
+//! successor loads only after it has stopped (KAFKA-10614).
 
 use std::rc::Rc;
 
@@ -42,8 +43,8 @@ impl ShardState {
         Slot::Open(partition)
     }
 
-    /// Gives open partitions the roles that they have in `image`, all before anything else runs. Returns when the
-    /// coordinators of the epochs that are over have ended.
+    /// Applies the roles in `image` to open partitions without yielding, then waits for the
+    /// coordinators of ended epochs to stop.
     pub(super) async fn change_roles(&self, image: &MetadataImage, updated: Vec<OwnedPartition>) {
         let mut ended = Vec::new();
         for owned in updated {
@@ -67,13 +68,13 @@ impl ShardState {
         join_all(ended).await;
     }
 
-    /// Starts the coordinators of the ledgers that are led here and have none.
+    /// Starts any missing coordinators for the internal partitions that this shard leads.
     pub(super) fn start_all_coordinators(self: &Rc<Self>) {
         self.start_coordinators();
         self.start_transaction_coordinators();
     }
 
-    /// Ends the coordinator of a partition, if it has one. Who waits for it is sent to look for the next.
+    /// Stops the partition's coordinator, if any. Queued requests fail with NOT_COORDINATOR.
     pub(super) async fn end_coordinator(&self, id: TopicPartition) {
         self.transactions.end(id).await;
         self.groups.end(id).await;

@@ -1,4 +1,4 @@
-//! From a request to the partition it is about: here, or one hop away.
+//! Routes a request to its partition, on this shard or one mesh hop away.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,22 +23,21 @@ use crate::partition::{
 };
 use crate::runtime::{FreeSpace, Instant, now};
 
-/// What a listener holds of its shard. Cheap to clone; stays on its core.
+/// A listener's handle to its shard. Cheap to clone, and not `Send`.
 ///
-/// A request for a partition of another shard is forwarded over the mesh and its answer carries a
-/// hint. A request is never refused for having come to the wrong core. One that has come to the wrong
-/// broker is, with a hint to the leader.
+/// A request for another shard's partition is never rejected: it is forwarded over the mesh, and
+/// its response carries a routing hint. A request sent to the wrong broker is rejected with a
+/// leader hint.
 #[derive(Clone)]
 pub(crate) struct Router {
     pub(super) shard: Rc<ShardState>,
 }
 
-/// Where a partition is.
 enum Place {
-    /// Its replica answers for itself, also if it does not lead.
+    /// On this shard. The replica handles the request, even as a follower.
     Here(Rc<Partition>),
     Elsewhere(ShardId),
-    /// Another broker leads it, or nobody.
+    /// Another broker is the leader, or there is none.
     NotLed(Option<RouteHint>),
     Nowhere(Refusal),
 }
@@ -66,17 +65,18 @@ impl Router {
         &self.shard.metrics
     }
 
-    /// Others wait for the memory that this shard's readers hold.
+    /// Whether other work is waiting for memory that this shard's fetches hold.
     pub(crate) fn is_lent_memory_awaited(&self) -> bool {
         self.shard.log.is_lent_memory_awaited()
     }
 
-    /// What this shard's readers hold of its memory.
+    /// This shard's fetch memory accounting.
     pub(crate) fn lending(&self) -> &Lending {
         self.shard.log.lending()
     }
 
-    /// Memory in which to receive `length` bytes for a partition, if it is this shard's and has some.
+    /// Reserves `length` bytes in a partition's log, if this shard leads it and memory is
+    /// available.
     pub(crate) fn berth(&self, topic_partition: TopicPartition, length: usize) -> Option<Berth> {
         match self.shard.partitions.get(topic_partition)? {
             Slot::Open(partition) => partition.berth(length),
@@ -84,11 +84,11 @@ impl Router {
         }
     }
 
-    /// Puts a produce in its partition's line.
+    /// Enqueues a produce for its partition.
     ///
-    /// The order of calls is the order of offsets: the place in line is settled when this
-    /// returns, and the future only waits for the answer. See [`PendingProduce::crowded`] for
-    /// what the caller owes in return. A request that names a transactional id has a `sender`.
+    /// Offsets are assigned in call order: the order is fixed when this returns, and the future
+    /// only waits for the response. The caller must honour [`PendingProduce::crowded`]. `sender` is
+    /// set if the request has a transactional id.
     pub(crate) fn produce(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
@@ -135,8 +135,8 @@ impl Router {
         }
     }
 
-    /// Fetches from another shard. The copy counts as held by this shard's readers: when they hold
-    /// all they may, it is given up and asked for again once there is room.
+    /// Fetches from another shard. The copy is charged to this shard's fetch memory. If that is
+    /// exhausted, the copy is dropped and fetched again once there is capacity.
     pub(super) async fn fetch_elsewhere(
         &self,
         source: Source,
@@ -161,7 +161,7 @@ impl Router {
             }
             drop(outcome);
             loan = log.lending().lend(bytes).await;
-            // What was there is still there: a loan is not held while waiting for records.
+            // The data is already there. Never wait for records while holding a fetch permit.
             command.deadline = now();
         }
     }
@@ -172,8 +172,7 @@ impl Router {
         command: FetchCommand,
         owner: ShardId,
     ) -> CopiedFetchOutcome {
-        // Fetches wait long, so they have a forwarder of their own: they must not keep produces from
-        // their places.
+        // Fetches long-poll, so they have their own forwarder and cannot starve produces of slots.
         let forwarder = self.shard.fetch_forwarder(owner);
         forwarder.room().await;
         let answer = self
@@ -186,7 +185,8 @@ impl Router {
         hinted(answer, self.hint(owner))
     }
 
-    /// `asked` is when the client's request came: one confirmation of a leader after that serves all its partitions.
+    /// `asked` is the request's arrival time, so one later leadership confirmation serves all its
+    /// partitions.
     pub(crate) async fn list_offsets(
         &self,
         command: ListOffsetsCommand,
@@ -211,7 +211,7 @@ impl Router {
         }
     }
 
-    /// Deletes the oldest records of a partition. Answers when that is durable.
+    /// Deletes the oldest records of a partition, and responds once that is durable.
     pub(crate) async fn delete_records(
         &self,
         command: DeleteRecordsCommand,
@@ -234,8 +234,8 @@ impl Router {
         }
     }
 
-    /// The marks and sizes of a partition. Crossing the mesh for them is in order and neither
-    /// counted as a hop nor answered with a hint: topics are described as a whole.
+    /// A partition's offsets and size. Topics are described as a whole, so forwarding is expected:
+    /// it is not counted as a mesh hop and yields no shard hint.
     pub(crate) async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
         match self.find(topic_partition) {
             Place::Here(partition) => partition.describe(),
@@ -257,7 +257,7 @@ impl Router {
         }
     }
 
-    /// The producers that a partition's leader remembers.
+    /// The producer state on the partition's leader.
     pub(crate) async fn describe_producers(
         &self,
         topic_partition: TopicPartition,
@@ -303,8 +303,7 @@ impl Router {
         (state.replicas.contains(&shard.broker_id) && owner != shard.id).then_some(owner)
     }
 
-    /// Has the controller carry out a command. When it returns, every shard has applied the
-    /// outcome.
+    /// Executes a controller command. When this returns, every shard has applied the result.
     pub(crate) async fn control(
         &self,
         command: controller::Command,
@@ -312,18 +311,18 @@ impl Router {
         self.shard.control(command).await
     }
 
-    /// The room of the file system on which the data folder lies, if it says.
+    /// Free space on the data directory's file system, if it is reported.
     pub(crate) fn free_space(&self) -> Option<FreeSpace> {
         self.shard.log.free_space()
     }
 
-    /// Gives a connection to the shard it asked for. The connection is lost when this fails.
+    /// Migrates a connection to shard `to`. On failure the connection is closed.
     pub(crate) async fn hand_off(&self, to: ShardId, connection: HandedOff) {
         let message = ShardMessage::HandOff(connection);
         self.shard.mesh.send(usize::from(to.get()), message).await;
     }
 
-    /// The next connection to a listener that another shard hands to this one.
+    /// Waits for the next connection migrated to this shard for the given listener.
     pub(crate) async fn next_handed_off(&self, listening: Listening) -> HandedOff {
         self.shard.hand_offs.next(listening).await
     }
@@ -383,7 +382,7 @@ impl Router {
         }
         let owner = shard_of(topic_id, partition, shard.shards);
         if owner == shard.id {
-            // The image is public a moment before its partitions are open.
+            // An image is published shortly before its partitions are open.
             return Place::Nowhere(Refusal::new(
                 ErrorCode::NotLeaderOrFollower,
                 "the partition is being opened or closed",

@@ -1,8 +1,7 @@
-//! What readers were sent.
+//! Counts the bytes and records sent to consumers.
 //!
-//! A partition may be read more than once before a reader is answered, so it cannot know what of it leaves. That is
-//! counted here when it does: with the partition if that is on this core, and otherwise in a list of what came from
-//! other cores.
+//! A fetch may read a partition several times before it responds, so the data is counted when it is
+//! sent: on the partition if this shard owns it, otherwise in a table of forwarded fetches.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,12 +15,12 @@ use crate::metadata::MetadataImage;
 use crate::metrics::{Sent, SentOfPartition};
 use crate::partition::{FetchedData, next_offset};
 
-/// By partition of another core; no more than there are.
+/// Totals for other shards' partitions, one entry each.
 #[derive(Default)]
 pub(super) struct SentElsewhere(RefCell<BTreeMap<TopicPartition, Sent>>);
 
 impl SentElsewhere {
-    /// For the partitions that there still are.
+    /// Returns the totals, dropping those of deleted topics.
     pub(super) fn figures(&self, image: &MetadataImage) -> Vec<SentOfPartition> {
         let mut sent = self.0.borrow_mut();
         sent.retain(|id, _| image.topic_by_id(id.topic_id).is_some());
@@ -37,7 +36,7 @@ impl SentElsewhere {
 }
 
 impl Router {
-    /// Counts what was read from an offset on and goes to a client.
+    /// Counts `data`, fetched from offset `from`, as sent to a client.
     pub(crate) fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
         let Some(next_offset) = next_offset(data) else {
             return;

@@ -1,4 +1,4 @@
-//! What a shard does for the other shards and for the control thread.
+//! Dispatches the mesh messages that a shard receives from other threads.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,18 +15,18 @@ use crate::partition::{
 };
 use crate::runtime::{queue, spawn};
 
-/// The most one forwarded fetch copies, whatever it asks for: the copy is memory outside of both
-/// shards' pools. A reader that wants more per request follows the hint.
+/// Size limit of a forwarded fetch, because the copy is allocated outside both shards' buffer
+/// pools. A consumer that wants more should follow the routing hint.
 const MAX_COPIED_FETCH_BYTES: usize = 1 << 20;
 
-/// A step of the broker's stop, and whom to tell when it is done.
+/// A shutdown phase to execute, and the channel for reporting its completion.
 pub(crate) struct StopRequest {
     pub(crate) phase: StopPhase,
     pub(crate) done: StopReply,
 }
 
-/// Receives for ever. Nothing in here waits, or one slow partition would hold up all: what takes
-/// time gets a task of its own, and the senders' forwarders bound how many there are.
+/// The receive loop. It never waits on a request, or one slow partition would block all. Slow
+/// requests get their own tasks, whose number the senders' forwarders bound.
 pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopRequest>) {
     loop {
         let (_, message) = shard.mesh.recv().await;
@@ -85,7 +85,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move {
-                    // The forwarder between the shards is no place to wait.
+                    // Do not park a forwarded heartbeat: it would occupy a forwarder slot.
                     let patience = Duration::ZERO;
                     let answer = shard.coordinate(partition, group_id, *command, patience);
                     let _ = reply.send(answer.await);
@@ -164,7 +164,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 asks_to_be_fenced,
             } => shard.leadership.note_trouble(until, asks_to_be_fenced),
             ShardMessage::HandOff(connection) => {
-                // At the bound the connection is closed: its client tries again.
+                // If the queue is full the connection is closed, and its client reconnects.
                 if shard.hand_offs.push(connection).is_err() {
                     shard
                         .metrics
@@ -172,7 +172,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                         .increment("hand_off_queue_full");
                 }
             }
-            // The first shard tells of what all have in common.
+            // Shard 0 also reports broker-wide state.
             ShardMessage::Snapshot { reply } if shard.id.get() == 0 => {
                 let shard = Rc::clone(&shard);
                 spawn(async move {
@@ -188,14 +188,14 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move { drop(reply.send(shard.figures(offsets_max).await)) }).detach();
             }
             ShardMessage::Stop { phase, done } => {
-                // A broker asks for one step after the other, so there is always room.
+                // Phases are requested one at a time, so the queue is never full.
                 let _ = stops.try_send(StopRequest { phase, done });
             }
         }
     }
 }
 
-/// A partition that another shard takes to be here.
+/// Looks up a partition that a request was routed to this shard for.
 pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, Refusal> {
     match shard.partitions.get(id) {
         Some(Slot::Open(partition)) => Ok(partition),
@@ -217,8 +217,9 @@ async fn fetch_copy(
     outcome.map(|fetched| fetched.map(|data| copy(&data)))
 }
 
-/// A follower that meets damage gives its replica up, and sends the reader back. Else the leader would name it again
-/// and again. A leader's partition reports its own.
+/// Fetches from a local replica. A follower that hits corruption stops following and redirects the
+/// consumer; otherwise the leader would keep choosing it as the preferred read replica. A leader's
+/// partition reports corruption itself.
 pub(super) async fn fetch_local(
     shard: &ShardState,
     source: Source,

@@ -1,9 +1,11 @@
-//! A replica that cannot be trusted is set aside and copied anew, once others hold all that is committed.
+//! Repairs a corrupt or diverged replica: quarantines it and recopies it from the leader, once
+//! other replicas hold everything committed.
 //!
-//! From when it is found it follows nobody, so it cannot join a set again with its old log. The controller takes it out
-//! of all sets, or refuses where it is the only one to hold everything; then it stays as it is, and is reported again.
-//! Its folder is moved, never removed at once. A damaged one goes when the new copy is in sync; one that had records
-//! which its leader lacks is the operator's.
+//! On detection the replica stops following, so it cannot rejoin the ISR with its old log. The
+//! controller removes it from the ISR and ELR, unless it is the only complete replica; then it
+//! stays in place and is reported again. Its directory is moved, not deleted. A corrupt copy is
+//! removed when the new one joins the ISR. One with records that the leader lacks is left for the
+//! operator.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use crate::partition::Refusal;
 use crate::replication::Harm;
 use crate::runtime::{Event, sleep, spawn, timeout};
 
-/// Before the second look at what is left to do; twice as long before each that follows, and this at most.
+/// Initial and maximum retry backoff. It doubles after each attempt.
 const PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 
@@ -29,7 +31,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
     shard.registered().await;
     let has_copies = Rc::new(Event::new());
-    // The last run may have left some.
+    // The previous run may have left corrupt copies.
     if shard.image().brokers.len() > 1 {
         has_copies.set();
     }
@@ -51,7 +53,8 @@ pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
             }
         }
         if has_failed {
-            // The failure was noted as news, and each report begins a leader epoch.
+            // Always back off: the failure has already triggered `found`, and each report bumps the
+            // leader epoch.
             sleep(pause).await;
             pause = LONGEST_PAUSE.min(pause * 2);
         } else if shard.damaged.ids().is_empty() {
@@ -64,7 +67,8 @@ pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
 }
 
 impl ShardState {
-    /// For a partition whose files a start does not trust. True if it has other replicas to be copied from.
+    /// Schedules the repair of a partition whose files are suspect at startup. Returns false if
+    /// there is no other replica to copy from.
     pub(super) fn note_suspect(&self, owned: &OwnedPartition) -> bool {
         let has_others = owned.state().replicas.len() > 1;
         if has_others {
@@ -73,7 +77,7 @@ impl ShardState {
         has_others
     }
 
-    /// Returns those that the cluster can do without.
+    /// Reports faulty replicas to the controller. Returns those that it has released for repair.
     async fn report_damaged(
         &self,
         ids: &[TopicPartition],
@@ -90,7 +94,7 @@ impl ShardState {
         Ok(released.map(|(id, _)| *id).collect())
     }
 
-    /// False if one could not be set aside.
+    /// Quarantines the replicas and reopens them empty. Returns false if any quarantine failed.
     async fn copy_anew(self: &Rc<Self>, released: Vec<TopicPartition>, has_copies: &Event) -> bool {
         let mut are_all_moved = true;
         for id in released {
@@ -106,7 +110,7 @@ impl ShardState {
             let Some(harm) = self.damaged.take(id) else {
                 continue;
             };
-            // After an unclean election, a damaged log may hold the last copy of committed records.
+            // After an unclean election, a corrupt log may hold the last copy of committed records.
             let harm = match owned.state().recovering_since {
                 Some(_) => Harm::Diverged,
                 None => harm,
@@ -122,14 +126,14 @@ impl ShardState {
         are_all_moved
     }
 
-    /// Nobody counts on the replica here, and another one leads.
+    /// Whether another broker leads and this replica is in neither the ISR nor the ELR.
     fn has_source(&self, owned: &OwnedPartition) -> bool {
         let state = owned.state();
         state.leader.is_some_and(|leader| leader != self.broker_id)
             && state.holders().all(|holder| holder != self.broker_id)
     }
 
-    /// False if the old files are still in their place.
+    /// Closes the replica and moves it to the quarantine. Returns false if the move failed.
     async fn set_aside(&self, owned: &OwnedPartition, harm: Harm) -> bool {
         let (id, folder) = (owned.id, owned.folder());
         self.replication.remove(id);
@@ -161,7 +165,8 @@ impl ShardState {
         }
     }
 
-    /// For a replica that `new` has moved off this broker. True if its files must not be deleted.
+    /// Quarantines a replica that `new` reassigns, if it may hold the last copy of committed
+    /// records. Returns true if its files must not be deleted.
     pub(super) async fn quarantine_if_last_copy(
         &self,
         new: &MetadataImage,
@@ -174,8 +179,8 @@ impl ShardState {
         let [Some((_, before)), Some((_, after))] = states else {
             return false;
         };
-        // A broker that was cut off may have missed an unclean election, and the end of its recovery. The move
-        // itself takes one epoch.
+        // An isolated broker may have missed both an unclean election and the end of its recovery.
+        // The reassignment itself accounts for one epoch.
         let was_away = new.brokers.get(&me).is_some_and(|it| it.fenced)
             && after.leader_epoch.get() - before.leader_epoch.get() > 1;
         if !has_failed_before && !was_away && !may_be_last_copy(me, before, after) {

@@ -1,4 +1,4 @@
-//! One shard's numbers at one moment, for the control thread.
+//! A snapshot of one shard's metrics, for `/metrics` and `/health`.
 
 use corelog_protocol::ShardId;
 
@@ -7,7 +7,7 @@ use crate::metrics::ShardSnapshot;
 use crate::runtime::thread_cpu_time;
 
 impl ShardState {
-    /// What the shard counts itself, and what its log and its buffers know.
+    /// Combines the shard's own metrics with those of its log, buffer pool and coordinators.
     pub(super) fn snapshot(&self) -> ShardSnapshot {
         let log = self.log.stats();
         let mut snapshot = self.metrics.snapshot(self.id);
@@ -229,7 +229,7 @@ impl ShardState {
                 self.quarantine.count() as u64,
             ));
         }
-        // All shards write to the same file system: one of them tells, and a sum is right.
+        // All shards share one file system. Only shard 0 reports it, so that sums are correct.
         if self.id == ShardId::new(0)
             && let Some(free) = self.log.free_space()
         {
@@ -250,7 +250,7 @@ impl ShardState {
                     free.total_bytes,
                 ),
             ];
-            // Some file systems do not count.
+            // Some file systems do not report these.
             let counted = gauges.into_iter().filter(|(.., count)| *count < u64::MAX);
             snapshot.gauges.extend(counted);
         }

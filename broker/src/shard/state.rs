@@ -1,4 +1,4 @@
-//! Everything one core owns.
+//! The state of one shard, and the application of metadata images to it.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -41,18 +41,17 @@ use crate::runtime::{
 };
 use crate::transaction::TransactionConfig;
 
-/// Fetches that may be under way to another shard for each other request that may: most of them
-/// wait for records.
+/// Capacity of a fetch forwarder relative to a request forwarder. It is larger because most fetches
+/// are long-polling.
 const FETCHES_PER_REQUEST: usize = 4;
-/// Partitions that are opened, or deleted, at the same time. Those that are deleted together share
-/// the flush that records it.
+/// Partitions opened or deleted concurrently. Concurrent deletions share one fsync.
 const CHANGED_AT_ONCE: usize = 16;
-/// So many new partitions and more are created together.
+/// Minimum number of new partitions for bulk creation.
 const WORTH_CREATING_TOGETHER: usize = 4;
-/// Partitions whose folders are looked into at once before they are opened.
+/// Partition directories scanned in one step before they are opened.
 const OPENED_TOGETHER: usize = 1000;
 
-/// What a start found of partitions that are older than this run, and whom it tells how far it has come.
+/// The result of startup recovery, and the counter for reporting startup progress.
 pub(super) struct Start<'a> {
     pub(super) recovered: &'a Recovered,
     pub(super) progress: &'a Progress,
@@ -71,7 +70,7 @@ pub(crate) struct ShardState {
     pub(super) partitions: Partitions,
     pub(super) postponed: Postponed,
     pub(super) foreign_epochs: ForeignEpochs,
-    /// Held by who opens partitions, or deletes them.
+    /// Held while partitions are opened or deleted.
     pub(super) changing: Semaphore,
     pub(super) leadership: Leadership,
     pub(super) groups: Groups,
@@ -90,18 +89,18 @@ pub(crate) struct ShardState {
     pub(super) damaged: Rc<Damaged>,
     pub(super) quarantine: QuarantineListing,
     pub(super) producer_ids: ProducerIds,
-    /// What its partitions want to know of the coordinators of transactions.
+    /// Transaction verifications requested by this shard's partitions.
     pub(super) questions: Rc<Questions>,
     housekeeping: RefCell<Option<Task<()>>>,
     housekeeping_ends: ShutdownSignal,
 }
 
-/// What a shard is made of.
+/// The resources and settings that a shard is built from.
 pub(crate) struct ShardParts {
     pub(crate) id: ShardId,
     pub(crate) shards: u16,
     pub(crate) broker_id: BrokerId,
-    /// This start of the broker: the shard leads only by an image in which it is registered.
+    /// Identifies this run of the broker. The shard leads only once an image has registered it.
     pub(crate) incarnation: Incarnation,
     pub(crate) mesh: MeshPort<ShardMessage>,
     pub(crate) log: ShardLog,
@@ -172,7 +171,8 @@ impl ShardState {
         Arc::clone(&self.image.borrow())
     }
 
-    /// Until then its image is what the last run left, and topics may have other settings by now.
+    /// Until this is true, the image may date from the previous run and topic settings may be
+    /// stale.
     pub(super) fn is_registered(&self) -> bool {
         self.owner().is_registered(&self.image())
     }
@@ -192,17 +192,18 @@ impl ShardState {
         &self.fetch_forwarders[usize::from(to.get())]
     }
 
-    /// For members that wait for each other: none of them may wait for a place that another one holds. Each connection has
-    /// one such request at most, which is bound enough.
+    /// Unbounded: JoinGroup and SyncGroup requests wait for each other, so a limit could deadlock a
+    /// rebalance. Each connection has at most one such request. Also carries transaction commands
+    /// and markers, which produces wait for.
     pub(super) fn waiting_forwarder(&self, to: ShardId) -> &Rc<Forwarder> {
         &self.waiting_forwarders[usize::from(to.get())]
     }
 
-    /// Follows the metadata, image by image; ends with the controller.
+    /// Applies metadata images until their publisher stops.
     pub(super) async fn follow(self: &Rc<Self>, mut images: Subscriber<MetadataImage>) {
         while let Ok(image) = images.changed().await {
             let offset = image.offset;
-            // The first may be the one that the partitions were opened with.
+            // The first image may be the one that the partitions were opened with.
             if !Arc::ptr_eq(&image, &self.image()) {
                 self.apply(image, None).await;
             }
@@ -229,7 +230,8 @@ impl ShardState {
         stream::iter(changes.deleted)
             .for_each_concurrent(CHANGED_AT_ONCE, |id| self.delete(&new, id))
             .await;
-        // A replica that comes back finds its old log open if the quarantine had no room. A folder has one log.
+        // A replica that is assigned back finds its old log still open if quarantining it ran out
+        // of space. A directory can have only one open log.
         for owned in changes.opened.extract_if(.., |it| self.log.is_open(it.id)) {
             self.damaged.note(owned.id, Harm::Diverged);
             let slot = self.unusable(&owned, "its earlier replica has to go to quarantine first");
@@ -291,7 +293,7 @@ impl ShardState {
         }
     }
 
-    /// Creates the logs of new partitions together, if that is worth it.
+    /// Creates the logs of new partitions in bulk, if there are enough of them.
     async fn create(&self, new: impl Iterator<Item = &OwnedPartition>) -> CreatedLogs {
         let new: Vec<NewPartition> = new
             .map(|owned| NewPartition {
@@ -306,8 +308,8 @@ impl ShardState {
         }
     }
 
-    /// Has a partition that is not what it must be copied anew, if there are other replicas, and says what an
-    /// operator does otherwise.
+    /// Schedules the repair of a suspect partition if it has other replicas. Returns the advice for
+    /// the operator.
     fn remedy(&self, owned: &OwnedPartition) -> String {
         let by_itself = match self.note_suspect(owned) {
             true => {
@@ -323,7 +325,7 @@ impl ShardState {
         )
     }
 
-    /// Opens partitions of `image`, each from what the start found of it.
+    /// Opens partitions of `image`, each from its recovered state, if any.
     pub(super) async fn open(
         &self,
         image: &MetadataImage,
@@ -347,7 +349,7 @@ impl ShardState {
             .await;
     }
 
-    /// The slot of a partition whose log could not be opened, for now or for good.
+    /// Handles a failure to open a log, scheduling a retry or a repair where possible.
     fn not_opened(
         &self,
         image: &MetadataImage,
@@ -362,7 +364,8 @@ impl ShardState {
             _ if error.is_unreadable() && owned.state().replicas.len() > 1 => {
                 self.unusable(owned, &format!("{error}; {}", self.remedy(owned)))
             }
-            // Another shard has not removed the folder of the topic's predecessor yet.
+            // Another shard has not yet removed the directory of a deleted topic with the same
+            // name.
             LogError::ForeignFolder { found: owner, .. }
                 if owner
                     .parse::<TopicId>()
@@ -374,7 +377,7 @@ impl ShardState {
                     "a deleted topic of this name still has its folder; it is opened once that is removed",
                 )
             }
-            // A new partition's folder may be the predecessor's, which that shard removes just now.
+            // For a new partition, that shard may be removing the old directory right now.
             _ if error.may_pass() || (found.is_none() && error.is_removal()) => {
                 self.postponed.note(owned.id, found);
                 self.unusable(
@@ -382,7 +385,8 @@ impl ShardState {
                     &format!("{error}; it is opened once that has passed"),
                 )
             }
-            // A lost write or a flipped bit in `partition.metadata` looks like another topic's folder.
+            // A lost write or a flipped bit in `partition.metadata` looks like another topic's
+            // directory.
             LogError::ForeignFolder { found: owner, .. } if owned.state().replicas.len() > 1 => {
                 let harm = match owner.parse::<TopicId>() {
                     Ok(_) => Harm::Diverged,
@@ -418,7 +422,8 @@ impl ShardState {
         ))
     }
 
-    /// From the first line on nobody finds the partition any more. Those who waited were sent away.
+    /// Removes a partition from routing immediately, then deletes or quarantines its files. Its
+    /// pending requests have already been failed.
     async fn delete(&self, new: &MetadataImage, id: TopicPartition) {
         let Some(slot) = self.partitions.remove(id) else {
             return;
@@ -442,7 +447,7 @@ impl ShardState {
             (None, Slot::Unusable(_)) if self.log.is_open(id) => {
                 self.log.delete_partition(id).await
             }
-            // The image still is the one that knows the topic.
+            // The shard's image is still the old one, which has the topic.
             (None, Slot::Unusable(_)) => match self.image().topic_by_id(id.topic_id) {
                 Some(topic) => {
                     let folder = topic.partition_folder(id.partition);
@@ -452,19 +457,20 @@ impl ShardState {
             },
         };
         if let Err(error) = deleted {
-            // It is gone all the same: the metadata says so, and the next start skips what is left of it.
+            // The metadata is authoritative, so the partition is gone anyway. The next startup
+            // skips the leftovers.
             tracing::error!(partition = %id, %error, "cannot remove a deleted partition's files");
         }
     }
 
-    /// Starts the housekeeping. Once.
+    /// Starts the housekeeping task. Must be called only once.
     pub(super) fn keep_house(self: &Rc<Self>, interval: Duration) {
         let ends = self.housekeeping_ends.clone();
         let task = spawn(keep_house(Rc::clone(self), interval, ends));
         *self.housekeeping.borrow_mut() = Some(task);
     }
 
-    /// Closes every partition, then the log. Everything taken before is answered.
+    /// Closes every partition, completing its accepted requests, and then the log.
     pub(super) async fn close_logs(&self) -> Result<(), LogError> {
         self.log.begin_close();
         self.replication.close();
@@ -474,7 +480,7 @@ impl ShardState {
         if let Some(housekeeping) = housekeeping {
             housekeeping.await;
         }
-        // Before the coordinators, which wait for their appends.
+        // Do this first: the coordinators wait for their appends when they close.
         let open = self.partitions.open();
         open.iter().for_each(|it| it.stop_waiting_for_others());
         self.transactions.close().await;
@@ -485,7 +491,7 @@ impl ShardState {
         self.log.close().await
     }
 
-    /// Called last: nothing of this shard may start a task any more.
+    /// Called last, when the shard must spawn no more tasks.
     pub(super) fn close_forwarders(&self) {
         let forwarders = self.request_forwarders.iter().chain(&self.fetch_forwarders);
         for forwarder in forwarders.chain(&self.waiting_forwarders) {

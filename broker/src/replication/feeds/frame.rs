@@ -1,12 +1,12 @@
-//! A leader's frame while it is put together and written.
+//! Builds the leader's outgoing frames.
 
 use crate::log::ReadBatches;
 use crate::partition::Share;
 use crate::replication::far::SHARE_BYTES;
 use crate::replication::messages::{ITEMS_PER_FRAME, Push};
 
-/// A slice keeps all of its chunk of the tail alive. A frame takes no further share once it holds so much, which is
-/// all that a follower who stalls can keep from the leader's appends.
+/// A slice pins its whole tail chunk. A frame is full once it pins this much, which bounds the
+/// append memory that a stalled follower can tie up.
 const HELD_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
@@ -19,19 +19,19 @@ pub(in crate::replication) struct Frame {
 }
 
 impl Frame {
-    /// Of a frame that is new or [released](Self::release).
+    /// Starts a frame. It must be new or [released](Self::release).
     pub(in crate::replication) fn begin(&mut self, stamp: u64) {
         self.metadata.clear();
         self.metadata.extend(stamp.to_le_bytes());
     }
 
-    /// Gives back the memory of the logs.
+    /// Releases the pinned log memory.
     pub(in crate::replication) fn release(&mut self) {
         self.batches.clear();
         (self.items, self.bytes, self.held_bytes) = (0, 0, 0);
     }
 
-    /// It holds the stamp alone.
+    /// Whether the frame has only its timestamp.
     pub(in crate::replication) fn is_empty(&self) -> bool {
         self.items == 0
     }

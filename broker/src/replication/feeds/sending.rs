@@ -1,4 +1,5 @@
-//! What goes to followers whose logs agree: batches as soon as they are appended, marks in their company.
+//! Sends to followers that passed the divergence check: batches as soon as they are appended, with
+//! the leader's offsets piggybacked.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,20 +14,20 @@ use crate::replication::leading::Led;
 use crate::replication::messages::{Lane, Push, cost};
 use crate::runtime::{Instant, Task, spawn};
 
-/// So long a high watermark waits for batches to travel with.
+/// How long a new high watermark waits for batches to piggyback on.
 const MARKS_WAIT: Duration = Duration::from_millis(5);
-/// Reads of one connection that are under way, or done and not sent.
+/// Limit per stream on reads that are in flight, or complete but unsent.
 const READS: usize = 2;
 
-/// A partition whose follower agreed.
+/// State of a session that has passed the divergence check.
 pub(super) struct Sending {
-    /// Where the follower's log ends when it has all that was sent.
+    /// The next offset to send.
     next: Offset,
-    /// The high watermark and the log starts of the last share.
+    /// The high watermark and urgent fields of the last replica batch sent.
     told: Option<(Offset, UrgentMarks)>,
-    /// No batch lies between `next` and this: the log ends in a gap.
+    /// There are no batches between `next` and this offset: the log ends in a gap.
     gap_end: Offset,
-    /// It is in line for a frame or a read, or being read.
+    /// Queued for a frame or a read, or being read.
     is_queued: bool,
     has_marks_waiting: bool,
     read: Option<Task<()>>,
@@ -56,22 +57,22 @@ impl Sending {
 }
 
 impl Feeds {
-    /// When high watermarks go out even if nothing else does.
+    /// When pending high watermarks must be sent even without batches.
     pub(in crate::replication) fn marks_due_at(&self) -> Option<Instant> {
         self.marks_since.map(|since| since + MARKS_WAIT)
     }
 
-    /// Puts into a frame what is to be said, as far as the frame and the credit take it.
+    /// Adds pending messages to `frame`, up to its size limit and the available credit.
     pub(in crate::replication) fn fill(&mut self, frame: &mut Frame, now: Instant) {
         self.look_at_news(now);
-        // A share never overtakes its verdict.
+        // Responses first: a replica batch must not overtake its divergence check.
         while !frame.is_full()
             && let Some((number, push)) = self.answers.pop_front()
         {
             frame.push(number, &push);
         }
         self.send_shares(frame);
-        // A frame that goes anyway takes those along that have waited for half of their time.
+        // If a frame is being sent anyway, include high watermarks after half their linger time.
         let wait = if frame.is_empty() {
             MARKS_WAIT
         } else {
@@ -96,7 +97,8 @@ impl Feeds {
         }
     }
 
-    /// Gives back the memory of reads that wait for credit: the follower may be waiting for this broker to append.
+    /// Frees completed reads that wait for credit. This avoids a deadlock in which the follower
+    /// waits for this broker to append, which needs the memory.
     fn drop_reads(&mut self) {
         for (number, ..) in self.done_reads.take() {
             if let Some((_, sending)) = self.sending(number) {
@@ -107,7 +109,7 @@ impl Feeds {
         }
     }
 
-    /// Finds out what the news of a partition means for its follower.
+    /// Queues whatever the follower needs after its partition has changed.
     pub(super) fn look_at(&mut self, number: u64, now: Instant) {
         let follower = self.follower;
         let Some((led, sending)) = self.sending(number).filter(|(_, it)| !it.is_queued) else {
@@ -141,7 +143,7 @@ impl Feeds {
 
     fn send_shares(&mut self, frame: &mut Frame) {
         while self.credit > 0 && !frame.is_full() {
-            // In turns, so that neither holds the other up.
+            // Alternate between completed reads and in-memory data, so that neither starves.
             let read = self.done_reads.borrow_mut().pop_front();
             let has_read = read.map(|read| self.send_read(read, frame)).is_some();
             if self.credit > 0
@@ -202,15 +204,16 @@ impl Feeds {
             sending.gap_end = log_end;
         }
         self.reads -= 1;
-        // A read goes on behind a gap; a follower's log ends with its last batch.
+        // The read's next offset skips a trailing gap, but the follower's log ends at its last
+        // batch.
         let end = batch_end_of(share.batches.slices.iter().map(|slice| &**slice));
         let end = end.map(|end| end.next_offset);
         self.send(number, share.marks(), share.batches, end, frame);
-        // Marks may have moved during the read.
+        // The leader's offsets may have moved during the read.
         self.queue(number);
     }
 
-    /// `end` is that of the batches.
+    /// `end` is the offset after the last batch, if there is one.
     fn send(
         &mut self,
         number: u64,

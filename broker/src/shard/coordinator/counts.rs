@@ -1,4 +1,4 @@
-//! What metrics tell of a coordinator.
+//! Group coordinator metrics.
 
 use std::cell::Cell;
 
@@ -6,15 +6,15 @@ use corelog_protocol::kafka::GroupRecord;
 
 use crate::metrics::ShardMetrics;
 
-/// What there is now.
+/// The coordinator's gauges.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Present {
     pub(in crate::shard) groups: Cell<usize>,
-    /// Heartbeats that wait for something to be told.
+    /// Parked (long-polling) heartbeats.
     pub(in crate::shard) waiting_heartbeats: Cell<usize>,
 }
 
-/// Who asked for the records of a decision.
+/// Whether records result from a request or from a timer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     Somebody,
@@ -22,7 +22,7 @@ pub(super) enum Cause {
 }
 
 pub(super) fn count(records: &[GroupRecord], cause: Cause, metrics: &ShardMetrics) {
-    // Members that a group of the other protocol has taken over are still there.
+    // Members migrated to the classic protocol have not been fenced.
     let has_moved = |group: &str, member: &str| {
         records.iter().any(|record| match record {
             GroupRecord::GroupMetadata {

@@ -1,12 +1,12 @@
-//! Offsets that come late, over a connection that their producer has given up.
+//! Fences delayed TxnOffsetCommit requests from connections that their producer has abandoned.
 //!
-//! All transactions of a producer of KIP-98's protocol have one epoch. An old commit of its offsets would become
-//! a part of its next transaction, and the group would go back. So once the producer has brought offsets over
-//! one connection, none are taken from it over an older one.
+//! Under KIP-98 all of a producer's transactions share one epoch. A delayed commit would join the
+//! next transaction and rewind the group. So once a producer has committed offsets on one
+//! connection, its commits on older connections are rejected.
 //!
-//! A producer may also give up on its offsets and abort, without bringing any over a newer connection. Where an
-//! aborted transaction had enlisted the partition and has no offsets in it, they may still be on their way: all
-//! connections from before its marker count as old.
+//! A producer may also time out and abort without committing on a newer connection. If an aborted
+//! transaction included this partition but wrote no offsets, they may still be in flight, so all
+//! connections accepted before the marker are fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,12 +16,13 @@ use corelog_protocol::ErrorCode;
 use crate::partition::{Identity, Refusal};
 use crate::runtime::Instant;
 
-/// Producers that one coordinator remembers. Beyond that, the one that was silent for longest is forgotten.
+/// Limit on producers tracked per coordinator. The least recently used is evicted.
 const PRODUCERS_MAX: usize = 20_000;
 
-/// The newest connection of each producer. It outlives the machine: no record holds it.
+/// Each producer's newest connection. Not persisted, so it is kept across reloads of the state
+/// machine.
 pub(super) struct NewestConnections {
-    /// `connections.max.idle.ms`: by then an older connection that said nothing is closed.
+    /// `connections.max.idle.ms`: by then an idle older connection has been closed.
     remembered_for: Duration,
     by_producer: BTreeMap<Identity, Newest>,
     by_use: BTreeSet<(Instant, Identity)>,
@@ -42,7 +43,8 @@ impl NewestConnections {
         }
     }
 
-    /// Notes that a producer brings offsets over a connection accepted at `connected`, or refuses them.
+    /// Records a commit on a connection accepted at `connected`, or rejects it if that connection
+    /// is stale.
     pub(super) fn admit(
         &mut self,
         producer: Identity,
@@ -64,7 +66,7 @@ impl NewestConnections {
         Ok(())
     }
 
-    /// The producer's offsets are taken only over connections that are accepted from now on.
+    /// Rejects the producer's commits on all connections accepted before `now`.
     pub(super) fn outdate(&mut self, producer: Identity, now: Instant) {
         self.forget_silent(now);
         self.note(producer, now, now);

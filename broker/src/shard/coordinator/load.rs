@@ -1,4 +1,4 @@
-//! Builds the machine out of the records of its partition.
+//! Rebuilds the group state machine by replaying its `__consumer_offsets` partition.
 
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord, GroupRecordError};
 
@@ -16,7 +16,7 @@ pub(super) async fn load(environment: &Environment) -> Result<Coordinator, LoadE
     environment.metrics.group_loads.increment();
     environment.present.groups.set(machine.groups());
     match records {
-        // Such are all of a new topic.
+        // Debug level: every partition of a new topic is empty.
         0 => tracing::debug!(partition = %id, "there are no groups to be loaded"),
         _ => tracing::info!(
             partition = %id,
@@ -40,7 +40,7 @@ fn apply(entry: Entry<'_>, machine: &mut Coordinator) -> Result<(), GroupRecordE
                 Some(producer) => machine.apply_in_transaction(producer, &record),
                 None => machine.apply(&record),
             },
-            // Since Kafka 4.1 the metadata hash stands in its place.
+            // Superseded by the metadata hash since Kafka 4.1.
             DecodedGroupRecord::PartitionMetadata { .. } => {}
             DecodedGroupRecord::UnknownType { record_type } => {
                 tracing::debug!(record_type, "a record of another kind of group is skipped");

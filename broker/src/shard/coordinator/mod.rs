@@ -1,18 +1,19 @@
-//! The coordinator of one partition of `__consumer_offsets`, on the core that leads the partition, for one epoch.
+//! The group coordinator for one `__consumer_offsets` partition and one leader epoch, on the shard
+//! that leads it.
 //!
-//! One task decides about the groups of the partition, command by command, with the pure machine of
-//! [`crate::group::coordinator`]. The partition is its [ledger](super::ledger), which says when answers leave
-//! and what happens when a batch is refused.
+//! A single task feeds commands to the pure state machine in [`crate::group::coordinator`]. The
+//! shard's `coordinator_log` module defines when responses are released and how a failed append is
+//! handled.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `load` | the machine out of the log |
-//! | `request` | what the task is asked, and answers that wait for the disk |
-//! | `serve` | commands in, batches and answers out |
-//! | `transactions` | offsets in transactions, and their markers |
-//! | `late` | such offsets that come over a connection that was given up |
-//! | `parked` | heartbeats that wait for something to be told |
-//! | `counts` | what metrics tell of it |
+//! | `load` | rebuilds the state machine from the log |
+//! | `request` | requests and deferred responses |
+//! | `serve` | the event loop |
+//! | `transactions` | transactional offset commits and markers |
+//! | `stale_connections` | fences delayed transactional commits |
+//! | `parked` | long-polling heartbeats |
+//! | `counts` | metrics |
 
 mod counts;
 mod late;
@@ -42,19 +43,19 @@ use crate::partition::{Marker, Partition, Refusal};
 use late::NewestConnections;
 use request::Request;
 
-/// A coordinator, for those who ask it.
+/// The handle to a group coordinator's task.
 pub(super) struct GroupCoordinator {
     line: Line<Request>,
     partition: Rc<Partition>,
     present: Rc<Present>,
 }
 
-/// What the task works with.
+/// The task's dependencies, which survive reloads.
 struct Environment {
-    /// The task is the shard's, not the other way round.
+    /// Weak, because the shard owns the task.
     shard: Weak<ShardState>,
     id: TopicPartition,
-    /// The one in which the partition is led here. Nothing is written in another.
+    /// The coordinator epoch: every write is fenced by this leader epoch.
     epoch: LeaderEpoch,
     partition: Rc<Partition>,
     config: CoordinatorConfig,
@@ -90,8 +91,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Has a command carried out. Answers when the outcome is durable, and all it rests on; a
-    /// heartbeat's answer may wait so long for something to be told.
+    /// Executes a command, and responds once its result and all earlier state are durable. A
+    /// heartbeat may be parked for up to `max_wait` until there is an update for its member.
     pub(super) async fn execute(
         &self,
         group_id: GroupId,
@@ -109,8 +110,8 @@ impl GroupCoordinator {
             .await
     }
 
-    /// Ends a transaction in this partition. Answers when the marker is durable, and the transaction's offsets
-    /// count or are dropped.
+    /// Writes a transaction marker. Responds once it is durable and the transaction's offsets are
+    /// applied or discarded.
     pub(super) async fn end_transaction(&self, marker: Marker) -> Result<(), Refusal> {
         self.line
             .ask(|reply| Request::EndTransaction { marker, reply })
@@ -131,7 +132,7 @@ impl GroupCoordinator {
             .await
     }
 
-    /// Takes nothing new, and returns when all that was decided is answered.
+    /// Stops accepting requests and waits for the processed ones to complete.
     pub(super) async fn close(&self) {
         self.line.close().await;
     }

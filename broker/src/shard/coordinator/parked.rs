@@ -1,5 +1,5 @@
-//! Heartbeats of members that have nothing to say, and wait for something to be told: a rebalance then
-//! reaches its members as soon as it is decided, not when their next heartbeat is due.
+//! Long-polling heartbeats. A heartbeat with no change to report is parked until its member has an
+//! update, so a rebalance reaches members immediately rather than at their next heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,15 +14,15 @@ use crate::runtime::{Instant, oneshot};
 pub(super) struct Parked {
     groups: BTreeMap<GroupId, BTreeMap<MemberId, ParkedHeartbeat>>,
     ends: BTreeSet<(Instant, GroupId, MemberId)>,
-    /// Groups in which something has changed since their members were last looked at.
+    /// Groups that changed since their members were last checked for updates.
     disturbed: BTreeSet<GroupId>,
-    /// Members to be looked at.
+    /// Members still to be checked.
     queue: VecDeque<(GroupId, MemberId)>,
 }
 
 pub(super) struct ParkedHeartbeat {
     pub(super) heartbeat: Heartbeat,
-    /// The answer if nothing happens until the end of the wait.
+    /// The response if the wait ends without an update.
     pub(super) answer: HeartbeatReply,
     pub(super) until: Instant,
     pub(super) reply: oneshot::Sender<Result<Answer, Refusal>>,
@@ -37,7 +37,7 @@ impl Parked {
         members.insert(member_id, parked);
     }
 
-    /// The member's heartbeat, which waits no more.
+    /// Removes and returns the member's parked heartbeat.
     pub(super) fn take(
         &mut self,
         group_id: &GroupId,
@@ -57,12 +57,12 @@ impl Parked {
         self.ends.len()
     }
 
-    /// When the first of them has waited long enough.
+    /// The earliest deadline.
     pub(super) fn next_end(&self) -> Option<Instant> {
         self.ends.first().map(|(until, ..)| *until)
     }
 
-    /// One that has waited long enough.
+    /// Removes and returns a heartbeat whose deadline has passed.
     pub(super) fn take_ended(&mut self, now: Instant) -> Option<ParkedHeartbeat> {
         let (until, group_id, member_id) = self.ends.first()?;
         if *until > now {
@@ -72,19 +72,20 @@ impl Parked {
         self.take(&group_id, &member_id)
     }
 
-    /// Something has changed in the group that its members may have to hear.
+    /// Schedules the group's parked members to be checked for updates.
     pub(super) fn disturb(&mut self, group_id: &GroupId) {
         if self.groups.contains_key(group_id) {
             self.disturbed.insert(group_id.clone());
         }
     }
 
-    /// True while members are to be looked at.
+    /// Whether any members remain to be checked.
     pub(super) fn has_disturbed(&self) -> bool {
         !self.disturbed.is_empty() || !self.queue.is_empty()
     }
 
-    /// The heartbeat of a member of a disturbed group for whom there are news, to be decided about anew.
+    /// Removes and returns the next heartbeat whose member has an update, so that it can be
+    /// processed again.
     pub(super) fn take_with_news(
         &mut self,
         has_news: impl Fn(&GroupId, &MemberId) -> bool,

@@ -1,4 +1,4 @@
-//! What a coordinator's task is asked, and its answers while they wait for the disk.
+//! Requests to the group coordinator's task, and its deferred responses.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) enum Request {
     Command {
         group_id: GroupId,
         command: Command,
-        /// How long a heartbeat may wait for something to be told to its member.
+        /// How long a heartbeat may be parked.
         patience: Duration,
         reply: Reply<Answer>,
     },
@@ -30,7 +30,7 @@ pub(super) enum Request {
     List {
         reply: Reply<Vec<ListedGroup>>,
     },
-    /// What all groups have committed, up to `most` offsets.
+    /// The committed offsets of all groups, up to `most`.
     Committed {
         most: usize,
         reply: Reply<AllCommitted>,
@@ -59,7 +59,7 @@ impl Refusable for Request {
     }
 }
 
-/// An answer that waits for the disk.
+/// A response that is withheld until the current batch is durable.
 pub(super) enum Held {
     Command(Reply<Answer>, Result<Answer, CoordinatorError>),
     List(Reply<Vec<ListedGroup>>, Vec<ListedGroup>),

@@ -1,4 +1,5 @@
-//! Commands in, batches and answers out.
+//! The group coordinator's event loop. Each iteration processes the queued requests or due timers,
+//! appends the resulting records, and responds once they are durable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
@@ -28,7 +29,7 @@ use crate::shard::ledger::{End, Ledger, Refusable, Requests, unavailable, unwrit
 )]
 enum Event {
     Request(Request),
-    /// There is something to do that nobody asks for.
+    /// A timer is due, or parked heartbeats need checking.
     Time,
     Closed,
 }
@@ -37,20 +38,20 @@ struct Serving<'a> {
     environment: &'a Environment,
     machine: Coordinator,
     ledger: Ledger<Held>,
-    /// Requests of transactions, which are decided when the others of their turn are.
+    /// Transactional requests, which are processed last in each iteration.
     last: VecDeque<Request>,
     transactions: Transactions,
     parked: Parked,
-    /// Members of the classic protocol who wait for what others do.
+    /// Classic-protocol JoinGroup and SyncGroup requests that wait for other members.
     waiting: BTreeMap<Token, Reply<Answer>>,
-    /// The topics that were last decided by.
+    /// The topic metadata used in the last iteration.
     topics: Rc<Topics>,
     alarm: Alarm,
-    /// Time came last, and requests come first now: neither waits for the other for long.
+    /// Set after a timer event, so that timers and requests alternate and neither starves.
     requests_first: bool,
 }
 
-/// Runs until the coordinator is closed. Who asks afterwards finds nobody.
+/// Runs until the coordinator is closed. Later requests fail with NOT_COORDINATOR.
 pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
     let environment = &environment;
     let serve = async |machine, requests: &mut Requests<Request>| {
@@ -121,7 +122,7 @@ impl Serving<'_> {
         .await
     }
 
-    /// The topics as they are now.
+    /// Returns the current topic metadata, and informs the state machine of deleted topics.
     fn topics(&mut self) -> Result<Rc<Topics>, Refusal> {
         let Some(topics) = self.environment.topics() else {
             return Err(unavailable("the shard is gone"));
@@ -135,7 +136,7 @@ impl Serving<'_> {
         Ok(topics)
     }
 
-    /// Decides about a request and all that came with it.
+    /// Processes `first` and the requests queued behind it, until the batch is full.
     fn turn(&mut self, first: Request, requests: &mut Requests<Request>) -> Result<(), Refusal> {
         let topics = self.topics()?;
         let mut next = Some(first);
@@ -165,7 +166,7 @@ impl Serving<'_> {
                 reply,
             } => {
                 self.environment.metrics.group_heartbeats.increment();
-                // Whoever has something to say waits no more for what was to be told before.
+                // A new heartbeat completes the member's parked one.
                 let before = self.parked.take(&group_id, &heartbeat.member_id);
                 if let Some(before) = before {
                     self.ledger.hold(before.into());
@@ -192,7 +193,7 @@ impl Serving<'_> {
         Ok(())
     }
 
-    /// Decides about a command that is no heartbeat.
+    /// Processes any command other than a heartbeat.
     fn command(
         &mut self,
         group_id: &GroupId,
@@ -226,7 +227,7 @@ impl Serving<'_> {
         self.stage(&decision.records, Cause::Somebody)
     }
 
-    /// Those who waited for others have their answers; they leave with the others of this turn.
+    /// Adds the JoinGroup and SyncGroup responses that became ready to this iteration's responses.
     fn hold_released(&mut self) {
         for (token, result) in self.machine.take_released() {
             if let Some(reply) = self.waiting.remove(&token) {
@@ -235,7 +236,7 @@ impl Serving<'_> {
         }
     }
 
-    /// Decides about a heartbeat. If there is nothing to answer, the answer waits until then.
+    /// Processes a heartbeat. If its member has no update, parks it, at most until `until`.
     fn heartbeat(
         &mut self,
         group_id: &GroupId,
@@ -253,7 +254,7 @@ impl Serving<'_> {
         }
         match nothing_to_tell(&heartbeat, &decision) {
             Some(answer) if until > moment.now => {
-                // Silence for longer would be taken for death.
+                // Parking it any longer would risk a session timeout.
                 let longest = moment.now + answer.heartbeat_interval;
                 let parked = ParkedHeartbeat {
                     answer: answer.clone(),
@@ -268,7 +269,7 @@ impl Serving<'_> {
         self.stage(&decision.records, Cause::Somebody)
     }
 
-    /// Answers those parked heartbeats whose members are to hear something.
+    /// Reprocesses the parked heartbeats whose members have an update.
     fn tell(&mut self, topics: &Topics) -> Result<(), Refusal> {
         while !self.ledger.is_full() {
             let machine = &self.machine;
@@ -276,7 +277,7 @@ impl Serving<'_> {
             let Some((group_id, parked)) = self.parked.take_with_news(has_news) else {
                 break;
             };
-            // Its connection may have closed, and then it is no sign of life.
+            // A heartbeat from a closed connection must not renew the session.
             if !parked.reply.is_closed() {
                 let ParkedHeartbeat {
                     heartbeat,
@@ -314,7 +315,7 @@ impl Serving<'_> {
         Ok(())
     }
 
-    /// Hands what this turn decided to the log, and answers when it is durable.
+    /// Appends this iteration's records, and responds once they are durable.
     async fn record(&mut self) -> Result<(), Refusal> {
         let present = &self.environment.present;
         present.groups.set(self.machine.groups());
@@ -322,12 +323,12 @@ impl Serving<'_> {
         let batch = self.ledger.submit();
         let under_way = self.transactions.submit(self.environment);
         under_way.finish(batch, &mut self.machine).await?;
-        // A marker may have taken all that there was of a group.
+        // A marker may have removed the last state of a group.
         present.groups.set(self.machine.groups());
         Ok(())
     }
 
-    /// Sends everybody away who waits: what they were to hear may never become true.
+    /// Fails all pending requests, since their results may never become durable.
     fn give_up(self, cause: &Refusal) {
         let refusal = self.ledger.give_up(cause);
         self.transactions.refuse(&refusal);
@@ -346,7 +347,7 @@ impl Environment {
     }
 }
 
-/// The answer to a heartbeat of a member that goes on as before, if the decision is that.
+/// Returns the heartbeat's response if it changes nothing for the member.
 fn nothing_to_tell<'a>(
     heartbeat: &Heartbeat,
     decision: &'a Decision,

@@ -1,9 +1,9 @@
-//! What a turn does for transactions: their offsets and their markers.
+//! Transactional offset commits and markers in the group coordinator.
 //!
-//! These are decided last in a turn, and go to the log behind the turn's batch, each in a batch of its own. So
-//! the log has the records of one key in the order in which they were decided, and however many producers there
-//! are, they wait for one flush. A marker takes effect when it is committed. One that is refused has changed
-//! nothing, unless replicas went missing after its append.
+//! They are processed last in each iteration and appended after its main batch, each as its own
+//! batch. The records of a key thus reach the log in processing order, and all producers share one
+//! fsync. A marker takes effect once it is committed. A rejected marker has changed nothing, unless
+//! the error is NOT_ENOUGH_REPLICAS_AFTER_APPEND.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -20,11 +20,11 @@ use crate::partition::{Identity, Marker, Protocol, Refusal, Sender, SubmittedPro
 use crate::runtime::now;
 use crate::shard::ledger::{Batch, append_of, not_recorded, unwritable};
 
-/// The offsets and markers of the present turn, in order.
+/// The current iteration's transactional offsets and markers, in order.
 pub(super) struct Transactions {
     batch: Batch,
     steps: Vec<Step>,
-    /// Those whose markers are among them.
+    /// The producers that have a marker in `steps`.
     ending: BTreeSet<ProducerId>,
 }
 
@@ -33,7 +33,7 @@ enum Step {
     Marker(Marker, Reply<()>),
 }
 
-/// The steps of a turn, on their way to the disk.
+/// An iteration's submitted transactional appends.
 pub(super) struct UnderWay(Vec<(Step, SubmittedProduce)>);
 
 impl Transactions {
@@ -45,8 +45,8 @@ impl Transactions {
         }
     }
 
-    /// Whether offsets may become a part of the producer's transaction. The partition was enlisted when they
-    /// were put in line, but a marker may have been before them.
+    /// Checks that offsets may join the producer's transaction. It was verified before the request
+    /// was queued, but a marker may have been processed since.
     pub(super) fn admit(
         &self,
         producer: Identity,
@@ -54,7 +54,7 @@ impl Transactions {
         environment: &Environment,
     ) -> Result<(), Refusal> {
         if self.ending.contains(&producer.id) || !environment.partition.is_enlisted(producer) {
-            // The next try hears from the transaction's coordinator what has happened.
+            // The retry is verified again, and gets the transaction coordinator's result.
             return Err(Refusal::new(
                 ErrorCode::CoordinatorLoadInProgress,
                 format!("a transaction of {producer} has just ended: try again"),
@@ -69,7 +69,8 @@ impl Transactions {
         }
     }
 
-    /// Takes the records of one decision, at least one. After an error the machine knows more than the log.
+    /// Adds one commit's records, of which there must be at least one. After an error the state
+    /// machine is ahead of the log.
     pub(super) fn add_offsets(
         &mut self,
         producer: Identity,
@@ -93,7 +94,7 @@ impl Transactions {
         machine: &Coordinator,
         environment: &Environment,
     ) {
-        // Its offsets may still be on their way, and the next transaction has the same epoch.
+        // The transaction's offsets may still be in flight, and the next one has the same epoch.
         if marker.outcome == TransactionOutcome::Abort
             && marker.epoch_after == marker.producer.epoch
             && !machine.has_offsets_of(marker.producer)
@@ -105,7 +106,7 @@ impl Transactions {
         self.steps.push(Step::Marker(marker, reply));
     }
 
-    /// Puts them in the partition's line.
+    /// Submits the appends to the partition, in order.
     pub(super) fn submit(&mut self, environment: &Environment) -> UnderWay {
         self.ending.clear();
         let partition = &environment.partition;
@@ -122,7 +123,7 @@ impl Transactions {
         UnderWay(steps.collect())
     }
 
-    /// Sends away those whose steps were not submitted.
+    /// Fails the requests that were not submitted.
     pub(super) fn refuse(self, refusal: &Refusal) {
         for step in self.steps {
             match step {
@@ -134,8 +135,8 @@ impl Transactions {
 }
 
 impl UnderWay {
-    /// Waits for the turn's batch, then for each step, and answers it. Nothing is under way afterwards, also
-    /// after an error, which says that the machine knows more than the log.
+    /// Waits for the main batch, then for each append, and responds to it. Nothing is in flight
+    /// afterwards, even on error. An error means that the state machine no longer matches the log.
     pub(super) async fn finish(
         self,
         batch: impl Future<Output = Result<(), Refusal>>,

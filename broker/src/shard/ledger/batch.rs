@@ -1,4 +1,5 @@
-//! Records, encoded as one batch, so that a crash takes all of a decision or nothing.
+//! Encodes a coordinator's records as one batch, so that each state change is atomic across a
+//! crash.
 
 use bytes::Bytes;
 use corelog_protocol::record::BatchBuilder;
@@ -8,14 +9,14 @@ use super::unwritable;
 use crate::partition::Refusal;
 use crate::runtime::unix_millis;
 
-/// Bytes that a turn's batch mostly has.
+/// Initial buffer capacity, enough for a typical batch.
 const USUAL_BYTES: usize = 4 << 10;
-/// A batch takes no further decision once it has so many bytes.
+/// At this size no further command is added to the batch.
 const FULL_BYTES: usize = 512 << 10;
 
 pub(in crate::shard) struct Batch {
     builder: BatchBuilder,
-    /// Of all its records: when the first was added.
+    /// The timestamp of all its records: when the first was added.
     timestamp: Timestamp,
 }
 
@@ -31,7 +32,7 @@ impl Batch {
         self.builder.size() >= FULL_BYTES
     }
 
-    /// Adds a record; one without a value deletes what its key names.
+    /// Adds a record, or a tombstone if `value` is `None`.
     pub(in crate::shard) fn add(
         &mut self,
         key: &[u8],
@@ -44,7 +45,7 @@ impl Batch {
         appended.map(drop).map_err(unwritable)
     }
 
-    /// The batch, unless there is nothing in it; then begins the next.
+    /// Finishes the batch and starts a new one. Returns `None` if it is empty.
     pub(in crate::shard) fn take(&mut self) -> Option<Bytes> {
         (!self.builder.is_empty()).then(|| self.builder.finish(None))
     }

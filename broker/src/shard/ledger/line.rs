@@ -1,4 +1,5 @@
-//! Requests on their way to a coordinator's task, and the life of that task: load, serve, load again.
+//! A coordinator's request queue, and the lifecycle of its task: load, serve, and reload after a
+//! failed append.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -14,37 +15,37 @@ use crate::log::TopicPartition;
 use crate::partition::Refusal;
 use crate::runtime::{Event, Task, oneshot, queue, spawn, timeout};
 
-/// Requests that wait for the task; who brings one more waits until there is room.
+/// Queue capacity. Callers wait while it is full.
 const WAITING_REQUESTS: usize = 1024;
-/// After a load that failed, and before the next.
+/// Backoff after a failed load.
 const LOAD_BACKOFF: Duration = Duration::from_secs(1);
-/// After a batch was refused, and before the next load: what refused it may do so again.
+/// Backoff between a failed append and the reload, since the cause may persist.
 const RELOAD_BACKOFF: Duration = Duration::from_millis(200);
 
-/// A coordinator's task, for those who ask it.
+/// The sending side of a coordinator's queue. Owns the task.
 pub(in crate::shard) struct Line<R> {
     requests: queue::Sender<R>,
     closing: Rc<Event>,
     finished: Rc<Event>,
-    /// Dropping it stops the coordinator where it stands.
+    /// Dropping it cancels the coordinator.
     _task: Task<()>,
 }
 
-/// The task's end of the line.
+/// The task's side of the queue.
 pub(in crate::shard) struct Requests<R> {
     received: queue::Receiver<R>,
     closing: Rc<Event>,
 }
 
-/// How a machine's service ends.
+/// Why a coordinator's event loop returned.
 pub(in crate::shard) enum End {
     Closed,
-    /// The machine knows more than the log.
+    /// An append failed, so the state machine is ahead of the log.
     Broken,
 }
 
 impl<R: 'static> Line<R> {
-    /// Starts the task, which is mostly [`Requests::serve`].
+    /// Spawns the task, which normally runs [`Requests::serve`].
     pub(in crate::shard) fn start<F>(task: impl FnOnce(Requests<R>) -> F) -> Self
     where
         F: Future<Output = ()> + 'static,
@@ -66,7 +67,8 @@ impl<R: 'static> Line<R> {
         }
     }
 
-    /// Puts a request in line and waits for its answer. Requests wait while the coordinator is loaded.
+    /// Enqueues a request and waits for its response. Requests stay queued while the coordinator
+    /// loads.
     pub(in crate::shard) async fn ask<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, Refusal>>) -> R,
@@ -78,7 +80,7 @@ impl<R: 'static> Line<R> {
         answer.await.unwrap_or_else(|_| Err(moved()))
     }
 
-    /// Takes nothing new, and returns when all that was decided is answered.
+    /// Stops accepting requests and waits for the processed ones to complete.
     pub(in crate::shard) async fn close(&self) {
         self.closing.set();
         self.finished.wait().await;
@@ -86,8 +88,8 @@ impl<R: 'static> Line<R> {
 }
 
 impl<R: Refusable> Requests<R> {
-    /// Loads a machine and serves with it, and again whenever it is broken, until the line is closed. `what`
-    /// it keeps, such as "groups", is for messages.
+    /// Loads the state machine and serves requests, reloading after each failure, until the queue
+    /// is closed. `what` names the state in messages, for example "groups".
     pub(in crate::shard) async fn serve<M>(
         mut self,
         id: TopicPartition,
@@ -123,7 +125,7 @@ impl<R: Refusable> Requests<R> {
         }
     }
 
-    /// The next request; `None` once the line is closed. Dropping the future loses none.
+    /// The next request, or `None` once the queue is closed. Cancel-safe.
     pub(in crate::shard) async fn next(&mut self) -> Option<R> {
         let mut closes = pin!(self.closing.wait());
         let mut request = pin!(self.received.recv());
@@ -134,12 +136,12 @@ impl<R: Refusable> Requests<R> {
         .await
     }
 
-    /// A request that is there already.
+    /// The next request, if one is already queued.
     pub(in crate::shard) fn try_next(&mut self) -> Option<R> {
         self.received.try_recv()
     }
 
-    /// True once no further turn is to begin.
+    /// Whether the event loop should stop.
     pub(in crate::shard) fn is_closed(&self) -> bool {
         self.closing.is_set()
     }

@@ -1,24 +1,25 @@
-//! A partition of an internal topic as its coordinator uses it, on the core that owns the partition.
+//! The runtime shared by the group and transaction coordinators, like Kafka's `CoordinatorRuntime`.
+//! A coordinator's log is one partition of an internal topic.
 //!
-//! A coordinator is one task with a pure machine. What the machine decides is in effect at once and goes to
-//! the ledger, all of one turn as one batch; the answers are held until that batch is durable. One batch is
-//! under way at a time: the next rests on it, and must not reach the log where this one does not. Meanwhile
-//! requests gather, so the more there is to do, the more fits into the next.
+//! A coordinator is a single task around a pure state machine. Changes apply in memory immediately.
+//! The records of one event loop iteration are appended as one batch, and responses are deferred
+//! until it is durable. Only one batch is in flight, because the next depends on it and must not
+//! reach the log without it. Requests queue up meanwhile, so batches grow with the load.
 //!
-//! When a batch could not be appended, the machine knows more than the log. Then everybody who waits is sent
-//! away to try again, and the machine is built anew from the log.
+//! If an append fails, the state machine is ahead of the log. All pending requests then get a
+//! retriable error, and the state is reloaded from the log.
 //!
-//! A coordinator belongs to one leader epoch of its partition, and writes in no other. Many of its answers rest on no
-//! batch, so it takes requests only while its partition is certain to lead.
+//! A coordinator belongs to one leader epoch and writes only in that epoch. Many responses involve
+//! no write, so it accepts requests only while its partition holds the leader lease.
 //!
-//! Nothing here knows what the records mean.
+//! This module treats records as opaque.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `place` | which partition a key has, and the making of its topic |
-//! | `line` | requests on their way to the task; loading, serving, and refusing in between |
-//! | `read` | the partition's records, read back |
-//! | `batch` | records, encoded |
+//! | `location` | maps a key to its partition; creates the topic |
+//! | `event_queue` | the request queue and the load/serve lifecycle |
+//! | `read` | replays the log |
+//! | `batch` | encodes records |
 
 mod batch;
 mod line;
@@ -42,19 +43,19 @@ use crate::log::TopicPartition;
 use crate::partition::{Partition, ProduceCommand, Refusal};
 use crate::runtime::now;
 
-/// Somebody who waits for an answer, and can be sent away.
+/// A pending request that can be failed.
 pub(super) trait Refusable {
-    /// Nobody listening any more is no error: the connection closed meanwhile.
+    /// Sends the error, or drops it if the connection has closed.
     fn refuse(self, refusal: &Refusal);
 }
 
-/// An answer that waits for the disk.
+/// A response that is withheld until the current batch is durable.
 pub(super) trait HeldAnswer: Refusable {
-    /// All that it rests on is durable.
+    /// Sends the response. The state that it reflects is durable.
     fn release(self);
 }
 
-/// The records and the answers of the present turn.
+/// Collects the records and deferred responses of one event loop iteration.
 pub(super) struct Ledger<H> {
     id: TopicPartition,
     epoch: LeaderEpoch,
@@ -75,24 +76,27 @@ impl<H: HeldAnswer> Ledger<H> {
         }
     }
 
-    /// True when the turn is to take no further decision.
+    /// Whether this iteration should stop processing requests.
     pub(super) fn is_full(&self) -> bool {
         self.batch.is_full()
     }
 
-    /// Adds a record to the turn's batch. After an error the batch holds a part of a decision: give up.
+    /// Adds a record to the batch. After an error the batch holds a partial change, and the caller
+    /// must call `give_up`.
     pub(super) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Refusal> {
         self.batch.add(key, value)
     }
 
-    /// Keeps an answer until the turn's batch is durable.
+    /// Defers a response until the batch is durable.
     pub(super) fn hold(&mut self, answer: H) {
         self.held.push(answer);
     }
 
-    /// Ends the turn. Its batch has its place in the partition's line when this returns; the future releases
-    /// the answers once it is durable, at once if there is none. Nothing more is decided until then. After an
-    /// error the answers are refused: give up.
+    /// Submits the batch; its order in the partition is fixed when this returns. The future
+    /// releases the responses once the batch is durable, or immediately if it is empty. The caller
+    /// must process no requests until then.
+    ///
+    /// On error the deferred responses are failed, and the caller must call `give_up`.
     pub(super) fn submit(&mut self) -> impl Future<Output = Result<(), Refusal>> + use<H> {
         let held = std::mem::take(&mut self.held);
         let batch = self.batch.take();
@@ -110,8 +114,8 @@ impl<H: HeldAnswer> Ledger<H> {
         }
     }
 
-    /// Sends away those whose answers are held: what they were to hear may never become true. What comes out
-    /// is for all others who wait.
+    /// Fails the deferred responses, whose results may never become durable. Returns the error to
+    /// use for all other pending requests.
     pub(super) fn give_up(self, cause: &Refusal) -> Refusal {
         if self.partition.leads_in() == Some(self.epoch) {
             tracing::warn!(
@@ -126,7 +130,7 @@ impl<H: HeldAnswer> Ledger<H> {
     }
 }
 
-/// The append of a coordinator's batch, which was decided in that epoch.
+/// Builds the produce for a coordinator's batch, fenced by `leader_epoch`.
 pub(super) fn append_of(
     id: TopicPartition,
     leader_epoch: Option<LeaderEpoch>,
@@ -137,8 +141,8 @@ pub(super) fn append_of(
         leader_epoch,
         acks: Acks::All,
         batches,
-        // An append that is given up on may yet reach the log, and then the log would know more than the
-        // machine.
+        // No timeout: an abandoned append could still reach the log, putting it ahead of the
+        // reloaded state machine.
         deadline: now() + Duration::MAX,
     }
 }
@@ -153,7 +157,7 @@ pub(super) fn not_recorded(cause: &Refusal) -> Refusal {
     unavailable(&format!("the change was not recorded: {}", cause.message))
 }
 
-/// For a coordinator whose partition may be led elsewhere.
+/// Maps an expired leader lease to NOT_COORDINATOR.
 pub(super) fn not_certain(cause: Refusal) -> Refusal {
     Refusal {
         code: ErrorCode::NotCoordinator,
@@ -161,7 +165,7 @@ pub(super) fn not_certain(cause: Refusal) -> Refusal {
     }
 }
 
-/// Clients look the coordinator up again and retry.
+/// COORDINATOR_NOT_AVAILABLE, on which clients rediscover the coordinator and retry.
 pub(super) fn unavailable(reason: &str) -> Refusal {
     Refusal::new(
         ErrorCode::CoordinatorNotAvailable,
@@ -169,7 +173,7 @@ pub(super) fn unavailable(reason: &str) -> Refusal {
     )
 }
 
-/// For a record that has no bytes.
+/// The error for a record that cannot be encoded.
 pub(super) fn unwritable(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(
         ErrorCode::UnknownServerError,

@@ -1,4 +1,5 @@
-//! Which partition of an internal topic a key has, and so where its coordinator is.
+//! FindCoordinator: maps a group id or transactional id to a partition of its internal topic, and
+//! so to a broker and shard.
 
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, RouteHint, ShardId};
 
@@ -10,7 +11,7 @@ use crate::shard::Router;
 use crate::shard::partitions::Slot;
 use crate::shard::state::ShardState;
 
-/// The largest batch of a ledger: what a change of one large group may take.
+/// `max.message.bytes` of the internal topics. One change to a large group must fit in a batch.
 const MAX_DECISION_BYTES: usize = 16 << 20;
 
 /// Where a group or a transactional id is coordinated.
@@ -18,7 +19,7 @@ const MAX_DECISION_BYTES: usize = 16 << 20;
 pub(crate) struct CoordinatorPlace {
     pub broker: BrokerId,
     pub shard: ShardId,
-    /// The coordinator's ledger.
+    /// The coordinator's log.
     pub partition: TopicPartition,
 }
 
@@ -30,23 +31,23 @@ impl CoordinatorPlace {
         }
     }
 
-    /// For a client that has asked another broker.
+    /// The NOT_COORDINATOR error for a request sent to the wrong broker.
     pub(in crate::shard) fn not_here(self) -> Refusal {
         let words = format!("the coordinator is on broker {}: ask there", self.broker);
         Refusal::new(ErrorCode::NotCoordinator, words)
     }
 }
 
-/// How Java's hash of a key is rid of its sign.
+/// How a key's Java `hashCode` is made non-negative.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::shard) enum Spread {
-    /// By its absolute value.
+    /// By its absolute value, as in Kafka.
     AsInKafka,
-    /// By clearing the bit: see `MetadataImage::groups_lie_as_in_kafka`.
+    /// By clearing the sign bit: see `MetadataImage::groups_lie_as_in_kafka`.
     Masked,
 }
 
-/// How a topic of ledgers is made.
+/// The definition of a coordinator's internal topic.
 pub(in crate::shard) fn compacted_topic(
     name: &str,
     partitions: u32,
@@ -68,7 +69,7 @@ pub(in crate::shard) fn compacted_topic(
 }
 
 impl ShardState {
-    /// Where the coordinator of a key is, by the topic of that name as it is now.
+    /// Locates the coordinator of `key` in the internal topic `name`, using the current image.
     pub(in crate::shard) fn ledger_of(
         &self,
         name: &str,
@@ -94,7 +95,7 @@ impl ShardState {
         })
     }
 
-    /// Why a ledger that was taken to be here has no coordinator.
+    /// The error for a request routed to a partition that has no coordinator on this shard.
     pub(in crate::shard) fn no_coordinator(&self, ledger: TopicPartition) -> Refusal {
         match self.partitions.get(ledger) {
             Some(Slot::Unusable(refusal)) => Refusal::new(
@@ -113,7 +114,7 @@ impl ShardState {
 }
 
 impl Router {
-    /// Has the topic of that name made, unless it is there.
+    /// Creates the internal topic `name` unless it exists.
     pub(in crate::shard) async fn make_ledgers(
         &self,
         name: &str,
@@ -161,7 +162,7 @@ fn partition_of(key: &str, partitions: usize, spread: Spread) -> PartitionIndex 
 mod tests {
     use super::*;
 
-    /// What Kafka 4.4 does, and what is in folders from before it was done here.
+    /// Covers Kafka 4.4's mapping, and the masked one that older data directories use.
     #[test]
     fn a_key_lies_where_kafka_would_put_it() {
         let partition = |key: &str| partition_of(key, 50, Spread::AsInKafka).get();

@@ -1,7 +1,7 @@
-//! Reads a ledger back, from its start to its end, once that is committed.
+//! Replays a coordinator's log, after waiting for all of it to be committed.
 //!
-//! The high watermark of a new leader may be below what the one before has acknowledged. A coordinator that
-//! stopped there would have forgotten it.
+//! A new leader's high watermark may be below what its predecessor acknowledged. Loading only up to
+//! there would lose acknowledged state.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -18,23 +18,24 @@ use crate::shard::canary::{Canary, is_planted};
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
-/// What one batch may hold once it is decompressed: ours are not compressed, another's may be.
+/// Limit on a decompressed batch. Corelog writes them uncompressed, but an imported log may differ.
 const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
-/// So long requests wait for the end of the log to be committed. Then they are told to come again.
+/// How long a load waits for the high watermark to reach the log end offset. Queued requests then
+/// get a retriable error.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What a ledger holds, in the order of its offsets.
+/// An entry of a coordinator's log.
 pub(in crate::shard) enum Entry<'a> {
     Record {
         key: &'a [u8],
         value: Option<&'a [u8]>,
-        /// The producer in whose transaction it was written, however that ended.
+        /// The producer, if the record is transactional, whether committed or not.
         transaction: Option<Identity>,
     },
     Marker(EndMarker),
 }
 
-/// Why a coordinator's state cannot be known.
+/// Why a coordinator could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::shard) enum LoadError {
     #[error("{}", .0.message)]
@@ -54,8 +55,8 @@ pub(in crate::shard) enum LoadError {
     Foreign { offset: Offset, reason: String },
 }
 
-/// Gives `apply` every entry, also those behind a transaction that is open. How many there were comes out, when the
-/// coordinator before this one answers nobody any more.
+/// Calls `apply` on every entry, including those past the last stable offset. Returns their number,
+/// once the previous coordinator's lease has expired.
 pub(in crate::shard) async fn read_back<E: Display>(
     id: TopicPartition,
     partition: &Partition,

@@ -1,13 +1,13 @@
-//! What shards of different brokers ask each other about transactions.
+//! Transaction RPCs between the shards of different brokers.
 //!
-//! Any of these calls may be carried out after its caller has given up. That is safe for each:
+//! Any call may execute after its caller has timed out. That is safe for each:
 //!
-//! | call | when it comes late |
+//! | call | when delayed |
 //! |---|---|
-//! | `Verify`, [`OpenIn`] | changes nothing |
-//! | `Enlist` | is of the second protocol, whose every end raises the epoch: it finds its own transaction, or is fenced |
-//! | `Abort` | aborts a whole transaction of that producer and fences it, as a time-out would |
-//! | [`WriteMarkers`] | could end the next transaction of the first protocol, and is kept out by its [`Round`] |
+//! | `Verify`, [`OpenIn`] | read-only |
+//! | `Enlist` | V2 only, where EndTxn bumps the epoch: joins its own transaction or is fenced |
+//! | `Abort` | aborts a whole transaction and fences the producer, like a timeout |
+//! | [`WriteMarkers`] | could end the next V1 transaction, so it is fenced by its [`Round`] |
 
 use std::pin::pin;
 use std::time::Duration;
@@ -26,13 +26,13 @@ use crate::shard::Router;
 use crate::shard::ledger::unavailable;
 use crate::transaction::{Command, Description, Scope};
 
-/// Enough for a flush on a busy disk, and well within the time that a client gives a produce.
+/// Long enough for an fsync on a busy disk, and well below a client's produce timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a partition's broker wants of a transaction's coordinator.
+/// An operation that a partition leader requests of a transaction coordinator.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Wish {
-    /// By the second protocol.
+    /// Adds partitions to the transaction (V2).
     Enlist(Vec<TopicPartition>),
     Verify(TopicPartition),
     Abort,
@@ -51,7 +51,8 @@ impl Call for AskCoordinator {
     type Answer = Result<(), Refused>;
 }
 
-/// From the coordinator of `ledger`, for partitions of the shard that is called.
+/// Like Kafka's WriteTxnMarkers: sent by the coordinator of `coordinator_log` to the shard that
+/// leads the partitions.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct WriteMarkers {
     pub(super) ledger: TopicPartition,
@@ -61,11 +62,11 @@ pub(super) struct WriteMarkers {
 
 impl Call for WriteMarkers {
     const KIND: u16 = 41;
-    /// One for each marker, or a refusal of all.
+    /// One result per marker, or one error for all.
     type Answer = Result<Vec<Result<(), Refused>>, Refused>;
 }
 
-/// The transactions that the coordinators of a shard will end in a partition.
+/// Lists the unfinished transactions of a shard's coordinators that include `partition`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct OpenIn {
     pub(super) partition: TopicPartition,
@@ -73,9 +74,9 @@ pub(super) struct OpenIn {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Open {
-    /// Without their partitions.
+    /// Their partition lists are left empty.
     pub(super) ids: Vec<Description>,
-    /// Those whose coordinators have answered.
+    /// The `__transaction_state` partitions whose coordinators responded.
     pub(super) ledgers: Vec<TopicPartition>,
 }
 
@@ -84,7 +85,7 @@ impl Call for OpenIn {
     type Answer = Open;
 }
 
-/// A [`Refusal`] between brokers.
+/// The wire form of an [`Refusal`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Refused {
     code: ErrorCode,
@@ -113,7 +114,7 @@ impl Wish {
                 producer,
                 partitions,
                 protocol: Protocol::V2,
-                // Only the first protocol looks at it.
+                // Only V1 uses it.
                 connected: now(),
             },
             Self::Verify(partition) => Command::Verify {
@@ -126,7 +127,7 @@ impl Wish {
 }
 
 impl Router {
-    /// Asks the coordinator of a transactional id, on whichever broker it is.
+    /// Sends an operation to a transactional id's coordinator, on any broker.
     pub(super) async fn ask_coordinator(
         &self,
         id: TransactionalId,
@@ -144,13 +145,14 @@ impl Router {
             producer,
             wish,
         };
-        // Apart, or every question would carry the memory of this future.
+        // Boxed, so that the remote call does not enlarge every verification's future.
         let answer = Box::pin(self.call_leader(place.route(), &[call.ledger], &call)).await;
         let answer = answer.map_err(|error| unreached(place.route(), &error))?;
         answer.map_err(Refusal::from)
     }
 
-    /// Calls the leader of these partitions. One that is silent is waited for only until it leads none of them.
+    /// Calls the leader of `partitions`. Stops waiting once the metadata shows that it leads none
+    /// of them.
     pub(super) async fn call_leader<C: Call>(
         &self,
         to: RouteHint,
@@ -169,7 +171,7 @@ impl Router {
         }
     }
 
-    /// Where no answer comes, the refusal is one after which clients try again.
+    /// Calls another broker, mapping transport failures to a retriable error.
     pub(super) async fn ask_another_broker<C: Call>(
         &self,
         to: RouteHint,
@@ -184,7 +186,7 @@ fn unreached(to: RouteHint, error: &LinkError) -> Refusal {
     unavailable(&format!("broker {} cannot be reached: {error}", to.broker))
 }
 
-/// Carries out the call of another broker's shard.
+/// Handles a call from another broker's shard.
 pub(in crate::shard) async fn answer_call(router: Router, request: Request) -> Reply {
     let shard = &router.shard;
     match request.kind {
@@ -238,7 +240,7 @@ mod tests {
         assert_eq!(written, sent);
     }
 
-    /// A change that fails here keeps brokers of two versions from understanding each other.
+    /// A failure here means that brokers of different versions can no longer interoperate.
     #[test]
     fn calls_and_answers_keep_their_names() {
         let partition = json!({"topic_id": [1, 2], "partition": 3});

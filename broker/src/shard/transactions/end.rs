@@ -1,4 +1,4 @@
-//! Takes markers to the partitions whose transactions they end.
+//! Routes transaction markers to their partitions and writes them.
 
 use std::fmt;
 
@@ -16,8 +16,8 @@ use crate::shard::serve::local;
 use crate::shard::state::ShardState;
 
 impl Router {
-    /// Has one shard of this broker write markers, with one message. The answers come in their order: `Ok` when no crash
-    /// can open the transaction in that partition again.
+    /// Writes markers on one shard of this broker, with a single message. The results are in the
+    /// same order; `Ok` means that no crash can reopen the transaction in that partition.
     pub(crate) async fn end_transactions(
         &self,
         shard: ShardId,
@@ -26,7 +26,8 @@ impl Router {
         self.end_transactions_in(None, shard, markers).await
     }
 
-    /// As [`Router::end_transactions`]. Markers whose coordinator can move to another broker come in one of its rounds.
+    /// Like [`Router::end_transactions`]. `round` fences the markers if their coordinator can move
+    /// to another broker.
     pub(super) async fn end_transactions_in(
         &self,
         round: Option<(TopicPartition, Round)>,
@@ -37,7 +38,7 @@ impl Router {
             return self.shard.write_markers_in(round, markers).await;
         }
         let count = markers.len();
-        // The places of other requests may all be held by produces that wait for these markers.
+        // Unbounded, because produces that wait for these markers may hold all the regular slots.
         let forwarder = self.shard.waiting_forwarder(shard);
         let answer = forwarder.send(|reply| ShardMessage::EndTransactions {
             round,
@@ -50,8 +51,8 @@ impl Router {
         })
     }
 
-    /// As [`Router::end_transactions`], for a shard of another broker, by the coordinator of a ledger in one of its
-    /// epochs. There a marker may still be written after its refusal, but not after one that is sent later: see
+    /// Like [`Router::end_transactions`], for a shard of another broker. A marker may still be
+    /// written there after this has failed, but never after its retry: see
     /// [`rounds`](super::rounds).
     pub(super) async fn end_transactions_at(
         &self,
@@ -97,7 +98,7 @@ impl ShardState {
         }
     }
 
-    /// All are in line before the first is waited for, so they share a flush.
+    /// Enqueues all markers before waiting for any, so that they share an fsync.
     pub(super) async fn write_markers(
         &self,
         markers: Vec<(TopicPartition, Marker)>,
@@ -108,7 +109,8 @@ impl ShardState {
 
     async fn write_marker(&self, id: TopicPartition, marker: Marker) -> Result<(), Refusal> {
         let written = match local(self, id) {
-            // Their coordinator has to learn of it in its place among the commits.
+            // Go through the group coordinator, which must see the marker in order with its offset
+            // commits.
             Ok(_) if self.groups.is_offsets_topic(id.topic_id) => match self.groups.get(id) {
                 Some(coordinator) => coordinator.end_transaction(marker).await,
                 None => Err(Refusal::new(
@@ -125,8 +127,8 @@ impl ShardState {
         }
     }
 
-    /// Its topic was deleted, or is so new that nothing was written here. A new one is open a moment before the
-    /// image names it.
+    /// Whether the topic was deleted, or is too new to have any records here. A new partition opens
+    /// shortly before the image lists it, so both are checked.
     fn has_no_trace_of(&self, id: TopicPartition) -> bool {
         self.partitions.get(id).is_none() && self.image().topic_by_id(id.topic_id).is_none()
     }

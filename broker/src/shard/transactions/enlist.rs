@@ -1,4 +1,5 @@
-//! Asks the coordinators what this shard's partitions want to know before a transaction's first batch.
+//! Sends the partitions' verification requests to the transaction coordinators, like Kafka's
+//! `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,8 +14,8 @@ use crate::shard::router::Router;
 use crate::shard::serve::local;
 use crate::shard::state::ShardState;
 
-/// Runs for ever. The partitions that one request brings into a transaction are enlisted together,
-/// with one record.
+/// Runs forever. Partitions that one produce request adds to a transaction are batched into one
+/// coordinator record.
 pub(in crate::shard) async fn answer_questions(router: Router) {
     loop {
         let mut together: BTreeMap<(TransactionalId, Identity), Vec<Question>> = BTreeMap::new();
@@ -34,7 +35,7 @@ pub(in crate::shard) async fn answer_questions(router: Router) {
     }
 }
 
-/// The producer says that it has enlisted the partition itself.
+/// V1: checks that the producer has already added the partition to its transaction.
 async fn verify(router: Router, question: Question) {
     let id = question.sender.transactional_id.clone();
     let wish = Wish::Verify(question.topic_partition);
@@ -51,7 +52,7 @@ async fn enlist(router: Router, id: TransactionalId, producer: Identity, questio
 }
 
 impl ShardState {
-    /// Who brought a produce, as its partition has to know.
+    /// The origin of a produce, which is transactional if it has a `sender`.
     pub(in crate::shard) fn origin(&self, sender: Option<Sender>) -> Origin {
         sender.map_or(Origin::Client, |sender| {
             Origin::Transaction(Box::new(self.claim(sender)))

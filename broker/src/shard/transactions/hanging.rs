@@ -1,7 +1,9 @@
-//! Transactions that are open in a partition and that no coordinator will end.
+//! Aborts hanging transactions: those that are open in a partition but unknown to every
+//! coordinator.
 //!
-//! Enlisting keeps them from arising. They are left where a coordinator's records were lost, or a
-//! partition was put back from a backup. Each one holds all committed readers of its partition up.
+//! Verification normally prevents them. They can remain after a coordinator's records were lost or
+//! a partition was restored from a backup. Each blocks all read_committed consumers of its
+//! partition.
 
 use std::time::Duration;
 
@@ -16,12 +18,13 @@ use crate::runtime::unix_millis;
 use crate::shard::router::Router;
 use crate::transaction::Description;
 
-/// How long beyond the longest time-out a transaction is left alone, as Kafka's late transactions are.
+/// Time beyond the maximum transaction timeout before a transaction is suspected, as for Kafka's
+/// late transactions.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 impl Router {
-    /// An operator aborts the transaction that a producer has open in a partition. Where its coordinator
-    /// knows it, all of it is aborted, so that nothing is torn.
+    /// Aborts a producer's open transaction in a partition, at an operator's request. If its
+    /// coordinator knows it, the whole transaction is aborted, to preserve atomicity.
     pub(crate) async fn abort_transaction(
         &self,
         partition: TopicPartition,
@@ -46,7 +49,7 @@ impl Router {
         }
     }
 
-    /// Aborts those transactions of a partition that are older than any time-out, and that no
+    /// Aborts a partition's transactions that have been idle beyond the maximum timeout and that no
     /// coordinator knows.
     pub(in crate::shard) async fn abort_hanging_transactions(
         &self,
@@ -68,14 +71,16 @@ impl Router {
         Ok(())
     }
 
-    /// The transaction was open at `since` before the coordinators were asked, and none of them knew it.
+    /// Writes the abort marker. The transaction must have been seen open at offset `since` before
+    /// the coordinators were queried, and be unknown to all of them.
     async fn abort_hanging(
         &self,
         partition: TopicPartition,
         producer: Identity,
         since: Offset,
     ) -> Result<(), Refusal> {
-        // They do not know one that has ended meanwhile either, and the next may have its epoch.
+        // Recheck: it may have ended normally meanwhile, and the next transaction may have the same
+        // epoch.
         if self.open_since(partition, producer).await? != since {
             return Err(not_open(producer));
         }
@@ -120,12 +125,12 @@ impl Router {
     }
 }
 
-/// The transactional id whose coordinator will end what the producer has open. That there is none can be
-/// told only when all coordinators have answered.
+/// Finds the transactional id that owns the producer's open transaction. Returns `None` only if all
+/// coordinators responded.
 fn owner(known: &Listing, producer: Identity) -> Result<Option<&Description>, Refusal> {
     let found = known.ids.iter().find(|it| match it.state {
         TransactionState::Ongoing => it.producer == producer,
-        // The decision may have raised the epoch.
+        // Preparing the commit or abort may have bumped the epoch.
         _ => it.producer.id == producer.id,
     });
     match (found, &known.gap) {

@@ -1,7 +1,7 @@
-//! Warnings about transactional ids that were evicted or refused.
+//! Rate-limited warnings about evicted or rejected transactional ids.
 //!
-//! An application that takes a new id for each transaction keeps all coordinators at their limit for good, so a shard
-//! writes each warning once a minute at most.
+//! An application that uses a new id per transaction keeps all coordinators permanently at their
+//! limit, so a shard logs each warning at most once a minute.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl IdLimitLog {
 }
 
 impl Unlogged {
-    /// How many there were since the last line, if it is time for another.
+    /// Adds `count`. If a warning is due, returns the total since the previous one.
     fn add(&self, count: u64, now: Instant) -> Option<u64> {
         self.count.set(self.count.get() + count);
         if self.count.get() == 0 || Some(now) < self.next_line.get() {

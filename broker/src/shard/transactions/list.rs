@@ -1,4 +1,5 @@
-//! The transactional ids of all coordinators.
+//! Collects transactional ids from the coordinators, for ListTransactions and for finding hanging
+//! transactions.
 
 use std::collections::BTreeSet;
 
@@ -18,16 +19,16 @@ use crate::shard::router::Router;
 use crate::shard::state::ShardState;
 use crate::transaction::{Description, Scope};
 
-/// So many ids are looked at before others have their turn: a stranger's pattern may be slow.
+/// Ids filtered before yielding, since a client's pattern may be slow.
 const IDS_PER_TURN: u64 = 256;
 
-/// What the coordinators have said.
+/// The merged responses of several coordinators.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     pub(super) ids: Vec<Description>,
-    /// Those whose coordinators have answered.
+    /// The `__transaction_state` partitions whose coordinators responded.
     pub(super) ledgers: Vec<TopicPartition>,
-    /// Why one of them has said nothing. Then an id that is not listed may exist all the same.
+    /// The error of a coordinator that did not respond. If set, `ids` may be incomplete.
     pub(super) gap: Option<Refusal>,
 }
 
@@ -55,7 +56,8 @@ impl ShardState {
 }
 
 impl Router {
-    /// The transactional ids of this broker that pass, in order of their names. All of them, or an error.
+    /// This broker's transactional ids that match `passes`, sorted by name. Fails rather than
+    /// return a partial list.
     pub(crate) async fn list_transactions(
         &self,
         passes: impl Fn(&Description) -> bool,
@@ -68,8 +70,8 @@ impl Router {
         Ok(ids)
     }
 
-    /// The transactions that the coordinators of the whole cluster will end in a partition. Images differ from shard
-    /// to shard, so it counts who has answered, not who was asked.
+    /// The unfinished transactions that include `partition`, from all coordinators in the cluster.
+    /// Shards may have different images, so completeness is judged by which coordinators responded.
     pub(super) async fn open_in(&self, partition: TopicPartition) -> Listing {
         let passes = |it: &Description| it.partitions.contains(&partition);
         let mut listing = self.listing(Scope::Open, passes).await;
@@ -114,7 +116,7 @@ impl Router {
         listing
     }
 
-    /// Asks one shard of this broker after the other, and keeps of each only what passes.
+    /// Queries this broker's shards one at a time, filtering each response by `passes`.
     async fn listing(&self, scope: Scope, passes: impl Fn(&Description) -> bool) -> Listing {
         let _turn = self.shard.transactions.listing.acquire(1).await;
         let mut listing = Listing::default();

@@ -1,4 +1,4 @@
-//! Builds the machine out of the records of its partition.
+//! Rebuilds the transaction state machine by replaying its `__transaction_state` partition.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::runtime::now;
 use crate::shard::ledger::{Entry, LoadError, read_back};
 use crate::transaction::Load;
 
-/// `has_served` where another machine has served in this leader epoch, until a batch was refused.
+/// `has_served` is true for a reload after a failed append in the same leader epoch.
 pub(super) async fn load(
     environment: &Environment,
     has_served: bool,
@@ -42,7 +42,7 @@ pub(super) async fn load(
     };
     let machine = Machine::new(load, moment(&image));
     shard.metrics.transaction_loads.increment();
-    // Those of a new topic have none.
+    // Every partition of a new topic is empty, which is not worth logging.
     if records > 0 {
         tracing::info!(
             partition = %id,
@@ -55,7 +55,7 @@ pub(super) async fn load(
     Ok(machine)
 }
 
-/// The last record of an id says all about it.
+/// Each record holds an id's complete state, so the last one wins.
 fn apply(
     entry: Entry<'_>,
     values: &mut BTreeMap<TransactionalId, TransactionValue>,

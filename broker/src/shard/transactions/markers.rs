@@ -1,9 +1,10 @@
-//! Brings the markers of decided transactions to their partitions, until each has its own.
+//! Sends commit and abort markers to their partitions and retries until each is written, like
+//! Kafka's `TransactionMarkerChannelManager`.
 //!
-//! All that one turn has for a core, of this broker or another, goes there in one message, and shares a flush. No
-//! marker may be written once its transaction is complete: it could end the next one, which by the first protocol has
-//! the same epoch. On this broker a marker is sent again only after it was refused; for other brokers, and for
-//! coordinators that move, see [`rounds`](super::rounds).
+//! An iteration's markers for one shard, local or remote, go in one message and share an fsync. No
+//! marker may be written after its transaction is complete: it could end the next one, which under
+//! V1 has the same epoch. Within this broker a marker is resent only after it has failed. For other
+//! brokers and for coordinator failover, see [`rounds`](super::rounds).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
@@ -22,25 +23,25 @@ use crate::shard::Router;
 use crate::shard::state::ShardState;
 use crate::transaction::Ending;
 
-/// The pause after a first refusal. It doubles with each further one.
+/// Backoff after the first failure. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// While leaders and coordinators move or replicas are away, pauses are so many times shorter: producers wait, a
-/// refusal costs little, and it is soon over.
+/// Shortens the backoff while leaders or coordinators move or replicas are down. Producers are
+/// waiting, retries are cheap, and the condition is brief.
 const HASTE_OF_A_MOVE: u32 = 25;
-/// A marker whose pauses add up to this is worth a warning.
+/// A warning is logged once a marker's total backoff reaches this.
 const LONG_WAIT: Duration = Duration::from_secs(3);
-/// Keeps a call at about a megabyte, whatever a load has found.
+/// Limits a call to about a megabyte, however many markers a load finds pending.
 const MARKERS_PER_CALL: usize = 8192;
 
-/// The markers of one coordinator. There are no more than its transactions have partitions.
+/// One coordinator's pending markers: at most one per partition of each transaction.
 pub(super) struct Markers {
-    /// With the epoch in which the coordinator was loaded.
+    /// The coordinator's partition and epoch.
     ledger: (TopicPartition, LeaderEpoch),
     under_way: FuturesUnordered<Task<Vec<Attempt>>>,
-    /// By when they are sent again.
+    /// Failed markers, by retry time.
     refused: BTreeMap<Instant, Vec<Errand>>,
-    /// The machine has not heard of these yet.
+    /// Written markers not yet reported to the state machine.
     written: VecDeque<(TransactionalId, TopicPartition)>,
 }
 
@@ -49,9 +50,9 @@ struct Errand {
     id: TransactionalId,
     partition: TopicPartition,
     marker: Marker,
-    /// After its next refusal.
+    /// The backoff after its next failure.
     pause: Duration,
-    /// All its pauses so far, until they were warned of.
+    /// Total backoff so far; `None` once the warning has been logged.
     waited: Option<Duration>,
 }
 
@@ -68,7 +69,7 @@ enum Destination {
 
 impl Markers {
     pub(super) fn new(ledger: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
-        // The coordinator before this one may have left calls behind.
+        // The previous coordinator may still have calls in flight.
         shard.transactions.rounds.begin_next();
         Self {
             ledger,
@@ -78,7 +79,7 @@ impl Markers {
         }
     }
 
-    /// Sends the markers of these endings, and those whose pause is over.
+    /// Sends the markers of newly decided transactions, and the retries that are due.
     pub(super) fn send(&mut self, endings: Vec<Ending>, router: &Router) {
         let image = router.image();
         let mut together = BTreeMap::<Destination, Vec<Errand>>::new();
@@ -115,12 +116,12 @@ impl Markers {
         }
     }
 
-    /// When a marker that was refused is to be sent again.
+    /// When the next retry is due.
     pub(super) fn next_retry(&self) -> Option<Instant> {
         self.refused.first_key_value().map(|(due, _)| *due)
     }
 
-    /// Takes in the answers that have come. Ready if a marker is written.
+    /// Collects completed attempts. Ready if any marker has been written.
     pub(super) fn poll_written(&mut self, context: &mut Context<'_>) -> Poll<()> {
         while let Poll::Ready(Some(attempts)) = self.under_way.poll_next_unpin(context) {
             let now = now();
@@ -141,7 +142,7 @@ impl Markers {
         self.written.pop_front()
     }
 
-    /// Returns when none is under way on this broker.
+    /// Waits until no attempt is in flight on this broker.
     pub(super) async fn settle(mut self) {
         while self.under_way.next().await.is_some() {}
     }
@@ -149,7 +150,7 @@ impl Markers {
     fn postpone(&mut self, mut errand: Errand, refusal: &Refusal, now: Instant) {
         let pause = errand.pause;
         errand.pause = (pause * 2).min(LONGEST_PAUSE);
-        // Once, when it has not passed within a few seconds.
+        // Warn once, and only if the failure persists for a few seconds.
         if errand.waited.take_if(|it| *it >= LONG_WAIT).is_some() {
             tracing::warn!(
                 transactional_id = %errand.id,
@@ -184,7 +185,8 @@ fn destination(id: TopicPartition, image: &MetadataImage, from: &ShardState) -> 
         Some(to) if to.broker == from.broker_id => Destination::Here(to.shard),
         Some(to) => Destination::There(to.broker, to.shard),
         None if image.topic_by_id(id.topic_id).is_some() => Destination::Nowhere,
-        // Its topic was deleted. The shard that may still have it open says when it is gone.
+        // The topic was deleted. The local shard may still have the partition open, and reports
+        // success once it is gone.
         None => Destination::Here(shard_of(id.topic_id, id.partition, from.shards)),
     }
 }
@@ -205,7 +207,7 @@ async fn attempt(
         }
         Destination::There(broker, shard) => {
             let to = RouteHint { broker, shard };
-            // Apart, or every attempt would carry the memory of this future.
+            // Boxed, so that the remote call does not enlarge every attempt's future.
             Box::pin(router.end_transactions_at(to, ledger, markers)).await
         }
         Destination::Nowhere => Err(Refusal::new(

@@ -1,21 +1,21 @@
-//! The coordinators of transactions on a shard, and the way from a transactional id to its own.
+//! The shard's transaction coordinators, and the routing of requests to them.
 //!
-//! Each partition of `__transaction_state` has one, on the core that owns the partition: a task that decides
-//! with the pure machine of [`crate::transaction`], and keeps what it decides in a [ledger](super::ledger).
-//! Neither an answer nor a marker leaves before the record that it rests on is durable.
+//! Each `__transaction_state` partition has a coordinator on the shard that leads it: a task that
+//! runs the pure state machine in [`crate::transaction`] and persists its changes through
+//! `coordinator_log`. No response or marker is sent before the record it depends on is durable.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `load` | the machine out of the log |
-//! | `serve` | commands in; batches, answers and markers out |
-//! | `markers` | a coordinator's markers, until each is written |
-//! | `end` | markers on the core that owns their partitions |
-//! | `enlist` | what partitions ask the coordinators |
-//! | `calls` | what crosses to other brokers |
-//! | `rounds` | why a marker that comes late from another broker ends nothing |
-//! | `id_limit_log` | warnings about ids that were evicted or refused |
-//! | `list` | the ids of all coordinators |
-//! | `hanging` | open transactions that no coordinator knows |
+//! | `load` | rebuilds the state machine from the log |
+//! | `serve` | the event loop |
+//! | `markers` | sends and retries a coordinator's markers |
+//! | `end` | writes markers on the partitions' shards |
+//! | `add_to_transaction` | verification requests from partitions |
+//! | `calls` | RPCs between brokers |
+//! | `rounds` | fences delayed markers |
+//! | `id_limit_log` | warnings about evicted or rejected ids |
+//! | `list` | ListTransactions |
+//! | `hanging` | aborts hanging transactions |
 
 mod calls;
 mod end;
@@ -55,21 +55,21 @@ use id_limit_log::IdLimitLog;
 use rounds::Rounds;
 use serve::Request;
 
-/// The coordinators of one shard.
+/// The transaction coordinators of one shard.
 pub(super) struct Transactions {
     pub(super) config: TransactionConfig,
-    /// The topic where the coordinators write, once it is there.
+    /// The id of `__transaction_state`, once it exists.
     topic: Cell<Option<TopicId>>,
     coordinators: RefCell<BTreeMap<TopicPartition, Rc<TransactionCoordinator>>>,
     has_ended_one: Cell<bool>,
     shard_started: Instant,
-    /// A listing copies the ids of whole shards, so those who ask on this one take turns.
+    /// Allows one listing at a time, because each copies the ids of whole shards.
     listing: Semaphore,
     rounds: Rounds,
     id_limit_log: IdLimitLog,
 }
 
-/// The answer about one transactional id.
+/// The response to a transaction command.
 #[derive(Debug)]
 pub(crate) struct TransactionReply {
     pub result: Result<Answer, Refusal>,
@@ -77,30 +77,31 @@ pub(crate) struct TransactionReply {
     pub hint: Option<RouteHint>,
 }
 
-/// What there is now, for metrics.
+/// The coordinators' gauges.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Present {
     pub(super) ids: u64,
     pub(super) open: u64,
-    /// Since when the oldest of the decided transactions lacks a marker.
+    /// When the oldest transaction that still awaits markers was decided.
     pub(super) ending_since: Option<Instant>,
 }
 
-/// A coordinator, for those who ask it.
+/// The handle to a transaction coordinator's task.
 struct TransactionCoordinator {
     line: Line<Request>,
     partition: Rc<Partition>,
     present: Rc<Cell<Present>>,
 }
 
-/// What its task works with.
+/// The task's dependencies, which survive reloads.
 struct Environment {
-    /// The task is the shard's, not the other way round.
+    /// Weak, because the shard owns the task.
     shard: Weak<ShardState>,
     id: TopicPartition,
-    /// The one in which the partition is led here. Nothing is written in another.
+    /// The coordinator epoch: every write is fenced by this leader epoch.
     epoch: LeaderEpoch,
-    /// An earlier coordinator of this start may have been sent commands that are still on their way.
+    /// This shard has stopped a coordinator since startup, and commands sent to it may still be in
+    /// flight.
     follows_another: bool,
     partition: Rc<Partition>,
     present: Rc<Cell<Present>>,
@@ -120,7 +121,7 @@ impl Transactions {
         }
     }
 
-    /// Only coordinators write to the topic.
+    /// Whether this is `__transaction_state`, which only coordinators may write to.
     pub(super) fn is_their_topic(&self, topic: TopicId) -> bool {
         self.topic.get() == Some(topic)
     }
@@ -135,7 +136,8 @@ impl Transactions {
         })
     }
 
-    /// Ends the coordinator of a partition whose epoch is over, or that is not this shard's any more.
+    /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
+    /// this shard.
     pub(super) async fn end(&self, id: TopicPartition) {
         let coordinator = self.coordinators.borrow_mut().remove(&id);
         if let Some(coordinator) = coordinator {
@@ -144,7 +146,7 @@ impl Transactions {
         }
     }
 
-    /// Ends all of them: the partitions are about to close.
+    /// Stops all coordinators, before their partitions close.
     pub(super) async fn close(&self) {
         let all: Vec<_> = self.coordinators.borrow().values().cloned().collect();
         futures_util::future::join_all(all.iter().map(|it| it.line.close())).await;
@@ -156,7 +158,7 @@ impl Transactions {
             self.config.topic_segment_bytes,
         );
         let mut topic = compacted_topic(TRANSACTIONS_TOPIC, partitions, segment_bytes);
-        // A decision that a power cut takes back would tear its transaction.
+        // Losing a commit or abort decision to a power failure would break atomicity.
         let durability = ("durability".to_owned(), "sync".to_owned());
         topic.configs.push(durability);
         topic
@@ -164,7 +166,7 @@ impl Transactions {
 }
 
 impl ShardState {
-    /// Starts the coordinators of those partitions of their topic that are led here.
+    /// Starts a coordinator for each `__transaction_state` partition that this shard leads.
     pub(super) fn start_transaction_coordinators(self: &Rc<Self>) {
         let image = self.image();
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
@@ -194,7 +196,7 @@ impl ShardState {
         }
     }
 
-    /// Carries out a command about a transactional id that is coordinated here.
+    /// Executes a command for a transactional id that this shard coordinates.
     pub(super) async fn coordinate_transaction(
         &self,
         ledger: TopicPartition,
@@ -207,7 +209,8 @@ impl ShardState {
         coordinator.line.ask(request).await
     }
 
-    /// How many coordinators this shard has if its broker comes to lead all partitions of their topic.
+    /// The number of coordinators on this shard if its broker led every `__transaction_state`
+    /// partition.
     fn most_transaction_coordinators(&self, image: &MetadataImage) -> usize {
         image.topic(TRANSACTIONS_TOPIC).map_or(1, |topic| {
             let even = topic.partitions.len().div_ceil(usize::from(self.shards));
@@ -215,7 +218,8 @@ impl ShardState {
         })
     }
 
-    /// This shard's partitions of the coordinators' topic, whether they are served or not, unless another broker leads them.
+    /// This shard's `__transaction_state` partitions that no other broker leads, including unusable
+    /// ones.
     fn transaction_ledgers(&self, image: &MetadataImage) -> Vec<TopicPartition> {
         let topic = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal);
         let owned = topic.into_iter().flat_map(|it| self.owner().partitions(it));
@@ -238,7 +242,8 @@ impl ShardState {
 }
 
 impl Router {
-    /// Has a client's command carried out, if its coordinator is on this broker. Answers when the outcome is durable.
+    /// Executes a client's command if its coordinator is on this broker. Responds once the result
+    /// is durable.
     pub(crate) async fn transaction(
         &self,
         id: TransactionalId,
@@ -255,7 +260,7 @@ impl Router {
         TransactionReply { result, hint }
     }
 
-    /// `place` is on this broker.
+    /// `location` must be on this broker.
     async fn transaction_at(
         &self,
         place: CoordinatorPlace,
@@ -267,7 +272,7 @@ impl Router {
         if place.shard == self.shard_id() {
             return here(self.shard.coordinate_transaction(ledger, id, command).await);
         }
-        // The places of other requests may all be held by produces that wait for this answer.
+        // Unbounded, because produces that wait for this response may hold all the regular slots.
         let forwarder = self.shard.waiting_forwarder(place.shard);
         let answer = self.forward(forwarder, |reply| ShardMessage::Transaction {
             ledger,
@@ -281,14 +286,14 @@ impl Router {
         }
     }
 
-    /// Finds the coordinator of a transactional id. The first who asks has its topic made.
+    /// Finds a transactional id's coordinator, creating `__transaction_state` on first use.
     pub(crate) async fn transaction_coordinator(
         &self,
         id: &TransactionalId,
     ) -> Result<CoordinatorPlace, Refusal> {
         let transactions = &self.shard.transactions;
         if transactions.topic.get().is_none() {
-            // Apart, or every command would carry the memory of this future.
+            // Boxed, so that this rare path does not enlarge every command's future.
             Box::pin(self.make_ledgers(TRANSACTIONS_TOPIC, || transactions.new_topic())).await?;
             let image = self.image();
             if image

@@ -1,15 +1,18 @@
-//! Keeps a marker that comes late over the network from ending the next transaction.
+//! Fences markers delayed in the network, so that they cannot end the producer's next transaction.
 //!
-//! By the first protocol all transactions of a producer have one epoch, so a marker does not say which it ends. On one
-//! broker none is under way once its transaction is complete. Between brokers, one whose answer was lost may be.
+//! Under V1 all of a producer's transactions share one epoch, so a marker does not identify its
+//! transaction. Within a broker no marker is in flight once its transaction is complete. Between
+//! brokers, one whose call timed out may be.
 //!
-//! So markers travel in rounds. A sender begins a new round whenever it may have lost track of a call, and repeats
-//! its markers in that one. A receiver takes none of a coordinator's earlier rounds once it has seen a later one, and
-//! none of the later one while it still writes the earlier. When the repetition is acknowledged, which a transaction
-//! needs to be complete, the first attempt has therefore had its effect, or will never have one.
+//! Each call therefore carries a *round*, which is a fencing token. The sender starts a new round
+//! whenever a call's outcome is unknown, and resends the markers in it. The receiver rejects a
+//! coordinator's older rounds once it has seen a newer one, and rejects the newer one while it is
+//! still writing an older one. A transaction completes only when the retry is acknowledged, and by
+//! then the first attempt has either taken effect or never will.
 //!
-//! None of it is on disk, or on other replicas. A marker names the leader epoch of its partition, and so dies with the
-//! leader that it was sent to; the next coordinator has a higher epoch of its own. Decisions 24 and 26 have the reasons.
+//! Rounds are neither persisted nor replicated. A marker carries its partition's leader epoch, so a
+//! leader change fences it, and a new coordinator has a higher epoch. Decisions 24 and 26 have the
+//! rationale.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,10 +26,10 @@ use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::Refusal;
 use crate::transaction::canary::{Canary, is_planted};
 
-/// Ordered by its epoch first.
+/// A fencing token for markers, ordered by epoch and then by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Round {
-    /// Of the coordinator's ledger.
+    /// The coordinator epoch.
     epoch: LeaderEpoch,
     number: u64,
 }
@@ -34,31 +37,31 @@ pub(crate) struct Round {
 /// The rounds of one shard.
 #[derive(Default)]
 pub(super) struct Rounds {
-    /// In which its own coordinators send.
+    /// The round in which this shard's coordinators send.
     number: Cell<u64>,
-    /// The latest that it has seen, for each partition of `__transaction_state` at most.
+    /// The latest round received, at most one per `__transaction_state` partition.
     seen: RefCell<BTreeMap<TopicPartition, Seen>>,
 }
 
 struct Seen {
     latest: Round,
-    /// The calls that are being carried out hold it too, and are all of this round.
+    /// The round being written. Each call in progress holds a clone.
     writing: Rc<Round>,
 }
 
 impl Rounds {
-    /// For a call of a coordinator that was loaded in this epoch.
+    /// The current round for a coordinator in `epoch`.
     pub(super) fn present(&self, epoch: LeaderEpoch) -> Round {
         let number = self.number.get();
         Round { epoch, number }
     }
 
-    /// To be called before a marker is sent again of which nobody knows what became of it.
+    /// Must be called before resending a marker whose outcome is unknown.
     pub(super) fn begin_next(&self) {
         self.number.set(self.number.get() + 1);
     }
 
-    /// Whether the markers of a call may be written. What it returns is to be held until they are.
+    /// Admits a call's markers. The caller must hold the returned guard until they are written.
     pub(super) fn admit(
         &self,
         ledger: TopicPartition,
@@ -66,7 +69,8 @@ impl Rounds {
         image: &MetadataImage,
     ) -> Result<Rc<Round>, Refusal> {
         let refuse = |code, words| Err(Refusal::new(code, words));
-        // An image that lags does no harm: it is never behind a coordinator that an earlier process has heard of.
+        // A lagging image is harmless: it is never older than any coordinator epoch that this
+        // broker saw before a restart.
         match state_of(ledger, image).map(|it| it.leader_epoch) {
             Some(epoch) if epoch <= round.epoch => self.admit_in_order(ledger, round),
             Some(_) => refuse(

@@ -1,4 +1,5 @@
-//! Commands in; batches, answers and markers out.
+//! The transaction coordinator's event loop. Each iteration processes the queued requests and
+//! appends the resulting records, then sends responses and markers once those are durable.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -23,31 +24,31 @@ use crate::transaction::{
     Answer, Command, Coordinator, Description, Moment, Scope, Tally, TransactionError,
 };
 
-/// After the controller had no producer ids to give, and before it is asked again.
+/// Backoff after a failed request for producer ids.
 const PRODUCER_ID_BACKOFF: Duration = Duration::from_secs(1);
 
 type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
 pub(super) type Machine = Coordinator<Reply<Answer>>;
 
-/// What the task is told.
+/// A request to the coordinator's task.
 pub(super) enum Request {
     Command(TransactionalId, Command, Reply<Answer>),
     List(Scope, Reply<Vec<Description>>),
 }
 
-/// An answer that waits for the disk.
+/// A response that is withheld until the current batch is durable.
 enum Held {
     Command(Reply<Answer>, Result<Answer, TransactionError>),
     List(Reply<Vec<Description>>, Vec<Description>),
 }
 
-/// What begins a turn.
+/// The trigger of an event loop iteration.
 enum Event {
     Request(Request),
-    /// Markers are written, or something is due.
+    /// Markers were written, or a timer is due.
     Progress,
-    /// The controller has answered.
+    /// The request for a producer id has finished.
     ProducerId(Option<ProducerId>),
     Closed,
 }
@@ -57,7 +58,7 @@ struct Serving<'a> {
     machine: Machine,
     ledger: Ledger<Held>,
     markers: Markers,
-    /// The shard's block of producer ids was used up, and the controller is asked for the next.
+    /// The request in flight for a producer id, after the shard's block ran out.
     asking_for_id: Option<Task<Option<ProducerId>>>,
     alarm: Alarm,
 }
@@ -95,7 +96,8 @@ pub(super) async fn run(environment: Environment, requests: Requests<Request>) {
 
 impl Serving<'_> {
     async fn serve(mut self, requests: &mut Requests<Request>) -> End {
-        // What the load found decided is durable: its markers wait for no batch, which may be refused.
+        // Decisions found by the load are already durable. Send their markers now, since the next
+        // append may fail.
         if let Some(shard) = self.environment.shard.upgrade() {
             self.markers
                 .send(self.machine.take_endings(), &Router { shard });
@@ -119,7 +121,7 @@ impl Serving<'_> {
     async fn next(&mut self, requests: &mut Requests<Request>) -> Event {
         let mut request = pin!(requests.next());
         poll_fn(|context| {
-            // Whatever begins the turn, it takes these along.
+            // Always collect written markers, whichever event starts the iteration.
             let written = self.markers.poll_written(context);
             if let Some(asking) = &mut self.asking_for_id
                 && let Poll::Ready(id) = Pin::new(asking).poll(context)
@@ -141,7 +143,7 @@ impl Serving<'_> {
         .await
     }
 
-    /// Decides about all that has come, and returns when that is durable and answered.
+    /// Runs one iteration. Returns once its records are durable and its responses are sent.
     async fn turn(
         &mut self,
         event: Event,
@@ -156,7 +158,7 @@ impl Serving<'_> {
         self.write(&records)?;
         if is_planted(Canary::MarkersBeforePrepareIsDurable) {
             self.markers.send(self.machine.take_endings(), &router);
-            // Lets them get ahead, as they would of a disk that is slow.
+            // Let the markers overtake the append, as they would on a slow disk.
             sleep(Duration::from_millis(1)).await;
         }
         self.ledger.submit().await?;
@@ -168,7 +170,7 @@ impl Serving<'_> {
     fn decide(&mut self, event: Event, requests: &mut Requests<Request>, shard: &Rc<ShardState>) {
         let image = shard.image();
         let moment = moment(&image);
-        // Markers first: those who wait for them go before those who have just come.
+        // Markers first, so that requests waiting for them run before new ones.
         while !self.machine.is_full()
             && let Some((id, partition)) = self.markers.take_written()
         {
@@ -237,16 +239,16 @@ impl Serving<'_> {
         });
     }
 
-    /// Records what is complete, so that the next start need not send its markers again.
+    /// Persists completed transactions, so that the next load need not resend their markers.
     async fn close(mut self) {
         let records = self.machine.take_last_records(now());
         if self.write(&records).is_ok() {
-            // Nobody waits for it, and without it nothing is lost.
+            // Best effort: on failure the markers are merely resent.
             let _ = self.ledger.submit().await;
         }
     }
 
-    /// Sends everybody away. The next machine begins when no marker of this one is under way any more.
+    /// Fails all pending requests, and delays the reload until no marker is in flight.
     async fn give_up(self, cause: &Refusal, requests: &mut Requests<Request>) -> End {
         let refusal = self.ledger.give_up(cause);
         for reply in self.machine.into_replies() {
