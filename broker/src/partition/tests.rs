@@ -88,7 +88,7 @@ impl Rig {
         self.partition.marks().high_watermark.get()
     }
 
-    /// Starts a fetch that waits for a first byte, and lets it get to its wait.
+    /// Spawns a fetch for at least one byte, and runs it until it is waiting.
     async fn waiting_fetch(
         &self,
         offset: i64,
@@ -102,7 +102,7 @@ impl Rig {
 }
 
 impl Partition {
-    /// Another epoch or configuration for a partition's only replica.
+    /// Changes the epoch or configuration of a single-replica partition.
     fn update(&self, leader_epoch: LeaderEpoch, config: &TopicConfig) {
         self.assign(&Assignment::alone(leader_epoch), config);
     }
@@ -263,8 +263,8 @@ fn min_bytes_counts_what_was_readable_before_the_wait() {
     });
 }
 
-/// The story: a group catches up with `fetch.min.bytes` just below the most that one fetch may bring, and
-/// the next batch does not fit any more. Each fetch waited for records that were there already.
+/// A group catches up with `fetch.min.bytes` just below the fetch size limit, and the next batch
+/// does not fit. The fetch must not wait, since the records are already there.
 #[test]
 fn a_fetch_does_not_wait_for_what_would_not_fit() {
     simulate("sync", |rig| async move {
@@ -355,7 +355,7 @@ fn deletion_answers_all_who_wait() {
     });
 }
 
-/// Raised while a produce waits, the new level holds for that produce too.
+/// Raising the durability also applies to a produce that is already pending.
 #[test]
 fn a_produce_that_waits_is_answered_at_the_new_durability() {
     simulate("memory", |rig| async move {
@@ -371,8 +371,8 @@ fn a_produce_that_waits_is_answered_at_the_new_durability() {
     });
 }
 
-/// The flush fails: nobody is told that the records are safe, the reason is told instead, and
-/// what was readable stays so.
+/// After a failed fsync, produces get the error instead of an acknowledgement, and committed
+/// records stay readable.
 #[test]
 fn after_a_failed_flush_produces_are_refused_and_reads_go_on() {
     simulate("sync", |rig| async move {

@@ -10,7 +10,8 @@ use crate::log::TopicPartition;
 use crate::partition::{DescribeOutcome, Outcome, Refusal};
 use crate::runtime::{Mesh, MeshPort, Simulator, remote, yield_now};
 
-/// A forwarder of `places` to the second of two shards, over mesh queues of `queue` messages.
+/// A forwarder with `capacity` slots to the second of two shards, over mesh queues of `queue`
+/// messages.
 fn forwarder(places: usize, queue: usize) -> (Rc<Forwarder>, MeshPort<ShardMessage>) {
     let mut ports = Mesh::new(2, queue);
     let there = ports.pop().unwrap();
@@ -18,7 +19,7 @@ fn forwarder(places: usize, queue: usize) -> (Rc<Forwarder>, MeshPort<ShardMessa
     (Forwarder::new(here, Rc::default(), 1, places), there)
 }
 
-/// Asks about partition `number`, by which the other side knows the question.
+/// Sends a request for partition `number`, which identifies it to the receiver.
 fn ask(forwarder: &Rc<Forwarder>, number: i32) -> Forwarded<DescribeOutcome> {
     forwarder.send(|reply| ShardMessage::Describe {
         topic_partition: TopicPartition {
@@ -55,7 +56,7 @@ fn simulate<Fut: Future<Output = ()>>(test: impl Fn() -> Fut) {
 
 #[test]
 fn requests_arrive_in_the_order_they_were_handed_over_whatever_is_full() {
-    // More requests than places, more places than the mesh's queue holds.
+    // More requests than slots, and more slots than the mesh queue holds.
     simulate(|| async {
         let (forwarder, there) = forwarder(8, 2);
         let mut asked = Vec::new();
@@ -66,7 +67,7 @@ fn requests_arrive_in_the_order_they_were_handed_over_whatever_is_full() {
             let (number, reply) = receive(&there).await;
             assert_eq!(number, expected);
             answer(reply);
-            // Answered places are given back when the answer is taken up.
+            // A slot is freed when its response is polled.
             let outcome = asked.remove(0).await.unwrap();
             assert_eq!(outcome.error_code(), ErrorCode::NotLeaderOrFollower);
         }
@@ -92,8 +93,8 @@ fn no_more_requests_are_under_way_than_there_are_places() {
     });
 }
 
-/// A connection that closes does not wait for its answers, but the other shard still works on
-/// them: the places come back when it is done, not before.
+/// A closing connection abandons its requests, but the other shard still executes them. Their slots
+/// are freed only when it responds.
 #[test]
 fn an_abandoned_request_gives_its_place_back_when_it_is_answered() {
     simulate(|| async {
@@ -102,7 +103,7 @@ fn an_abandoned_request_gives_its_place_back_when_it_is_answered() {
         let (_, reply) = receive(&there).await;
         yield_now().await;
         assert!(forwarder.is_full());
-        // Nobody takes the answer up, but it frees the place.
+        // The response frees the slot although the caller is gone.
         answer(reply);
         forwarder.room().await;
         assert!(!forwarder.is_full());

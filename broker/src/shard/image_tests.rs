@@ -1,4 +1,4 @@
-//! What a shard does with its files as the metadata changes, and what it waits for.
+//! How a shard opens, keeps and deletes partition files as the metadata changes.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -107,7 +107,7 @@ fn refusal(shard: &Shard) -> Option<String> {
     }
 }
 
-/// Start and end.
+/// The log's start and end offsets.
 fn extent(shard: &Shard) -> (i64, i64) {
     let Some(Slot::Open(partition)) = shard.0.partitions.get(ID) else {
         panic!("it is not served: {:?}", refusal(shard));
@@ -146,8 +146,8 @@ fn a_partition_that_was_on_another_broker_meanwhile_has_only_its_new_records() {
     });
 }
 
-/// Another shard removes the folder once this one has begun `head_start` operations on the disk.
-/// Gives what the first attempt to open the partition came to.
+/// Another shard removes the directory after this one has started `head_start` disk operations.
+/// Returns the error of the first attempt to open the partition, if any.
 fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Option<String> {
     let mut simulator = Simulator::new(seed);
     let disk = simulator.disk();
@@ -182,7 +182,7 @@ fn open_while_folder_goes(seed: u64, is_claimed: bool, head_start: u32) -> Optio
             while begun.get() < head_start {
                 sleep(Duration::from_micros(20)).await;
             }
-            // Either fails where the new topic has claimed the folder first.
+            // Either call fails if the new topic has claimed the directory first.
             match is_claimed {
                 true => drop(remove_deleted_topics(&storage, &BTreeSet::from([PREDECESSOR])).await),
                 false => drop(storage.remove_dir(folder).await),
@@ -213,7 +213,7 @@ fn a_new_partition_whose_folder_is_removed_under_it_is_opened_again() {
     assert!(!refusals.is_empty(), "no removal came in between");
 }
 
-/// A shard with two closed segments, whose image has the registration of another start.
+/// A shard with two closed segments, whose image registers a different incarnation.
 async fn unregistered(disk: &SimulatedDisk, topic: &OneTopic) -> Shard {
     let shard = start(disk, &topic.known(), topic.image()).await;
     for _ in 0..3 {

@@ -176,7 +176,7 @@ fn a_compacted_topic_wants_a_key_on_every_record() {
     assert!(rules().check(Writer::Client, &keyless, NOW).is_ok());
 }
 
-/// Whoever reads the partition would stop there for good.
+/// Such a batch would block consumers at its offset forever.
 #[test]
 fn records_that_do_not_fill_their_batch_are_refused_under_a_right_crc() {
     const FIRST_LENGTH: usize = BATCH_HEADER_BYTES;
@@ -202,7 +202,7 @@ fn stored(rules: &AppendRules, batches: &[u8]) -> Result<Vec<u8>, Refusal> {
     Ok(out)
 }
 
-/// Records are found by it, so the leader looks for what the producer left out.
+/// Timestamp lookups need the max timestamp, so the leader computes it if the producer omitted it.
 #[test]
 fn a_batch_without_its_largest_timestamp_gets_it() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -235,7 +235,7 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             Rewriting::Slow
         };
         assert_eq!(rewriting(&both), expected);
-        // It counts as if it had been there.
+        // The computed timestamp is validated like one that the producer sent.
         let strict = AppendRules {
             timestamp_after_max_ms: -1,
             timestamp_before_max_ms: 5000,
@@ -285,7 +285,7 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
                 assert_eq!(batch.compression(), Some(compression));
             }
         }
-        // What was small enough as it came may be too large as it is stored.
+        // Recompression can push a batch over the size limit.
         let small = AppendRules {
             max_batch_bytes: 400,
             ..rules

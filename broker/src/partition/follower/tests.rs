@@ -8,7 +8,7 @@ use crate::partition::append_rules::tests::batch;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(9);
 
-/// A log that exists only as its epochs and marks.
+/// A fake log that has only epochs and offsets.
 struct Log {
     epochs: Vec<(LeaderEpoch, Offset)>,
     start: i64,
@@ -64,7 +64,7 @@ impl Log {
         }
     }
 
-    /// All that is done to this log until it agrees with the leader's, or is set aside.
+    /// The repairs applied until this log is a prefix of the leader's, or is quarantined.
     fn mend(mut self, leader: &Log, is_recovering: bool) -> Vec<Mending> {
         let (mut follower, mut done) = (follower(is_recovering), Vec::new());
         while done.len() < 10 {
@@ -115,7 +115,7 @@ fn a_beginning_of_the_leaders_log_stays_whatever_its_high_watermark() {
         Log::new(&[], 0),
         Log::new(&[(1, 0)], 50),
         Log::new(&[(1, 0), (4, 50)], 80),
-        // It has led, and written nothing.
+        // It was leader in epoch 3 but appended nothing.
         Log::new(&[(1, 0), (3, 30)], 30),
     ] {
         assert_eq!(log.mend(&leader, false), []);
@@ -123,7 +123,7 @@ fn a_beginning_of_the_leaders_log_stays_whatever_its_high_watermark() {
     assert_eq!(Log::new(&[(1, 0)], 60).mend(&leader, false), [cut_to(50)]);
 }
 
-/// Two brokers led in turns, and neither copied from the other (KAFKA-6361).
+/// Leadership alternated between two brokers with no replication in between (KAFKA-6361).
 #[test]
 fn three_leaders_in_three_epochs() {
     let leader = Log::new(&[(1, 0), (3, 20), (5, 40)], 60);

@@ -44,7 +44,7 @@ impl Bench {
         bench
     }
 
-    /// The controller says that the first so many are in sync.
+    /// Commits an ISR of the first `members` replicas.
     fn commit(&mut self, members: usize) {
         self.partition_epoch += 1;
         let assignment = Assignment {
@@ -74,7 +74,8 @@ impl Bench {
             .reached(follower, reached, self.leader.log_end, self.clock)
     }
 
-    /// Time passes, the log grows to `log_end`, and the leader looks: who is to join, and who to leave.
+    /// Advances the clock and the log end offset, then checks the ISR. Returns the joining and
+    /// leaving followers.
     fn review(&mut self, milliseconds: u64, log_end: i64) -> (Vec<BrokerId>, Vec<BrokerId>) {
         self.clock += Duration::from_millis(milliseconds);
         self.leader.log_end = Offset::new(log_end);
@@ -222,7 +223,8 @@ fn a_joiner_that_stalls_or_is_refused_lets_the_mark_go() {
     );
 }
 
-/// The high watermark of a leader below the minimum may be old: meeting it shows nothing (KAFKA-19996).
+/// Below `min.insync.replicas` the high watermark may be stale, so reaching it proves nothing
+/// (KAFKA-19996).
 #[test]
 fn joining_below_the_minimum() {
     let mut bench = Bench::new(1, 2);
@@ -234,7 +236,8 @@ fn joining_below_the_minimum() {
     assert_eq!(bench.review(1, 500).0, [SECOND]);
 }
 
-/// Else a power cut could take from the next leader what a transaction was told is flushed everywhere.
+/// Otherwise a power failure on the next leader could lose transactional data that was acknowledged
+/// as fsynced.
 #[test]
 fn a_follower_joins_only_when_it_has_flushed_what_transactions_rely_on() {
     for (transactions_end, needed) in [(0, 100), (150, 150)] {
@@ -287,7 +290,8 @@ fn the_log_start_moves_on_the_followers_first() {
     assert_eq!(bench.review(1, 100).0, [THIRD]);
 }
 
-/// The leader's mark outlives compaction: the follower must flush past a transaction that it never gets.
+/// `transactions_end` survives compaction: the follower must fsync past a transaction that it never
+/// receives.
 #[test]
 fn a_follower_joins_after_compaction_has_removed_the_last_transaction() {
     let mut bench = Bench::new(1, 1);
@@ -305,7 +309,7 @@ fn a_follower_joins_after_compaction_has_removed_the_last_transaction() {
     assert_eq!(bench.review(1, 200).0, [SECOND]);
 }
 
-/// The produce was refused, but a retry of its first batches is told that they are flushed everywhere.
+/// The produce failed, but a retry of its first batches is acknowledged as fsynced on the ISR.
 #[test]
 fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
     use crate::config::TopicConfig;

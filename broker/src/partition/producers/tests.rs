@@ -1,7 +1,6 @@
-//! An idempotent producer promises that each of its batches stands in the log once, in order,
-//! however often it was sent; the promise is easily lost in a corner: a retry behind a raised epoch,
-//! a produce appended in part, a sequence that begins anew at zero. Random producers look into the
-//! corners; planted bugs prove that they see what lies there.
+//! Checks that each batch of an idempotent producer is appended exactly once and in order.
+//! Randomized producers cover the corner cases: a retry after an epoch bump, a partially appended
+//! produce, and sequence wraparound. Canaries prove that the checks can fail.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -19,11 +18,11 @@ use crate::log::Producers;
 use crate::partition::canary::{Canary, plant};
 use crate::runtime::sim::seeds_for_steps;
 
-/// Random steps in all, unless `CORELOG_TEST_STEPS` says how many.
+/// Total random steps, unless overridden by `CORELOG_TEST_STEPS`.
 const STEPS: u64 = 18_000;
 const STEPS_OF_SEED: u64 = 300;
 const PRODUCERS: i64 = 3;
-/// Batches that a producer may have under way, and so may have to send again.
+/// Batches that a producer may have in flight, and so may retry.
 const IN_FLIGHT: usize = 5;
 
 /// A batch as it was sent.
@@ -70,7 +69,7 @@ fn encode(batches: &[Sent]) -> Vec<u8> {
     batches.iter().flat_map(|batch| batch.encode()).collect()
 }
 
-/// A log as far as a leader's judgement needs one.
+/// The minimal log that sequence validation needs.
 #[derive(Default)]
 struct Log {
     producers: Producers,
@@ -79,8 +78,8 @@ struct Log {
 }
 
 impl Log {
-    /// Produces as a leader does. `only` cuts an append short after so many batches, as a full disk
-    /// does. Returns the base offset, or the error.
+    /// Validates and appends like a leader. The append stops after `only` batches, as on a full
+    /// disk. Returns the base offset or the error.
     fn produce(&mut self, batches: &[Sent], only: usize) -> Result<i64, ErrorCode> {
         let bytes = encode(batches);
         let held = judge(&mut self.producers, &bytes).map_err(|refusal| refusal.code)?;
@@ -113,8 +112,7 @@ impl Log {
         found.map(|(_, offset)| *offset)
     }
 
-    /// Every producer's batches follow each other without a gap, epochs never fall, and none stands
-    /// there twice.
+    /// Checks each producer for sequence gaps, duplicates and decreasing epochs.
     fn check(&self) -> Result<(), Fault> {
         let mut last: BTreeMap<i64, Sent> = BTreeMap::new();
         for &(batch, _) in &self.batches {
@@ -139,7 +137,7 @@ impl Log {
     }
 }
 
-/// What a cheating leader is convicted of.
+/// A violation of idempotence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Fault {
     Twice(Sent),
@@ -148,13 +146,13 @@ enum Fault {
     WrongAnswer(Vec<Sent>, Result<i64, ErrorCode>),
 }
 
-/// A producer that keeps its own count.
+/// A producer that tracks its own sequence.
 #[derive(Clone)]
 struct Client {
     id: i64,
     epoch: i16,
     sequence: i32,
-    /// What the log took of this epoch, the newest last.
+    /// The batches appended in this epoch, oldest first.
     taken: Vec<Sent>,
     over: Vec<Sent>,
 }
@@ -187,7 +185,7 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
         .map(|id| Client {
             id,
             epoch: 0,
-            // Some come close to the largest sequence, where counting begins anew.
+            // Some start near the maximum sequence, to cover wraparound.
             sequence: *[0, i32::MAX - 20].get(random.random_range(0..2)).unwrap(),
             taken: Vec::new(),
             over: Vec::new(),
@@ -204,8 +202,8 @@ fn run_seed(seed: u64) -> Result<(), Fault> {
 fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), Fault> {
     let convict = |batches: &[Sent], answer| Err(Fault::WrongAnswer(batches.to_vec(), answer));
     match random.random_range(0..100) {
-        // The next batches, one or several in a produce, of which a full disk may take a part. Then
-        // it is sent again, whole.
+        // One or more new batches. A full disk may take only some, and then the whole produce is
+        // retried.
         0..45 => {
             let mut ahead = client.clone();
             let count = random.random_range(1..4);
@@ -229,7 +227,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
             }
             *client = ahead;
         }
-        // A retry of what may be under way.
+        // A retry of a batch that may be in flight.
         45..70 => {
             let retriable = client.taken.len().min(IN_FLIGHT);
             if retriable == 0 {
@@ -238,19 +236,19 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
             let back = random.random_range(1..=retriable);
             let batch = client.taken[client.taken.len() - back];
             let answer = log.produce(&[batch], 1);
-            // Who took it for new put it into the log: that is found there.
+            // If it was treated as new, `check` finds the duplicate in the log.
             if answer != log.offset_of(batch).ok_or(ErrorCode::None) {
                 log.check()?;
                 return convict(&[batch], answer);
             }
         }
-        // Records are missing before it.
+        // A sequence gap.
         70..80 => {
             let mut batch = client.next(random);
             let gap = random.random_range(1..100);
             batch.sequence = Sequence::new(batch.sequence).advance(gap).get();
             let answer = log.produce(&[batch], 1);
-            // Without anything to compare it with, any sequence is the first one.
+            // An unknown producer may start at any sequence.
             if log.holds(batch) && client.taken.is_empty() && client.over.is_empty() {
                 client.took(batch);
                 return Ok(());
@@ -260,7 +258,7 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 return convict(&[batch], answer);
             }
         }
-        // The same records in other batches are no retry.
+        // An overlapping batch with a different record count is not a duplicate.
         80..85 => {
             if let Some(batch) = client.taken.last() {
                 let longer = sent(batch.id, batch.epoch, batch.sequence, batch.records + 1);
@@ -270,10 +268,10 @@ fn step(log: &mut Log, client: &mut Client, random: &mut StdRng) -> Result<(), F
                 }
             }
         }
-        // One that was taken for dead: an old batch, or what would have come next.
+        // A zombie producer sends an old batch, or the next one of its fenced epoch.
         85..93 => {
             if let Some(batch) = client.over.last().copied() {
-                // Until the new epoch has a batch in the log, the old one stands.
+                // The old epoch is fenced only once the new one has a batch in the log.
                 if client.taken.is_empty() {
                     return Ok(());
                 }
@@ -317,7 +315,7 @@ fn a_leader_that_appends_a_retry_is_caught() {
     assert_is_caught(Canary::DuplicateAppended, |f| matches!(f, Fault::Twice(_)));
 }
 
-/// Some seed shows the fault with the planted bug, and not without it.
+/// Asserts that some seed fails with the canary planted, and passes without it.
 fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {
     plant(Some(canary));
     let caught = (0..100).find(|seed| run_seed(*seed).is_err_and(|fault| is_caught(&fault)));

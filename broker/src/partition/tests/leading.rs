@@ -1,5 +1,5 @@
-//! A leader with two followers, whose parts the tests play: doubt, quiet, hand-overs and markers. And a follower that
-//! is read.
+//! A leader with two scripted followers: the leader lease, the lease wait, leader transfers and
+//! markers. Also reads and truncation on a follower.
 
 use std::cell::RefCell;
 
@@ -28,7 +28,7 @@ struct Led {
 }
 
 impl Led {
-    /// Its followers agree with its empty log, and have confirmed nothing.
+    /// Both followers have passed the divergence check on the empty log, and have echoed nothing.
     fn new(rig: Rig, beginning: Beginning) -> Self {
         let led = Self {
             rig,
@@ -108,7 +108,7 @@ impl Led {
         self.partition().log_end_offset().get()
     }
 
-    /// One record is committed.
+    /// Produces, and has both followers replicate the result.
     async fn commit(&self, command: ProduceCommand) {
         let sent = self.partition().produce(command);
         sleep(MOMENT).await;
@@ -208,7 +208,7 @@ fn a_leader_in_doubt_says_nothing_on_its_own_word() {
     });
 }
 
-/// Within its lease another leader may have taken the batches that seem to be missing.
+/// During this lease, a new leader may have accepted the batches that appear to be missing.
 #[test]
 fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
     lead(Beginning::Undisputed, |led| async move {
@@ -225,7 +225,8 @@ fn a_gap_in_a_sequence_is_told_only_by_a_leader_that_is_confirmed_afterwards() {
     });
 }
 
-/// The first batch was refused before this replica led. One that was forgotten begins above zero.
+/// The first batch was rejected before this replica became leader. An expired producer starts above
+/// zero.
 #[test]
 fn the_second_batch_of_an_unknown_producer_does_not_overtake_its_first() {
     for first in [0, 7] {
@@ -301,7 +302,7 @@ fn the_lead_is_offered_only_to_a_successor_that_has_all() {
     });
 }
 
-/// The first offer is not answered, and the second is refused. The first may still be taken.
+/// The first offer gets no response and the second is rejected. The first may still be accepted.
 #[test]
 fn an_unanswered_offer_leaves_doubt_until_the_partition_has_changed() {
     lead(Beginning::Undisputed, |led| async move {
@@ -325,7 +326,7 @@ fn an_unanswered_offer_leaves_doubt_until_the_partition_has_changed() {
     });
 }
 
-/// The leader may be deposed, and its successor have the transaction open.
+/// This leader may be deposed, with the transaction open on its successor.
 #[test]
 fn a_marker_with_nothing_to_end_is_confirmed_by_the_followers_and_only_in_its_epoch() {
     lead(Beginning::Undisputed, |led| async move {
@@ -355,7 +356,7 @@ fn below_the_minimum_nobody_goes_on_waiting_for_followers() {
     });
 }
 
-/// As after a deletion that the leader before had asked for, and only this replica has carried out.
+/// Simulates a deletion that the previous leader requested and only this replica executed.
 #[test]
 fn a_start_is_told_only_when_all_who_may_lead_have_it() {
     lead(Beginning::Undisputed, |led| async move {
@@ -491,7 +492,7 @@ async fn follow_at(rig: &Rig, durability: &str) {
     rig.partition.follow(agreed).await.unwrap();
 }
 
-/// Three records from `base` on, of a leader that has committed 13.
+/// Three records starting at `base`, from a leader whose high watermark is 13.
 fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
     let mut bytes = batch(3, 10).to_vec();
     corelog_protocol::record::patch_base_offset(&mut bytes, Offset::new(base), EPOCH);
@@ -509,7 +510,8 @@ fn share_of_three(from: i64, base: i64) -> Share<Bytes> {
     }
 }
 
-/// Followers delete first. A reader that was told of their start would skip what the leader still has.
+/// Followers delete first. A consumer that reset to their log start offset would skip records that
+/// the leader still has.
 #[test]
 fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
     simulate("sync", |rig| async move {
@@ -545,7 +547,8 @@ fn a_follower_says_out_of_range_only_below_the_log_start_of_its_leader() {
     });
 }
 
-/// Compaction has removed a transaction at 3 to 9, which the leader still wants flushed before this one joins.
+/// Compaction has removed a transaction at offsets 3 to 9. The leader still requires an fsync past
+/// it for the ISR.
 #[test]
 fn a_follower_that_has_caught_up_flushes_though_it_got_no_transaction() {
     simulate("written", |rig| async move {
@@ -660,7 +663,7 @@ fn the_end_is_told_only_by_a_leader_that_is_confirmed_after_the_request() {
     });
 }
 
-/// It follows, holds offsets 0 to 6 of [`EPOCH`], and is told by the next leader to keep the first three.
+/// Follows with offsets 0 to 6 of [`EPOCH`], then is told by the next leader to truncate to 3.
 async fn cut_for_the_next_leader(rig: &Rig, unproven_before: Option<LeaderEpoch>) -> ErrorCode {
     follow_at(rig, "sync").await;
     for from in [0, 3] {
@@ -726,7 +729,7 @@ fn a_cut_with_proof_leaves_nothing_in_the_quarantine() {
 #[test]
 fn a_log_whose_end_cannot_be_copied_stays_whole() {
     simulate("sync", |rig| async move {
-        // A file is where the folder belongs.
+        // A regular file blocks the quarantine directory.
         let storage = Storage::simulated(rig.disk.clone());
         storage
             .replace_file("quarantine".as_ref(), b"")

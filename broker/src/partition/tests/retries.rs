@@ -1,5 +1,5 @@
-//! Idempotent producers that try again: what was appended is answered where it stands, once it is as
-//! durable as the first attempt had to become, and never appended again.
+//! Retries of idempotent producers. A duplicate is never appended again, and is acknowledged with
+//! its original offsets once the original is durable.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ fn a_retry_of_a_batch_that_is_not_durable_yet_waits_for_it() {
         let command = retriable(2, 3);
         let first = rig.partition.produce(command.clone());
         let retry = rig.partition.produce(command.clone());
-        // Whoever sent it first may be gone: the retry gets its own answer.
+        // The first request may be abandoned: the retry gets its own response.
         drop(first);
         let outcome = retry.await;
         assert_eq!(offsets(&outcome), (2, 4));
@@ -69,7 +69,7 @@ fn a_retry_of_a_batch_that_is_not_durable_yet_waits_for_it() {
     });
 }
 
-/// What is stored is not what was sent, and a retry is of what was sent.
+/// Deduplication must work although the stored bytes differ from those sent.
 #[test]
 fn a_retry_of_batches_that_were_compressed_anew_is_answered_and_not_appended() {
     simulate("sync", |rig| async move {
@@ -81,7 +81,7 @@ fn a_retry_of_batches_that_were_compressed_anew_is_answered_and_not_appended() {
         let both = [&first[..], &stamped(0, 2, 3, 500)].concat();
         let outcome = rig.partition.produce(produce_bytes(first.clone())).await;
         assert_eq!(offsets(&outcome), (0, 1));
-        // A part of it is there, and then all of it.
+        // First a partial duplicate, then a complete one.
         for _ in 0..2 {
             let outcome = rig
                 .partition
@@ -116,7 +116,7 @@ fn a_retry_of_a_durable_batch_is_answered_at_once() {
 #[test]
 fn when_the_log_fails_a_waiting_retry_is_refused_as_the_first_attempt_is() {
     simulate("sync", |rig| async move {
-        // From here on nothing becomes durable: the sync never ends well.
+        // From here on every fsync fails.
         rig.disk.set_fault_hook(|operation, _| {
             (operation == Operation::SyncData).then_some(Fault::Device)
         });
@@ -179,7 +179,7 @@ fn gaps_and_epochs_that_are_over_are_refused_and_the_next_batch_is_taken() {
     });
 }
 
-/// The answer to a retry says when the leader stamped the records, not when they came again.
+/// The response to a retry carries the original log append time.
 #[test]
 fn a_retry_is_answered_with_the_time_of_the_first_append() {
     simulate("sync", |rig| async move {
@@ -196,8 +196,8 @@ fn a_retry_is_answered_with_the_time_of_the_first_append() {
     });
 }
 
-/// The disk is full half-way through a produce of three batches: the first one is in the log. Sent again
-/// when there is room, the others follow it, and the answer names them all.
+/// The disk fills up after the first of three batches. Once there is space, the retry appends the
+/// other two, and its response covers all three.
 #[test]
 fn what_a_full_disk_cut_short_is_completed_by_its_retry() {
     simulate("sync", |rig| async move {

@@ -1,4 +1,4 @@
-//! All who wait at a partition when its role changes.
+//! Pending requests across a role change.
 
 use corelog_protocol::{
     BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
@@ -34,7 +34,7 @@ impl Rig {
 fn a_demoted_leader_sends_everybody_to_the_next() {
     simulate("sync", |rig| async move {
         rig.partition.produce(produce(5)).await.result.unwrap();
-        // Its follower never says a word.
+        // The follower never reports.
         let both = [BrokerId::new(0), OTHER.broker];
         let replicated = Assignment {
             replicas: &both,
@@ -106,7 +106,8 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
     });
 }
 
-/// The marker that it repeats may be among what the epoch before left unflushed, which nobody else would flush.
+/// The original marker may be in data that the previous epoch did not fsync, and nothing else would
+/// trigger that fsync.
 #[test]
 fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_not_flush() {
     simulate("written", |rig| async move {
@@ -133,7 +134,7 @@ fn a_repeated_marker_is_answered_behind_a_change_of_role_on_a_topic_that_does_no
     });
 }
 
-/// The first append of a log waits for room on the disk. It lands when the leader has gone and come back.
+/// The log's first append waits for the disk, and completes after leadership was lost and regained.
 #[test]
 fn an_epoch_begins_behind_the_append_that_is_under_way() {
     simulate("sync", |rig| async move {

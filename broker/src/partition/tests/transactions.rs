@@ -1,4 +1,4 @@
-//! Transactions in one partition. The tests stand for the shard and for the coordinator.
+//! Transactions in one partition. The tests act as the shard and the coordinator.
 
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
@@ -31,7 +31,7 @@ fn one_record(producer: Identity, sequence: i32, transactional: bool) -> Bytes {
     }))
 }
 
-/// A partition, and the questions that it asks.
+/// A partition and its verification queue.
 struct Asking {
     rig: Rig,
     questions: Rc<Questions>,
@@ -65,7 +65,7 @@ impl Asking {
         asked.remove(0)
     }
 
-    /// Opens a transaction with one record, whose offset comes out.
+    /// Opens a transaction with one record, and returns its offset.
     async fn open(&self, producer: Identity) -> i64 {
         let sent = self.send(producer, 0);
         self.question().await.answer(&Ok(()));
@@ -100,7 +100,7 @@ async fn offset(sent: SubmittedProduce) -> i64 {
     sent.await.result.unwrap().base_offset.get()
 }
 
-/// On topics of every durability.
+/// Runs a test at every durability.
 fn simulate_asking<Fut: Future<Output = ()>>(test: impl Fn(Asking) -> Fut) {
     for durability in ["memory", "written", "sync"] {
         simulate(durability, |rig| {
@@ -191,7 +191,8 @@ fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
     });
 }
 
-/// The coordinator says yes, aborts, and its marker overtakes the yes. The batch would open a transaction for ever.
+/// The coordinator verifies the transaction and then aborts it, and the marker overtakes the
+/// response. The batch would open a hanging transaction.
 #[test]
 fn an_answer_from_before_the_marker_admits_no_batch() {
     simulate_asking(|it| async move {
@@ -215,7 +216,7 @@ fn a_marker_sent_twice_ends_only_its_own_transaction() {
         let (first, second) = (producer(1, 0), producer(1, 1));
         it.open(first).await;
         let written = it.end(first, TransactionOutcome::Commit);
-        // It appends nothing, and still is not answered before the first is flushed.
+        // The duplicate appends nothing, but still waits for the original's fsync.
         it.end(first, TransactionOutcome::Commit)
             .await
             .result
@@ -311,7 +312,7 @@ fn batches_that_cannot_be_a_part_of_a_transaction_are_refused() {
         it.open(one).await;
         let outside = partition.produce(produce_bytes(one_record(one, 1, false)));
         assert_eq!(outside.await.error_code(), ErrorCode::InvalidTxnState);
-        // No marker has ended the epoch before.
+        // The previous epoch's transaction never got a marker.
         let behind_a_hanging_one = it.send(producer(1, 1), 0);
         it.question().await.answer(&Ok(()));
         assert_eq!(

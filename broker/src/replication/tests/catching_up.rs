@@ -12,7 +12,7 @@ const LISTED: [(&str, &str); 2] = [
     ("follower.replication.throttled.replicas", "0:2"),
 ];
 
-/// The leader has 8 MB that the follower lacks, and which it does not follow yet.
+/// The leader is 8 MB ahead of a follower that has not started following.
 async fn far_behind(world: &World, throttle: &[(&str, &str)]) -> (Node, Node) {
     let (leader, follower) = start(world, 2, &LISTED).await;
     leader.set(throttle).await;
@@ -61,7 +61,7 @@ fn either_throttle_sets_the_pace_and_holds_no_producer_up() {
                 assert!(world.now() - asked < SECOND / 10, "{throttle}");
                 sleep(SECOND / 10).await;
             }
-            // The last second's worth is free, and so is a follower's first credit.
+            // The last second's quota and the follower's initial credit are not throttled.
             let took = (world.now() - began).as_secs_f64();
             assert!((5.0..8.5).contains(&took), "{throttle}: {took}");
             assert_equal(&leader, &follower).await;

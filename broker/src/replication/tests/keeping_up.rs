@@ -1,4 +1,4 @@
-//! A follower that is in sync, and what it costs.
+//! Replication to an in-sync follower, and its overhead.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ fn an_append_costs_one_frame_each_way_and_many_share_theirs() {
         assert_eq!(frames(), before.map(|count| count + 1));
         let all =
             async |it: &Shard| join_all((0..16).map(|index| it.submit(index, Acks::All, 10))).await;
-        // The first append of each has a segment to create.
+        // Warm up: each partition's first append creates a segment.
         leader.run(all).await;
         let before = frames();
         assert!(leader.run(all).await.iter().all(|it| it.result.is_ok()));

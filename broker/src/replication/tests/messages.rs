@@ -77,7 +77,7 @@ fn pushes() -> Vec<(u64, Push)> {
     (1..).zip(pushes).collect()
 }
 
-/// `None` if an item is cut short or cannot be.
+/// `None` if an item is truncated or invalid.
 fn items<T>(bytes: &[u8], read: impl Fn(&mut FieldReader<'_>) -> Option<T>) -> Option<Vec<T>> {
     let (mut fields, mut items) = (FieldReader::new(bytes), Vec::new());
     while !fields.rest().is_empty() {

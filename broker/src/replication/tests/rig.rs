@@ -37,7 +37,7 @@ pub(super) const LAG_MAX: Duration = Duration::from_secs(2);
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
-/// What the metadata says of all partitions.
+/// The leader, epochs and ISR, the same for all partitions.
 #[derive(Clone, Copy)]
 pub(super) struct Roles {
     pub(super) leader: BrokerId,
@@ -89,7 +89,7 @@ pub(super) fn id(index: usize) -> TopicPartition {
     }
 }
 
-/// Both brokers, with so many partitions of a topic that has these settings. They have no duties yet.
+/// Starts both brokers with one topic of `partitions` and `settings`. No roles are assigned yet.
 pub(super) async fn start(
     world: &World,
     partitions: usize,
@@ -133,7 +133,7 @@ fn owned(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Returns how long it took, in the time of the simulation.
+/// Waits for a condition, and returns the simulated time that it took.
 pub(super) async fn until(what: &str, mut has_come: impl FnMut() -> bool) -> Duration {
     let began = now();
     while !has_come() {
@@ -164,7 +164,7 @@ impl Node {
         self.run(async move |it| it.assign(roles)).await;
     }
 
-    /// Sets something for all brokers, in place of what was set.
+    /// Replaces the cluster-wide broker settings.
     pub(super) async fn set(&self, settings: &[(&str, &str)]) {
         let record = MetadataRecord::SettingsChanged {
             owner: SettingsOwner::AllBrokers,
@@ -178,7 +178,7 @@ impl Node {
         self.run(set).await;
     }
 
-    /// So many batches of one record, each when the one before is acknowledged.
+    /// Produces `count` single-record batches, waiting for each acknowledgement.
     pub(super) async fn produce(&self, index: usize, acks: Acks, count: usize, bytes: usize) {
         let produce = async move |it: &Shard| {
             for _ in 0..count {

@@ -1,4 +1,5 @@
-//! Followers that stall, run out of room or lose their link, and replicas that cannot be trusted.
+//! Followers that stall, fill their disk or lose their connection, and corrupt or diverged
+//! replicas.
 
 use std::path::Path;
 
@@ -99,7 +100,8 @@ fn a_silent_stream_is_dialled_anew() {
     World::run(1, async |world| {
         let (leader, follower) = in_sync(&world).await;
         world.cut(&leader.machine, &follower.machine);
-        // Although the partition is idle: its leader could be certain of nothing.
+        // The ISR shrinks although the partition is idle, since this follower cannot renew the
+        // lease.
         assert_eq!(leader.next_proposal().await.leaving, [TWO]);
         leader.assign(LEFT).await;
         leader.produce(0, Acks::All, 3, 10).await;
@@ -190,7 +192,7 @@ fn a_follower_keeps_committed_records_that_its_leader_lacks() {
         assert_eq!(first.next_proposal().await.leaving, [TWO]);
         first.assign(LEFT).await;
         first.produce(0, Acks::All, 3, 10).await;
-        // No controller elects so without saying that records may be lost.
+        // A real controller would flag this election as unclean.
         let wrong = Roles {
             partition_epoch: 2,
             ..Roles::SECOND_LEADS

@@ -1,4 +1,4 @@
-//! Coordinators on a simulated machine whose power goes, whose disk fails and fills up.
+//! Group coordinators on a simulated machine, with power failures, disk errors and a full disk.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -47,7 +47,7 @@ struct Broker {
 }
 
 impl Broker {
-    /// `None` where the disk fails.
+    /// `None` if startup hits a disk error.
     async fn start(storage: Storage) -> Option<Self> {
         let recovered = recover(&storage, &ONLY.known()).await.ok()?;
         assert!(recovered.suspects.is_empty(), "{:?}", recovered.suspects);
@@ -110,7 +110,7 @@ async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), Refus
         partition: PartitionIndex::ZERO,
         offset,
         leader_epoch: None,
-        // So much that a test fills a segment soon.
+        // Large, so that a test fills a segment quickly.
         metadata: "so far".repeat(600),
     };
     let command = Command::CommitOffsets {
@@ -145,18 +145,18 @@ async fn committed(router: &Router, number: usize) -> Result<i64, Refusal> {
     Ok(found.map_or(0, |committed| committed.offset))
 }
 
-/// What is known of one group's offset, which only rises.
+/// Bounds on one group's committed offset, which only increases.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
-    /// Acknowledged, or read.
+    /// The highest offset acknowledged or read.
     least: i64,
-    /// Sent, whatever became of it.
+    /// The highest offset sent, whatever the result.
     most: i64,
 }
 
 type Model = Rc<RefCell<[Known; GROUPS]>>;
 
-/// Commits and reads until the power goes.
+/// Commits and fetches offsets until the power fails.
 async fn work(router: Router, model: Model, number: usize) {
     let mut reads = 0;
     loop {
@@ -164,7 +164,7 @@ async fn work(router: Router, model: Model, number: usize) {
         model.borrow_mut()[number].most = next;
         match commit(&router, number, next).await {
             Ok(()) => note(&model, number, next),
-            // Without a coordinator, and without a pause, no time would pass.
+            // Errors return instantly, so simulated time would not advance without a sleep.
             Err(_) => sleep(Duration::from_micros(100)).await,
         }
         reads += 1;
@@ -257,7 +257,7 @@ fn a_commit_that_meets_a_full_disk_is_refused_and_forgotten() {
         };
         assert_eq!(refused.code, ErrorCode::CoordinatorNotAvailable);
         let refused_at = now();
-        // The groups are loaded again, without what was refused.
+        // The coordinator reloads without the rejected commit.
         let known = loop {
             match committed(&router, 0).await {
                 Ok(known) => break known,
@@ -310,7 +310,7 @@ fn the_offsets_of_the_first_groups_are_told_and_the_others_counted() {
             let told = figures.committed.iter().map(|it| it.group.clone());
             let first: Vec<_> = (0..most).map(|number| group(number).to_string()).collect();
             assert_eq!(told.collect::<Vec<_>>(), first);
-            // With no room for any, nobody is asked.
+            // With a limit of zero the coordinators are not queried.
             let left_out = if most == 0 { 0 } else { GROUPS - most };
             assert_eq!(figures.committed_left_out, left_out);
         }

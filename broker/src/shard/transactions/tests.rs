@@ -1,4 +1,5 @@
-//! A coordinator with its partitions, on a simulated machine whose power goes and whose disk fills up.
+//! A transaction coordinator and its partitions on a simulated machine, with power failures and a
+//! full disk.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -77,7 +78,7 @@ struct Broker {
 }
 
 impl Broker {
-    /// Each `life` has producer ids of its own.
+    /// `life` counts restarts. Each run gets its own block of producer ids.
     async fn start(disk: &SimulatedDisk, life: i64) -> Self {
         Self::start_with(disk, life, &STATE, TransactionConfig::default()).await
     }
@@ -290,7 +291,7 @@ fn simulate(test: impl AsyncFnOnce(SimulatedDisk)) {
     simulator.run(test(disk));
 }
 
-/// No folder can be made for a partition, so it is not served.
+/// Makes creating a partition's directory fail, so that it is unusable.
 fn keep_closed(disk: &SimulatedDisk, folder: &'static str) {
     disk.set_fault_hook(move |operation, path| {
         let is_refused = path.starts_with(Path::new("data").join(folder));
@@ -298,8 +299,8 @@ fn keep_closed(disk: &SimulatedDisk, folder: &'static str) {
     });
 }
 
-/// Producers commit and abort until the power goes, again and again. Then each transaction is committed in both
-/// of its partitions or in neither, and as its producer was told.
+/// Producers commit and abort through repeated power failures. Each transaction must end up
+/// committed in both partitions or in neither, consistent with what its producer was told.
 fn run_through_power_cuts(seed: u64) {
     const IDS: [&str; 3] = ["a", "b", "c"];
     let mut random = StdRng::seed_from_u64(seed);
@@ -385,7 +386,7 @@ fn the_transaction_of_a_dead_producer_is_aborted_at_its_time_out() {
         let broker = Broker::start(&disk, 0).await;
         let producer = broker.init("a").await.unwrap();
         broker.write("a", producer, "never").await;
-        // Nobody asks the coordinator anything meanwhile.
+        // The coordinator gets no requests meanwhile.
         sleep(TIMEOUT + Duration::from_secs(1)).await;
         assert_eq!(broker.committed(BOTH[0]).await, BTreeSet::new());
         assert_eq!(broker.router.metrics().transactions_timed_out.get(), 1);
@@ -459,7 +460,7 @@ fn ids_that_expire_on_a_full_disk_hold_up_neither_the_coordinator_nor_its_marker
         let decided = broker.init("a").await.unwrap();
         broker.enlist("a", decided).await.unwrap();
         broker.end("a", decided, Commit).await.unwrap();
-        // There will be no room for the tombstones of both.
+        // The disk will be too full for both tombstones.
         let (idle, busy) = ("idle".repeat(250), "busy".repeat(250));
         broker.init(&idle).await.unwrap();
         let mut producer = broker.init(&busy).await.unwrap();
@@ -483,7 +484,7 @@ fn ids_that_expire_on_a_full_disk_hold_up_neither_the_coordinator_nor_its_marker
 fn listings_of_one_shard_take_turns() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
-        // Enough that a listing pauses among them.
+        // Enough ids that a listing yields midway.
         let ids: Vec<_> = (0..600).map(|number| format!("{number:03}")).collect();
         join_all(ids.iter().map(|id| broker.init(id))).await;
         let latest = &Cell::new(0);

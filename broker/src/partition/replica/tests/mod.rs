@@ -17,7 +17,7 @@ use crate::runtime::now;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
 
-/// A replica over a log that only exists as marks. Whoever waits is known by a number.
+/// A replica over a fake log that has only offsets. Waiters are identified by number.
 struct Bench {
     replica: Replica<u32, u32>,
     log_end: i64,
@@ -28,12 +28,12 @@ struct Bench {
 }
 
 impl Bench {
-    /// The only replica, which leads.
+    /// The leader of a single-replica partition.
     fn new(durability: Durability) -> Self {
         Self::open(&Assignment::alone(EPOCH), durability, 0)
     }
 
-    /// The log holds offsets 10 to 100, and this high watermark was kept of it.
+    /// Opens a log of offsets 10 to 100 with the given checkpointed high watermark.
     fn open(assignment: &Assignment<'_>, durability: Durability, high_watermark: i64) -> Self {
         let config = config(durability);
         let marks = LogMarks {
@@ -69,7 +69,7 @@ impl Bench {
         self.clock + Duration::from_millis(milliseconds)
     }
 
-    /// Appends `records` of 100 bytes each; `who` waits for a second.
+    /// Appends `records` of 100 bytes each for waiter `who`, with a timeout of one second.
     fn append(&mut self, who: u32, records: i64, acks: Acks) -> Answers<u32, u32> {
         let base = self.log_end;
         self.log_end += records;
@@ -104,7 +104,7 @@ impl Bench {
         }
     }
 
-    /// Tells the replica of the log as it is.
+    /// Reports the log's current offsets to the replica.
     fn advance(&mut self) -> Answers<u32, u32> {
         let mut answers = Answers::default();
         self.replica.advance(self.log(), &mut answers);
@@ -121,7 +121,7 @@ impl Bench {
         self.replica.check_read(read_at(offset), |_| None)
     }
 
-    /// What a reader at offset 100 waits for.
+    /// The wait condition of a fetch at offset 100.
     fn more(&self) -> More {
         match self.read(100).unwrap() {
             ReadDecision::Read { more, .. } => more,

@@ -1,4 +1,4 @@
-//! When produces are answered by a partition's only replica.
+//! Produce acknowledgements on a single-replica partition.
 
 use super::*;
 
@@ -197,7 +197,7 @@ fn deletion_refuses_all_who_wait_and_all_who_come() {
         produce.unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition
     );
-    // An append that was on its way into the log when the topic was deleted.
+    // An append that was in flight when the topic was deleted.
     assert_eq!(
         answered(&bench.append(2, 1, Acks::All)),
         [(2, ErrorCode::UnknownTopicOrPartition)]

@@ -1,4 +1,4 @@
-//! What readers get of a partition's only replica.
+//! Fetches on a single-replica partition.
 
 use super::*;
 
@@ -76,7 +76,7 @@ fn a_reader_whose_log_parted_learns_where() {
         "the leader's epoch 4 ended before"
     );
     assert!(matches!(read(4, 50, (4, 50)), ReadDecision::Read { .. }));
-    // Nobody here has heard of the epoch, or the log begins later: no place can be told.
+    // The epoch is unknown, or the log starts later, so there is no divergence point to report.
     let read = |offset, found: Option<(LeaderEpoch, Offset)>| {
         let request = ReadRequest {
             last_fetched_epoch: Some(LeaderEpoch::new(9)),

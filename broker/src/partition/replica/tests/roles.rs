@@ -1,4 +1,4 @@
-//! A replica that is one of two, and changes of role.
+//! Replication and role changes with two replicas.
 
 use corelog_protocol::{BrokerId, RouteHint, ShardId};
 
@@ -144,7 +144,7 @@ fn below_the_minimum_only_acks_all_is_refused() {
 
 #[test]
 fn a_change_of_role_first_refuses_all_who_wait() {
-    // Also from leading to leading: others may have led in between.
+    // Leader to leader counts too: another broker may have led in between.
     for (leader, hint) in [
         (Leader::Other(OTHER), Some(OTHER)),
         (Leader::Nobody, None),
@@ -197,7 +197,7 @@ fn an_append_that_is_under_way_outlasts_the_very_next_epoch() {
     let mut bench = Bench::replicated();
     let next = of_two(Leader::This, 6);
     bench.replica.assign(&next, &mut Answers::default());
-    // It is in the log before the replica is told of it.
+    // The append reaches the log before it is reported to the replica.
     bench.log_end += 5;
     bench.advance();
     bench.log_end -= 5;

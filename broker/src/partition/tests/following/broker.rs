@@ -1,4 +1,5 @@
-//! One life of a broker: it recovers its log, registers, and does for the partition what a shard does.
+//! One run of a simulated broker process: it recovers its log, registers, and acts as the
+//! partition's shard.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -19,7 +20,7 @@ use crate::partition::{Partition, Questions};
 use crate::runtime::{BufferPool, Storage, queue, sleep, spawn};
 
 const FOLDER: &str = "topic-0";
-/// So long a follower may take to meet the log end.
+/// `replica.lag.time.max.ms`
 const LAG_MAX: Duration = Duration::from_millis(40);
 
 pub(super) struct Life {
@@ -28,11 +29,11 @@ pub(super) struct Life {
     pub(super) partition: Partition,
     pub(super) log: Rc<PartitionLog>,
     pub(super) questions: Rc<Questions>,
-    /// What it has heard of the controller.
+    /// The latest metadata it received from the controller.
     pub(super) metadata: RefCell<Metadata>,
-    /// Followers dial here.
+    /// Accepts follower connections.
     pub(super) door: queue::Sender<Wire>,
-    /// It may yet delete or compact something.
+    /// It may still delete or compact records.
     pub(super) keeps_house: Cell<bool>,
     shard_log: ShardLog,
 }
@@ -136,7 +137,7 @@ async fn open(
     Ok((shard_log, log))
 }
 
-/// Hears of changes late, and not of every one.
+/// Applies metadata changes with a delay, skipping some.
 async fn hear_controller(cluster: &Cluster, life: &Life) {
     loop {
         let changed = cluster.metadata_changed.notified();
@@ -152,7 +153,7 @@ async fn hear_controller(cluster: &Cluster, life: &Life) {
     }
 }
 
-/// Brings the leader's changes of the in-sync set to the controller, unless they are lost.
+/// Sends the leader's ISR changes to the controller, dropping some.
 async fn review(cluster: &Cluster, life: &Life) {
     loop {
         sleep(LAG_MAX / 5).await;

@@ -1,4 +1,5 @@
-//! Producers of every kind, and somebody who deletes records. They ask whom they take for the leader.
+//! Plain, idempotent and transactional producers, and a client that deletes records. Their view of
+//! the leader may be stale.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::partition::{
 };
 use crate::runtime::{now, unix_millis};
 
-/// Sends once and never again, at any acks.
+/// Produces without retries, at a random `acks`.
 pub(super) async fn produce_plainly(cluster: &Cluster) {
     while !cluster.is_healing.get() {
         let records = cluster.make_up(Kind::Plain);
@@ -114,7 +115,7 @@ async fn deliver(cluster: &Cluster, kind: Kind, stamp: &mut ProducerStamp) -> bo
             match outcome.error_code() {
                 ErrorCode::None => break,
                 ErrorCode::OutOfOrderSequenceNumber if cluster.plan.is_unclean => return false,
-                // One that does not know that it was deposed lacks what its successor has taken.
+                // A stale leader lacks the batches that its successor accepted.
                 ErrorCode::OutOfOrderSequenceNumber if is_deposed => {}
                 ErrorCode::RequestTimedOut => has_timed_out = true,
                 ErrorCode::NotLeaderOrFollower
@@ -161,7 +162,8 @@ async fn attempt(
     ask(cluster, produce).await
 }
 
-/// Has a broker do something: the leader, one that takes itself for it, or any. `None` if it is down, or goes down.
+/// Runs a request on the leader, a stale leader or a random broker. `None` if that broker is or
+/// goes down.
 async fn ask<F: Future<Output: 'static> + 'static>(
     cluster: &Cluster,
     request: impl FnOnce(Rc<Life>) -> F + 'static,
@@ -179,8 +181,8 @@ async fn ask<F: Future<Output: 'static> + 'static>(
 }
 
 impl Cluster {
-    /// Records that nobody has sent yet. A key is in use for a while, so that compaction has work, and then
-    /// no more, so that its tombstone can go.
+    /// Generates new records. Each key is reused for a while, so that compaction has work, and then
+    /// retired, so that its tombstone can be dropped.
     fn make_up(&self, kind: Kind) -> Vec<Record> {
         let record = |_| {
             let number = self.model.borrow_mut().next_number();

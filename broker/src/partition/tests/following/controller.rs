@@ -1,4 +1,4 @@
-//! The controller, as far as one partition needs it: who is live, in sync, eligible (KIP-966), and who leads.
+//! A minimal controller for one partition: live brokers, the ISR, the ELR (KIP-966) and the leader.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,12 @@ pub(super) struct Metadata {
     pub(super) leader_epoch: LeaderEpoch,
     partition_epoch: i32,
     pub(super) in_sync: Vec<BrokerId>,
-    /// They left the set when that went below the minimum, so they hold all that is committed.
+    /// The ELR: replicas that left the ISR as it fell below the minimum, and so hold everything
+    /// committed.
     eligible: Vec<BrokerId>,
     minimum: usize,
     pub(super) is_recovering: bool,
-    /// The broker epochs of those that are not fenced.
+    /// The broker epochs of the unfenced brokers.
     live: BTreeMap<BrokerId, i64>,
     registrations: i64,
 }
@@ -39,7 +40,8 @@ impl Metadata {
         }
     }
 
-    /// For the start of a broker that has registered under this epoch, if it has.
+    /// The assignment for a broker process with this broker epoch; `None` if it is not registered
+    /// yet.
     pub(super) fn assignment(&self, broker: BrokerId, epoch: Option<i64>) -> Assignment<'_> {
         let shard = ShardId::new(0);
         Assignment {
@@ -65,12 +67,13 @@ impl Metadata {
         self.live.get(&broker) == Some(&epoch)
     }
 
-    /// Those who may be elected.
+    /// The ISR and the ELR.
     pub(super) fn holders(&self) -> impl Iterator<Item = BrokerId> {
         self.in_sync.iter().chain(&self.eligible).copied()
     }
 
-    /// A start of a broker gets its epoch. What the start before it led gets a leader anew.
+    /// Assigns a new broker epoch. If the broker's previous process was the leader, holds an
+    /// election.
     pub(super) fn register(&mut self, broker: BrokerId) -> i64 {
         self.registrations += 1;
         self.unfence(broker, self.registrations);
@@ -95,13 +98,13 @@ impl Metadata {
         }
     }
 
-    /// The broker is gone, and does not hold any more what it said it had.
+    /// Fences a broker that has lost data, and removes it from the ELR.
     pub(super) fn disown(&mut self, broker: BrokerId) {
         self.fence(broker);
         self.eligible.retain(|it| *it != broker);
     }
 
-    /// Any live replica in sync leads, also the one that did; if there is none, an eligible one.
+    /// Elects any live ISR member, possibly the current leader, or else a live ELR member.
     pub(super) fn elect(&mut self) {
         let live = |among: &[BrokerId]| {
             let live = among
@@ -122,7 +125,7 @@ impl Metadata {
         }
     }
 
-    /// False if the change never will be made although its epochs are right.
+    /// Applies an ISR change. Returns false if it is rejected although its epochs are current.
     pub(super) fn change(&mut self, change: &InSyncChange) -> bool {
         if (change.leader_epoch, change.partition_epoch)
             != (self.leader_epoch, self.partition_epoch)

@@ -1,8 +1,10 @@
-//! Logs follow each other: two or three replicas of one partition, each with a real log on a machine of its own.
+//! A seeded replication test: two or three replicas of one partition, each with a real log on its
+//! own simulated machine.
 //!
-//! The test plays what is outside a partition: the stream between the replicas, the controller, and clients. It
-//! cuts streams, kills, pauses and wipes machines, takes their power, and moves the leader so often that tails are
-//! cut. Then all heals, and the replicas must be equal. `model` says what has to hold on the way.
+//! The test simulates the replication streams, the controller and the clients. It breaks streams,
+//! kills, pauses, wipes and powers off machines, and moves the leader often enough to force
+//! truncations. After all faults have healed, the replicas must be equal. `model` lists the
+//! invariants checked along the way.
 
 mod broker;
 mod clients;
@@ -27,14 +29,15 @@ use broker::Life;
 use controller::Metadata;
 use model::{Model, Seen};
 
-/// Everything of one run. Each task touches only the partition of its own machine; the model looks at all.
+/// The state of one run. Each task touches only its own machine's partition; the model inspects all
+/// of them.
 struct Cluster {
     plan: Plan,
     brokers: Vec<Broker>,
     metadata: RefCell<Metadata>,
     metadata_changed: Notify,
     model: RefCell<Model>,
-    /// No more harm is done, and clients finish what they are at.
+    /// No more faults are injected, and clients finish their current work.
     is_healing: Cell<bool>,
 }
 
@@ -43,21 +46,21 @@ struct Broker {
     machine: Machine,
     /// Absent while it is down or starting.
     life: RefCell<Option<Rc<Life>>>,
-    /// Something is done to it that has not healed yet.
+    /// An injected fault has not healed yet.
     is_harmed: Cell<bool>,
-    /// No stream reaches it.
+    /// Its replication streams are blocked.
     is_cut_off: Cell<bool>,
-    /// It does not hear the controller.
+    /// It receives no metadata updates.
     is_deaf: Cell<bool>,
 }
 
-/// What a seed is about.
+/// The configuration drawn from a seed.
 struct Plan {
     config: TopicConfig,
     replicas: i32,
     deletes: bool,
     compacts: bool,
-    /// Leaders are elected that are not in sync: only the end is checked.
+    /// Unclean elections are enabled, so only the final state is checked.
     is_unclean: bool,
 }
 
@@ -133,7 +136,7 @@ impl Cluster {
         pick(&self.metadata.borrow().replicas)
     }
 
-    /// Has the controller decide something.
+    /// Changes the controller's metadata.
     fn control<T>(&self, decide: impl FnOnce(&mut Metadata) -> T) -> T {
         let decided = decide(&mut self.metadata.borrow_mut());
         self.metadata_changed.notify_waiters();
@@ -158,7 +161,7 @@ async fn wait_up_to(milliseconds: u64) {
     sleep(Duration::from_micros(draw(1..milliseconds * 1000))).await;
 }
 
-/// What came of a seed: its trace and what it has seen happen, or what was wrong.
+/// Runs a seed. Returns its trace hash and coverage, or the violation.
 fn run(seed: u64) -> Result<(u64, Vec<Seen>), String> {
     World::run(seed, async |world| {
         let cluster = Cluster::new(&world);
@@ -176,7 +179,7 @@ fn logs_follow_each_other_through_cuts_crashes_and_truncations() {
     }
 }
 
-/// A run that never cuts a log shows nothing about cuts.
+/// A coverage check: runs that never truncate prove nothing about truncation.
 #[test]
 fn the_stories_of_following_reach_every_kind_of_repair() {
     let mut missing = Seen::ALL.to_vec();

@@ -1,15 +1,16 @@
-//! What has to hold, unless a leader was elected uncleanly:
+//! The invariants, unless there was an unclean election:
 //!
-//! 1. Below any replica's high watermark, also after a restart, an offset has one record for ever: the one that
-//!    was acknowledged with it at acks=all.
-//! 2. No high watermark is above all that leaders have shown, and nothing is acknowledged above that.
-//! 3. Whoever may be elected holds the log up to there at the topic's durability, and nothing whose deletion
-//!    was answered.
+//! 1. Below any replica's high watermark the record at an offset never changes, even across
+//!    restarts, and is the one acknowledged at acks=all.
+//! 2. No high watermark or acknowledgement exceeds the highest high watermark that a leader has
+//!    exposed.
+//! 3. Every electable replica holds the log up to there at the topic's durability, and no record
+//!    whose deletion was acknowledged.
 //! 4. No record of an idempotent producer is committed twice.
-//! 5. In the end every replica holds all that was committed and is neither deleted nor compacted away, and no
-//!    record whose tombstone is gone.
+//! 5. At the end, every replica holds all committed records that were not deleted or compacted, and
+//!    no record whose tombstone was dropped.
 //!
-//! And always: in the end the replicas are equal byte for byte.
+//! In every run, the replicas end up byte-identical.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ use crate::partition::ProduceOutcome;
 
 #[derive(Default)]
 pub(super) struct Model {
-    /// The first thing that was wrong.
+    /// The first violation.
     pub(super) failure: Option<String>,
     pub(super) seen: BTreeSet<Seen>,
     numbers: u64,
@@ -32,9 +33,9 @@ pub(super) struct Model {
     /// The number of the record at each offset; none for a marker.
     committed: BTreeMap<Offset, Option<u64>>,
     first_offsets: BTreeMap<u64, Offset>,
-    /// The highest that leaders have shown.
+    /// The highest that any leader has exposed.
     high_watermark: i64,
-    /// The highest start of any replica's log, and the highest of a deletion that was answered.
+    /// The highest log start offset of any replica, and the highest of an acknowledged deletion.
     log_start: i64,
     deleted_below: i64,
 }
@@ -48,7 +49,7 @@ pub(super) struct Record {
     pub(super) is_aborted: bool,
 }
 
-/// What a run is there to bring about.
+/// Situations that the seeds must cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Seen {
     Agreement,
@@ -100,7 +101,7 @@ impl Model {
             return Ok(());
         };
         let other = *self.first_offsets.entry(number).or_insert(offset);
-        // A log that was copied anew knows nothing of what was deleted before.
+        // A recopied log has no producer state for records deleted earlier.
         match other == offset || other.min(offset).get() < self.log_start {
             true => Ok(()),
             false => Err(format!(
@@ -162,7 +163,7 @@ impl Cluster {
         self.model.borrow_mut().seen.insert(seen);
     }
 
-    /// A produce at acks=all has its answer.
+    /// Records the response to an acks=all produce.
     pub(super) fn answered(&self, records: &[Record], outcome: &ProduceOutcome) {
         let (Ok(produced), Some(marks)) = (&outcome.result, outcome.marks) else {
             return;
@@ -185,7 +186,7 @@ impl Cluster {
         self.check_holders();
     }
 
-    /// Looks at a replica's marks whenever they move, and reads what they show.
+    /// Checks a replica's offsets, and its newly committed records, on every change.
     pub(super) async fn watch(&self, life: &Life) {
         let partition = &life.partition;
         if partition.marks().high_watermark > life.log.log_start_offset() {
@@ -207,7 +208,7 @@ impl Cluster {
                 let news = partition.news();
                 let until = partition.marks().high_watermark;
                 let bytes = read(&life.log, from, until).await;
-                // A log that is copied anew may have lost them meanwhile.
+                // The records may be gone if the log was reset meanwhile.
                 self.check_committed(&bytes.unwrap_or_default(), until);
                 from = until;
                 news.await;

@@ -1,4 +1,4 @@
-//! Harm, healing, and the comparison at the end.
+//! The scenario of a run: inject faults, heal them, and compare the replicas.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use super::{Cluster, clients, draw, one_in, pick, wait_up_to};
 use crate::runtime::{sleep, spawn, timeout};
 
 const HARMS: u64 = 14;
-/// After the last harm has healed.
+/// Counted from when the last fault has healed.
 const TIME_TO_CONVERGE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -23,7 +23,7 @@ enum Crash {
     NewDisk,
 }
 
-/// Returns at the end, or when something is wrong.
+/// Runs the scenario to its end or to the first violation.
 pub(super) async fn tell(cluster: &Rc<Cluster>) {
     let has_failed = async {
         while !cluster.has_failed() {
@@ -71,11 +71,11 @@ async fn do_harm(cluster: &Rc<Cluster>) {
     cluster.is_healing.set(true);
 }
 
-/// Does something to a broker, and mends it after a while.
+/// Injects a random fault into a broker, and heals it after a while.
 async fn harm(cluster: Rc<Cluster>, id: BrokerId) {
     let broker = cluster.broker(id);
     match draw(0..10) {
-        // Leaders take turns, and each writes what the other does not get.
+        // Leadership alternates, and each leader appends records that the other never receives.
         0 | 1 => {
             broker.is_cut_off.set(true);
             for _ in 0..draw(2..7) {
@@ -112,7 +112,7 @@ async fn harm(cluster: Rc<Cluster>, id: BrokerId) {
             );
             be_missed(&cluster, id).await;
             start(&cluster, id);
-            // The next harm may meet it as it starts.
+            // The next fault may hit it during startup.
             wait_up_to(30).await;
         }
     }
@@ -124,7 +124,7 @@ async fn harm(cluster: Rc<Cluster>, id: BrokerId) {
     broker.is_harmed.set(false);
 }
 
-/// A while passes, in which the controller may fence the broker. If it lives, it is heard again afterwards.
+/// Waits, during which the controller may fence the broker. A live broker is unfenced afterwards.
 async fn be_missed(cluster: &Cluster, id: BrokerId) {
     wait_up_to(30).await;
     if one_in(3) {
@@ -137,7 +137,7 @@ async fn be_missed(cluster: &Cluster, id: BrokerId) {
     }
 }
 
-/// The last one that holds what is committed never loses it.
+/// Crashes a broker, but never destroys the last copy of committed records.
 fn crash(cluster: &Cluster, id: BrokerId, mut crash: Crash) {
     let broker = cluster.broker(id);
     if crash == Crash::NewDisk || crash == Crash::PowerCut && !cluster.plan.survives_power_cuts() {
@@ -155,7 +155,7 @@ fn crash(cluster: &Cluster, id: BrokerId, mut crash: Crash) {
     broker.life.take();
 }
 
-/// Waits until all are in sync, and have committed all of the same log.
+/// Waits until all replicas are in the ISR and have committed the same log.
 async fn converge(cluster: &Cluster) {
     let has_converged = || {
         let metadata = cluster.metadata.borrow();
@@ -216,7 +216,7 @@ async fn compare(cluster: &Rc<Cluster>) {
         .filter(|it| *it != leader)
         .collect();
     if cluster.plan.compacts {
-        // Each has compacted by itself. A new copy has the leader's gaps.
+        // Replicas compact independently. Only a fresh copy has the same gaps as the leader.
         followers.truncate(1);
         crash(cluster, followers[0], Crash::NewDisk);
         start(cluster, followers[0]);

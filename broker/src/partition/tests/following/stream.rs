@@ -1,4 +1,4 @@
-//! The stream between a follower and its leader: messages in order and late, until it breaks.
+//! A simulated replication stream: it delivers messages in order and with delays, until it breaks.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -14,7 +14,7 @@ use super::{Cluster, one_in, pick, wait_up_to};
 use crate::partition::{Finding, Position, Reached, Refusal, Share, Step};
 use crate::runtime::queue;
 
-/// Messages on their way, in each direction.
+/// Messages in flight in each direction.
 const CREDIT: usize = 4;
 
 /// The leader's end.
@@ -30,7 +30,7 @@ enum Word {
     Reached(Reached),
 }
 
-/// Follows whoever leads, and dials again whenever the stream has ended.
+/// Follows the current leader, reconnecting whenever the stream ends.
 pub(super) async fn follow(cluster: &Cluster, life: &Life) {
     loop {
         let (leader, epoch) = {
@@ -99,7 +99,7 @@ async fn copy(cluster: &Cluster, life: &Life, leader: BrokerId, epoch: LeaderEpo
     select(pin!(append), pin!(report)).await.factor_first().0
 }
 
-/// A follower may be told that it is late or early, but never finds its leader to have lost something.
+/// A follower may get epoch errors, but must never find that its leader has lost committed records.
 fn taken(cluster: &Cluster, life: &Life, answer: Result<Position, Refusal>) -> Option<Position> {
     match &answer {
         Err(refusal) if refusal.code == ErrorCode::KafkaStorageError => {

@@ -1,4 +1,4 @@
-//! A shard whose broker is fenced, comes back, or is one of two.
+//! Group coordinators across fencing, unfencing and leader changes.
 
 use corelog_protocol::{BrokerId, RouteHint};
 
@@ -14,13 +14,13 @@ const FIRST: TopicPartition = TopicPartition {
 };
 
 impl Broker {
-    /// The shard sees one image behind all these records.
+    /// Applies all the records as a single image.
     async fn apply(&self, records: &[MetadataRecord]) {
         let image = self.router().image().apply(records).unwrap();
         self.shard.0.apply(Arc::new(image), None).await;
     }
 
-    /// Its leaders are certain for a lease.
+    /// Renews the shard's leader leases.
     fn voters_vouch(&self) {
         let offset = self.router().image().offset;
         self.shard.0.leadership.vouch(now(), offset);

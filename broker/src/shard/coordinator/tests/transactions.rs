@@ -1,4 +1,4 @@
-//! Offsets in transactions on their way through the log. The test stands for the coordinator of transactions.
+//! Transactional offset commits. The tests act as the transaction coordinator.
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
 use futures_util::future::join;
@@ -7,7 +7,7 @@ use super::*;
 use crate::partition::{Identity, Marker, Protocol, Sender};
 use crate::runtime::{Instant, spawn};
 
-/// A broker whose partitions hear that every producer is enlisted.
+/// Starts a broker on which every transaction verification succeeds.
 async fn start(storage: Storage) -> Router {
     let router = Broker::start(storage).await.unwrap().router();
     let questions = Rc::clone(&router.shard.questions);
@@ -29,7 +29,7 @@ fn producer(id: usize) -> Identity {
     }
 }
 
-/// Commits for group 0 in the transaction of a producer of the first protocol.
+/// Commits an offset for group 0 in a V1 transaction.
 async fn send_over(
     router: &Router,
     connected: Instant,
@@ -74,8 +74,8 @@ async fn end(router: &Router, id: usize, outcome: TransactionOutcome) {
     assert_eq!(written.await, [Ok(())]);
 }
 
-/// A transaction is open when the power goes, and another group has committed behind it. A load that ended at the last
-/// stable offset would lose both.
+/// The power fails with a transaction open and another group's commit after it. Loading only up to
+/// the last stable offset would lose both.
 #[test]
 fn an_open_transaction_and_what_stands_behind_it_survive_a_power_cut() {
     let mut simulator = Simulator::new(1);
@@ -107,8 +107,8 @@ fn an_open_transaction_and_what_stands_behind_it_survive_a_power_cut() {
     });
 }
 
-/// The two go to the log in different batches. Were those in another order than the decisions, a restart would change the
-/// group's offset.
+/// The two commits are appended as separate batches. If those were not in processing order, a
+/// restart would change the group's offset.
 #[test]
 fn a_plain_commit_in_the_turn_of_a_transaction_s_is_loaded_as_it_was_decided() {
     let mut simulator = Simulator::new(2);
@@ -147,8 +147,8 @@ fn offsets_that_stand_in_line_behind_the_marker_open_no_transaction() {
     });
 }
 
-/// A producer gives a connection up with a commit of offset 5 on it, repeats that, and goes on to 9 in its next
-/// transaction. Then the first one arrives.
+/// A producer abandons a connection with a commit of offset 5 in flight, retries it, and commits 9
+/// in its next transaction. Then the first request arrives.
 #[test]
 fn offsets_over_a_connection_that_was_given_up_do_not_take_the_group_back() {
     let mut simulator = Simulator::new(4);
@@ -178,7 +178,7 @@ fn offsets_that_an_aborted_transaction_never_brought_do_not_join_the_next() {
         let router = start(storage).await;
         let given_up = now();
         sleep(Duration::from_millis(1)).await;
-        // An abort whose offsets have arrived costs no connection.
+        // An abort fences no connection if its offsets have arrived.
         send_over(&router, given_up, 1, 4).await.unwrap();
         end(&router, 1, TransactionOutcome::Abort).await;
         send_over(&router, given_up, 1, 5).await.unwrap();

@@ -1,5 +1,4 @@
-//! A member with nothing to say leaves a heartbeat with the coordinator, and hears of a rebalance when
-//! it is decided.
+//! Long-polling heartbeats: a parked heartbeat completes as soon as a rebalance affects its member.
 
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use crate::shard::Router;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const SESSION: Duration = Duration::from_secs(45);
-/// What a decision takes until it is durable, and more.
+/// Longer than a coordinator write takes to become durable.
 const SOON: Duration = Duration::from_millis(100);
 
 /// A member of the group; it reads the only topic there is.
@@ -29,7 +28,7 @@ struct Member {
 }
 
 impl Member {
-    /// Joins, and says so again until it has as many partitions.
+    /// Joins, and heartbeats until it is assigned `partitions` partitions.
     async fn join(router: &Router, name: &'static str, partitions: usize) -> (Self, Partitions) {
         let member = Self {
             router: router.clone(),
@@ -82,7 +81,7 @@ impl Member {
             .await
     }
 
-    /// Leaves a heartbeat with the coordinator. Tells the answer, and when it came.
+    /// Sends a long-polling heartbeat. The task returns the response and its arrival time.
     fn wait(&self, epoch: i32, patience: Duration) -> Task<(HeartbeatReply, Instant)> {
         let member = self.clone();
         spawn(async move {
@@ -121,7 +120,7 @@ fn a_rebalance_reaches_those_who_wait_when_it_is_decided() {
         let kept = told.assignment.unwrap();
         assert_eq!(kept.len(), 1);
         assert!(at - began < SOON);
-        // B waits for what A gives up, and has it as soon as A says so.
+        // B gets the partitions as soon as A confirms their revocation.
         let waiting = b.wait(2, INTERVAL);
         sleep(SOON).await;
         let began = now();
@@ -174,7 +173,7 @@ fn what_a_dead_member_held_goes_on_when_its_session_is_over() {
         let kept = told.assignment.unwrap();
         a.say(HeartbeatEpoch::At(1), Some(kept)).await.unwrap();
         let died = now();
-        // What A left behind waits on a connection that has closed, and is no sign of life.
+        // A's parked heartbeat is on a closed connection, and must not renew its session.
         let left_behind = a.wait(2, INTERVAL);
         sleep(SOON).await;
         drop(left_behind);

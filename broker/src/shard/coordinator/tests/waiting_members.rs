@@ -1,4 +1,5 @@
-//! Members of the classic protocol wait in their requests for each other, and for nobody who has gone.
+//! Classic protocol: JoinGroup and SyncGroup wait for the other members, but not for those that
+//! have left.
 
 use std::time::Duration;
 
@@ -17,16 +18,16 @@ use crate::runtime::{Task, now, sleep, spawn};
 use crate::shard::Router;
 
 const SESSION: Duration = Duration::from_secs(10);
-/// Longer than the first member of a group waits for others.
+/// Longer than the initial rebalance delay.
 const ROUND: Duration = Duration::from_secs(5);
-/// What a decision takes until it is durable, and more.
+/// Longer than a coordinator write takes to become durable.
 const SOON: Duration = Duration::from_millis(100);
 
 async fn ask(router: &Router, command: Command) -> Result<Answer, Refusal> {
     router.group(group(0), command, Duration::ZERO).await.result
 }
 
-/// Joins; as somebody new without an id.
+/// Sends JoinGroup, as a new member if `member_id` is `None`.
 fn join(router: &Router, member_id: Option<&MemberId>) -> Task<Result<Joined, Refusal>> {
     let router = router.clone();
     let request = JoinRequest {
@@ -91,7 +92,7 @@ async fn heartbeat(router: &Router, joined: &Joined) -> Result<(), ErrorCode> {
     answer.map(drop).map_err(|refusal| refusal.code)
 }
 
-/// Two members of one generation, the leader first. Neither has its share.
+/// Two members of one generation, the leader first. Neither has an assignment yet.
 async fn two(router: &Router) -> [Joined; 2] {
     let joining = [join(router, None), join(router, None)];
     let mut members = Vec::new();
@@ -125,7 +126,7 @@ fn who_stopped_listening_is_waited_for_no_longer_than_its_session() {
             heartbeat(&router, &alone).await,
             Err(ErrorCode::RebalanceInProgress)
         );
-        // As in Kafka, it is a member all the same: nobody told the group that it went.
+        // As in Kafka, it remains a member, because it sent no LeaveGroup.
         let leader = join(&router, Some(&alone.member_id)).await.unwrap();
         assert_eq!((leader.generation, leader.members.len()), (2, 2));
         let began = now();
@@ -156,7 +157,7 @@ fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again()
         sleep(SOON).await;
         let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
         disk.set_capacity(Some(used));
-        // One of the groups beside it is in the same partition.
+        // One of the other groups shares its partition.
         for neighbour in 1..GROUPS {
             let mut offset = 1;
             while commit(&router, neighbour, offset).await.is_ok() {
@@ -168,7 +169,7 @@ fn members_who_wait_are_sent_away_when_a_change_is_not_recorded_and_meet_again()
         assert_eq!(sent_away.code, ErrorCode::CoordinatorNotAvailable);
         disk.set_capacity(None);
         sleep(ROUND).await;
-        // The generation was never recorded: it had no shares.
+        // The generation was never persisted, because it had no assignments.
         for member in [&leader, &follower] {
             assert_eq!(
                 heartbeat(&router, member).await,

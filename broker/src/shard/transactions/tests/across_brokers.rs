@@ -73,7 +73,7 @@ impl Node {
         self.run(async |it| it.init("a").await.unwrap()).await
     }
 
-    /// The producer's record of that number in the partition.
+    /// Produces the record with sequence `number` to a partition.
     async fn write(
         &self,
         to: TopicPartition,
@@ -96,7 +96,7 @@ impl Node {
         self.run(write).await
     }
 
-    /// As a producer of the first protocol does.
+    /// Sends AddPartitionsToTxn, as a V1 producer does.
     async fn enlist(&self, producer: Identity) {
         let enlist = async move |broker: &Broker| {
             let enlist = Command::Enlist {
@@ -187,8 +187,8 @@ fn a_batch_needs_its_coordinator_and_is_sent_again_while_that_is_away() {
     });
 }
 
-/// The partition's broker loses its power between the last record and the commit, and is away for longer than the
-/// transaction's time-out. The commit stands, and reaches it.
+/// The partition's broker loses power between the last record and the commit, and stays down past
+/// the transaction timeout. The commit holds, and its marker is eventually written.
 #[test]
 fn a_commit_waits_for_a_broker_that_is_away() {
     with_two_brokers(1, async |_, near, far| {
@@ -206,8 +206,9 @@ fn a_commit_waits_for_a_broker_that_is_away() {
     });
 }
 
-/// A commit's marker hangs in the network. The coordinator sends it again, and the producer, of the first protocol,
-/// begins its next transaction. Then the first marker arrives. That transaction is aborted, and must stay unseen.
+/// A commit marker is delayed in the network. The coordinator resends it, and the V1 producer
+/// begins its next transaction. Then the first marker arrives. The second transaction is aborted
+/// and must stay invisible.
 fn delay_a_marker() {
     with_two_brokers(1, async |world, near, far| {
         let by = (near.init().await, Protocol::V1);
@@ -243,7 +244,7 @@ fn a_marker_that_comes_late_does_not_end_the_next_transaction() {
     assert!(caught.downcast_ref::<String>().unwrap().contains("torn"));
 }
 
-/// While the coordinator cannot be asked, nobody knows that the transaction is hanging: it is not.
+/// A transaction must not be treated as hanging just because its coordinator is unreachable.
 #[test]
 fn an_operator_aborts_through_the_coordinator_and_nothing_without_it() {
     with_two_brokers(1, async |world, near, far| {

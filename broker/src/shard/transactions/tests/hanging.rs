@@ -32,7 +32,7 @@ impl Broker {
         producer
     }
 
-    /// Who has a transaction open in a partition, in order.
+    /// The producers with an open transaction in a partition, sorted.
     fn open(&self, id: TopicPartition) -> Vec<Identity> {
         let partition = local(&self.shard.0, id).unwrap();
         let open = partition.transactions_idle_since(i64::MAX).into_iter();
@@ -46,7 +46,7 @@ impl Broker {
     }
 }
 
-/// The known one outlasts the longest time-out because that was lowered after it began.
+/// The known transaction outlives the maximum timeout because that was lowered after it began.
 #[test]
 fn housekeeping_aborts_an_old_transaction_that_nobody_knows_and_no_other() {
     let mut simulator = Simulator::new(1);
@@ -97,7 +97,7 @@ fn without_one_coordinator_those_of_the_others_are_aborted_and_none_is_called_ha
             ..STATE
         };
         let broker = Broker::start_with(&disk, 0, &state, TransactionConfig::default()).await;
-        // The id "a" belongs to the other one.
+        // The id "a" belongs to the other coordinator.
         broker.shard.0.transactions.end(LEDGER).await;
         broker.shard.keep_house(MINUTE);
         let known = broker.init("a").await.unwrap();
