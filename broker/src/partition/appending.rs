@@ -311,8 +311,8 @@ impl Shared {
 pub(super) fn not_appended_in_time() -> Refusal {
     Refusal::new(
         ErrorCode::RequestTimedOut,
-        "the records were not appended: those before them, or the coordinator of their \
-         transaction, took until the deadline",
+        "the records were not appended: the request timed out behind earlier appends or waiting \
+         for the transaction coordinator",
     )
 }
 
@@ -325,7 +325,7 @@ fn still_appending() -> Refusal {
 }
 
 fn not_rewritten(error: io::Error) -> Refusal {
-    let reason = format!("nothing can be compressed for the topic's compression.type: {error}");
+    let reason = format!("cannot recompress for the topic's compression.type: {error}");
     // The worker thread could not be spawned. That is transient, so use a retriable error.
     Refusal::new(ErrorCode::KafkaStorageError, reason)
 }

@@ -73,7 +73,7 @@ pub(crate) fn not_leader(leader: Option<RouteHint>) -> Refusal {
         }
         None => Refusal::new(
             code,
-            "the partition has no leader: no broker that holds it in sync is up and registered",
+            "the partition has no leader: no in-sync replica is online and registered",
         ),
     }
 }

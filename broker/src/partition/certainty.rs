@@ -309,7 +309,8 @@ impl Shared {
             None => Ok(()),
             Some(_) => Err(Refusal::new(
                 ErrorCode::OffsetNotAvailable,
-                "the leader is new, and the one before may not know of it yet: try again",
+                "the leader is new, and the previous leader's lease may not have expired yet: try \
+                 again",
             )),
         }
     }
@@ -322,11 +323,11 @@ impl Shared {
     pub(super) fn in_doubt(&self) -> Refusal {
         let is_offered = (self.certainty.borrow().as_ref()).is_some_and(|it| it.offers > 0);
         let words = match is_offered {
-            true => "the partition is being handed over to another broker: try again",
+            true => "a leader transfer is in progress for the partition: try again",
             false => {
-                "another broker may lead the partition by now: this one hears neither from most \
-                 voters nor from all replicas that could be elected. `corelog cluster describe` \
-                 shows who is missing"
+                "the leader lease has expired: this broker reaches neither a majority of the \
+                 voters nor all electable replicas. `corelog cluster describe` shows which are \
+                 missing"
             }
         };
         let not_leading = self.replica.borrow().check_leads().err();

@@ -38,7 +38,7 @@ impl Partition {
             Ok(Err(refusal)) => self.shared.refused(refusal),
             Err(Elapsed) => self.shared.refused(Refusal::new(
                 ErrorCode::RequestTimedOut,
-                "the deletion is under way and did not become durable in time",
+                "the deletion is in progress and did not become durable in time",
             )),
         }
     }

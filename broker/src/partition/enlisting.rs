@@ -155,8 +155,8 @@ impl Shared {
             None if self.log.may_open_transaction(producer.id) => Ok(()),
             None => Err(Refusal::new(
                 ErrorCode::NotEnoughReplicas,
-                "the partition's core remembers as many producers as shard.producers.max allows, \
-                 and none can be forgotten: try again, or raise it",
+                "the partition's shard has reached shard.producers.max, and no producer can be \
+                 evicted: try again, or raise it",
             )),
         }
     }
@@ -247,7 +247,7 @@ fn awaited(
     if produce.command.acks == Acks::None {
         return Err(Refusal::new(
             ErrorCode::InvalidRequiredAcks,
-            "a commit could not know what became of records that nobody acknowledges: set acks=all",
+            "transactional records must be acknowledged: set acks=all",
         ));
     }
     let (producer, sequence) = only_producer(batches)?;
@@ -325,7 +325,7 @@ fn only_producer(batches: &[u8]) -> Result<(Identity, Sequence), Refusal> {
     first.filter(is_alone).ok_or_else(|| {
         Refusal::new(
             ErrorCode::InvalidRecord,
-            "batches of a transaction stand beside others: send them in a request of their own",
+            "transactional batches are mixed with other batches: send them in a separate request",
         )
     })
 }

@@ -319,7 +319,7 @@ impl Shared {
             Some(in_sync) => decide(in_sync),
             None => Err(Refusal::new(
                 ErrorCode::UnknownLeaderEpoch,
-                format!("the leader of epoch {leader_epoch} takes no followers yet: try again"),
+                format!("the leader of epoch {leader_epoch} is not ready for followers yet: try again"),
             )),
         }
     }
@@ -356,7 +356,7 @@ fn no_replica(broker: BrokerId) -> Refusal {
 fn not_compared(broker: BrokerId) -> Refusal {
     Refusal::new(
         ErrorCode::OffsetOutOfRange,
-        format!("the log of broker {broker} has to be compared with the leader's: begin again"),
+        format!("broker {broker} must repeat the divergence check"),
     )
 }
 

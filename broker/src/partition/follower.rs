@@ -177,7 +177,7 @@ impl Follower {
         if !self.agrees {
             return Err(Refusal::new(
                 ErrorCode::OffsetOutOfRange,
-                "the log was not compared with the leader's: begin again",
+                "the log has not passed the divergence check",
             ));
         }
         check_follows(share.from, log.log_end)?;
@@ -188,7 +188,8 @@ impl Follower {
             check_epoch(batch.partition_leader_epoch(), share.leader_epoch)?;
             if share.is_gapless && batch.base_offset() > end {
                 return Err(damaged(&format!(
-                    "the offsets from {end} to {} are missing, and the leader's log leaves none out there",
+                    "the offsets from {end} to {} are missing, but the leader's log has no gap \
+                     there",
                     batch.base_offset()
                 )));
             }
@@ -212,7 +213,7 @@ fn check_follows(expected_end: Offset, log_end: Offset) -> Result<(), Refusal> {
         false => Err(Refusal::new(
             ErrorCode::OffsetOutOfRange,
             format!(
-                "the leader takes the log to end at {expected_end}, and it ends at {log_end}: begin again"
+                "the leader expected log end offset {expected_end}, but it is {log_end}"
             ),
         )),
     }
@@ -230,7 +231,7 @@ fn check_epoch(of_batch: Option<LeaderEpoch>, of_leader: LeaderEpoch) -> Result<
 fn damaged(reason: &str) -> Refusal {
     Refusal::new(
         ErrorCode::CorruptMessage,
-        format!("what the leader sent is damaged, and was not copied: {reason}"),
+        format!("corrupt data from the leader was not appended: {reason}"),
     )
 }
 

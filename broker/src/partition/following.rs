@@ -135,7 +135,7 @@ impl Shared {
                 self.log.truncate(end).await.map(drop)
             }
             Mending::StartAnewAt(start) => {
-                tracing::info!(%partition, "the log, which ended at {log_end}, is copied anew from {start}");
+                tracing::info!(%partition, "discarding the log, which ended at {log_end}, and recopying it from {start}");
                 self.log.start_anew_at(start).await
             }
             Mending::SetAside(kept) => {
@@ -161,7 +161,8 @@ impl Shared {
     /// Stops serving and leaves the log intact, so that the shard can quarantine it.
     pub(super) fn set_aside(&self, cause: &str) -> Refusal {
         let reason = format!(
-            "{cause}. It is copied anew, and its files are kept in the folder `quarantine`: they may be the last copy"
+            "{cause}. It will be recopied, and its files are kept in the directory `quarantine`: \
+             they may be the last copy"
         );
         tracing::error!(partition = %self.log.id(), "{reason}");
         let refusal = Refusal::new(ErrorCode::KafkaStorageError, reason);

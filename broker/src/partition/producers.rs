@@ -194,8 +194,8 @@ fn retry_behind_new(known: &Run) -> Refusal {
     Refusal::new(
         ErrorCode::InvalidRecord,
         format!(
-            "a batch that is in the log at offset {} stands behind one that is not: send what is \
-             retried before what is new",
+            "a duplicate of the batch at offset {} follows a new batch: send retries before new \
+             batches",
             known.base_offset
         ),
     )

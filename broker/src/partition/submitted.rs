@@ -49,6 +49,6 @@ impl Future for SubmittedProduce {
 fn gone() -> Refusal {
     Refusal::new(
         ErrorCode::NotLeaderOrFollower,
-        "the partition was closed before it answered; the records may have been appended",
+        "the partition was closed before it responded; the records may have been appended",
     )
 }

@@ -46,8 +46,9 @@ impl Shared {
                 tracing::error!(
                     partition = %partition.display(),
                     path = %path.display(),
-                    "{found}. They are cut from its log, and kept at this path in the data folder: read them with \
-                     `corelog log dump`, produce again what is missed, then remove the folder"
+                    "{found}. They are truncated from its log, and kept at this path in the data \
+                     directory: read them with `corelog log dump`, produce the missing ones \
+                     again, then remove the directory"
                 );
                 Ok(())
             }

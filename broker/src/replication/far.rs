@@ -111,7 +111,7 @@ impl Leading {
         {
             let (name, reason) = (self.home.name_of(led.id), &refusal.message);
             self.home.warn(format_args!(
-                "broker {follower} cannot be given {name}: {reason}"
+                "cannot read {name} for follower {follower}: {reason}"
             ));
         }
         read

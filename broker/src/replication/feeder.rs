@@ -55,7 +55,7 @@ pub(super) async fn feed(leading: Rc<Leading>, stream: Stream) {
     let Err(ended) = first_of(fed, async { Err(silence.await.into()) }).await;
     match ended {
         Ended::Broken(Broken::Closed | Broken::Socket(_)) => {
-            tracing::debug!(follower = %node, "a stream ends: {ended}");
+            tracing::debug!(follower = %node, "replication stream ended: {ended}");
         }
         _ => (leading.home).warn(format_args!(
             "the stream to broker {node} is closed: {ended}"

@@ -224,7 +224,7 @@ impl Feeds {
         }
         // Partitions that are enqueued during this loop wait for the next frame.
         for _ in 0..self.changed.len() {
-            let number = self.changed.pop().expect("only this takes any out");
+            let number = self.changed.pop().expect("this task is the queue's only consumer");
             match self.feeds.get(&number).map(|feed| &feed.stage) {
                 Some(Stage::Asked(_)) => self.judge(number),
                 Some(Stage::Sending(_)) => self.look_at(number, now),

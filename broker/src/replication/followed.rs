@@ -212,7 +212,7 @@ impl Followed {
     }
 
     fn begin(&mut self, id: TopicPartition) {
-        let member = self.members.get_mut(&id).expect("only members rest");
+        let member = self.members.get_mut(&id).expect("only followed partitions back off");
         let number = self.following.next_attempt();
         member.state = State::Attempts(number);
         let mut attempt = Attempt {
@@ -317,7 +317,7 @@ impl Followed {
         if cause != Cause::MovesOn {
             let (name, reason) = (home.name_of(id), &refusal.message);
             home.warn(format_args!(
-                "the replica of {name} does not follow for now: {reason}"
+                "replication of {name} is paused: {reason}"
             ));
         }
         self.fail(number, cause);
@@ -335,7 +335,7 @@ impl Followed {
         let Some(id) = self.end(number, cause) else {
             return;
         };
-        let member = self.members.get_mut(&id).expect("only members attempt");
+        let member = self.members.get_mut(&id).expect("only followed partitions have sessions");
         let pause = match cause {
             Cause::MovesOn => member.pause,
             Cause::GivesUp | Cause::Damage(_) => member.pause.max(PAUSE_IN_TROUBLE),

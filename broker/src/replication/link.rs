@@ -107,7 +107,7 @@ impl Link {
                         pause = PAUSE;
                     }
                 }
-                Err(error) => tracing::debug!(%leader, %error, "no stream from a leader"),
+                Err(error) => tracing::debug!(%leader, %error, "cannot connect to the leader"),
             }
             sleep(PAUSE).await;
             let _ = timeout(pause - PAUSE, self.added.notified()).await;

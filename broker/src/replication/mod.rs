@@ -255,7 +255,8 @@ impl Home {
             tracing::error!(
                 partition = self.name_of(id),
                 reason,
-                "the replica is damaged: it is copied anew as soon as another one holds all that is committed"
+                "the replica is corrupt: it will be recopied once another replica holds all \
+                 committed records"
             );
         }
     }

@@ -35,7 +35,7 @@ pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
             }
             Ok(()) => {}
             Err(error) => {
-                tracing::warn!(%error, "a replica that was set aside stays until the next start");
+                tracing::warn!(%error, "cannot clean up a quarantined replica; it stays until the next startup");
             }
         }
     }

@@ -44,7 +44,8 @@ impl ForeignEpochs {
             if last.get() >= EPOCHS_END {
                 tracing::warn!(
                     partition = %id, epoch = %last,
-                    "the last records have an epoch that no leader can go on from: clients that read them may wait for ever"
+                    "the last records have a leader epoch too high to continue from: clients that \
+                     read them may wait forever"
                 );
                 return;
             }
@@ -75,7 +76,7 @@ async fn raise(shard: Weak<ShardState>, topics: ByTopic) {
         match shard.control(command).await {
             Ok(_) | Err(ControllerError::Stopping) => return,
             Err(error) if !is_told => {
-                tracing::warn!(%error, "leader epochs stay below those of records from another cluster for now");
+                tracing::warn!(%error, "cannot raise leader epochs above those of imported records; retrying");
                 is_told = true;
             }
             Err(_) => {}

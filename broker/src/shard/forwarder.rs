@@ -37,7 +37,7 @@ impl Forwarder {
         to: usize,
         places: usize,
     ) -> Rc<Self> {
-        assert!(places > 0, "a forwarder without places passes nothing on");
+        assert!(places > 0, "a forwarder needs at least one slot");
         Rc::new(Self {
             mesh,
             metrics,

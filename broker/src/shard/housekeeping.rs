@@ -53,7 +53,7 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
             partition.forget_idle_producers();
             if let Err(refusal) = router.abort_hanging_transactions(*id, &partition).await {
                 let reason = &refusal.message;
-                tracing::warn!(partition = %id, "transactions that may be hanging stay: {reason}");
+                tracing::warn!(partition = %id, "cannot abort possibly hanging transactions: {reason}");
             }
         }
         if !pause(between, stop).await {
@@ -61,7 +61,7 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
         }
     }
     if files_wait && let Err(error) = shard.log.checkpoint_now().await {
-        tracing::warn!("files of deleted segments stay for now: {error}");
+        tracing::warn!("cannot remove the files of deleted segments yet: {error}");
     }
     !ids.is_empty() || pause(between, stop).await
 }

@@ -26,7 +26,7 @@ pub(super) async fn propose_changes(shard: Rc<ShardState>) {
             Ok(Outcome::ChangeInSync(results)) if results.iter().any(Result::is_ok) => continue,
             Ok(_) => {}
             Err(ControllerError::Stopping) => return,
-            Err(error) => tracing::debug!(%error, "in-sync sets stay as they are for now"),
+            Err(error) => tracing::debug!(%error, "ISR change request failed; retrying"),
         }
         sleep(PAUSE).await;
     }

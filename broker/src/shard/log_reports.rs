@@ -47,7 +47,7 @@ pub(super) async fn report_logs(shard: Rc<ShardState>) {
             match shard.control(command).await {
                 Ok(_) => {}
                 Err(ControllerError::Stopping) => return,
-                Err(error) => tracing::debug!(%error, "logs are reported again"),
+                Err(error) => tracing::debug!(%error, "log report failed; retrying"),
             }
         }
         let _ = timeout(RETRY_BACKOFF, image_changed).await;

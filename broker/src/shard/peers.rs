@@ -54,7 +54,7 @@ impl Shard {
         let shard = &self.0;
         let parts = ReplicationParts {
             broker: shard.broker_id,
-            peers: shard.peers().expect("it has met its peers"),
+            peers: shard.peers().expect("peer connections are set up first"),
             log: shard.log.clone(),
             metrics: Rc::clone(&shard.metrics),
             damaged: Rc::clone(&shard.damaged),

@@ -42,7 +42,7 @@ impl ShardState {
                 match shard.log.quarantined().await {
                     Ok(folders) => drop(listing.folders.replace(folders)),
                     Err(error) => {
-                        tracing::debug!(%error, "the last listing of the quarantine stays")
+                        tracing::debug!(%error, "cannot list the quarantine; keeping the previous listing")
                     }
                 }
                 listing.is_under_way.set(false);

@@ -101,7 +101,7 @@ impl Router {
         {
             return PendingProduce::refused(Refusal::new(
                 ErrorCode::InvalidTopicException,
-                "the topic is the cluster's own: nobody else writes to it",
+                "clients cannot produce to an internal topic",
             ));
         }
         match self.find(command.topic_partition) {

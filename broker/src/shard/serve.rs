@@ -236,7 +236,7 @@ pub(super) async fn fetch_local(
             if damage.code == ErrorCode::CorruptMessage && partition.leads_in().is_none() =>
         {
             shard.replication.give_up(id, &damage.message);
-            let words = "the replica here is damaged: the leader serves";
+            let words = "this replica is corrupt: fetch from the leader";
             Outcome::refused(Refusal::new(ErrorCode::NotLeaderOrFollower, words), None)
         }
         _ => outcome,

@@ -49,7 +49,7 @@ pub(super) async fn look_after_damaged(shard: Rc<ShardState>) {
             match shard.report_damaged(&ids).await {
                 Ok(released) => has_failed = !shard.copy_anew(released, &has_copies).await,
                 Err(ControllerError::Stopping) => return,
-                Err(error) => tracing::warn!(%error, "damaged replicas stay as they are for now"),
+                Err(error) => tracing::warn!(%error, "cannot report corrupt replicas to the controller; retrying"),
             }
         }
         if has_failed {
@@ -139,7 +139,7 @@ impl ShardState {
         self.replication.remove(id);
         let meanwhile = Refusal::new(
             ErrorCode::NotLeaderOrFollower,
-            "the replica here was set aside, and is copied anew",
+            "this replica was quarantined and is being recopied",
         );
         let old = self.partitions.get(id);
         self.partitions.insert(id, Slot::Unusable(meanwhile));
@@ -154,11 +154,11 @@ impl ShardState {
             Ok(path) => {
                 self.metrics.replicas_set_aside.increment();
                 let path = self.data_dir.join(path);
-                tracing::warn!(partition = folder, path = %path.display(), "the replica is set aside, and copied anew from its leader");
+                tracing::warn!(partition = folder, path = %path.display(), "quarantined the replica; recopying it from the leader");
                 true
             }
             Err(error) => {
-                tracing::error!(partition = folder, %error, "the replica cannot be set aside; that is tried again");
+                tracing::error!(partition = folder, %error, "cannot quarantine the replica; retrying");
                 self.damaged.note(id, harm);
                 false
             }

@@ -324,7 +324,7 @@ impl<P, F> Replica<P, F> {
             std::cmp::Ordering::Equal => Ok(()),
             std::cmp::Ordering::Less => Err(Refusal::new(
                 ErrorCode::FencedLeaderEpoch,
-                format!("leader epoch {epoch} is over, the current one is {current}"),
+                format!("leader epoch {epoch} is stale, the current one is {current}"),
             )),
             std::cmp::Ordering::Greater => Err(Refusal::new(
                 ErrorCode::UnknownLeaderEpoch,

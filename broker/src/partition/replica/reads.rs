@@ -172,8 +172,7 @@ impl<P, F> Replica<P, F> {
             true => Ok(()),
             false => Err(Refusal::new(
                 ErrorCode::OffsetNotAvailable,
-                "the leader is new, and has not heard from the other replicas in sync how far the \
-                 log is committed: try again",
+                "the leader is new, and its high watermark has not caught up yet: try again",
             )),
         }
     }

@@ -266,7 +266,7 @@ impl<P, F> Replica<P, F> {
             Refusal::new(
                 ErrorCode::NotLeaderOrFollower,
                 format!(
-                    "the partition has gone on to leader epoch {}: try again",
+                    "the partition's leader epoch has changed to {}: try again",
                     self.leader_epoch
                 ),
             )

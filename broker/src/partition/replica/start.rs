@@ -37,8 +37,8 @@ impl<P, F> Replica<P, F> {
             true => Ok(()),
             false => Err(Refusal::new(
                 code,
-                "the leader is new, and has not heard from `min.insync.replicas` replicas that they \
-                 have deleted what it has: try again",
+                "the leader is new, and `min.insync.replicas` replicas have not confirmed its log \
+                 start offset yet: try again",
             )),
         }
     }

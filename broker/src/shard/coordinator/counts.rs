@@ -55,7 +55,7 @@ pub(super) fn count(records: &[GroupRecord], cause: Cause, metrics: &ShardMetric
                 tracing::info!(
                     group = group_id,
                     member = member_id,
-                    "a member fell silent, or gave up nothing in time, and was put out"
+                    "fenced a member whose session or rebalance timeout expired"
                 );
             }
             _ => {}

@@ -57,7 +57,7 @@ impl NewestConnections {
             return Err(Refusal::new(
                 ErrorCode::NotCoordinator,
                 format!(
-                    "over this connection, offsets of {producer} may be meant for an earlier \
+                    "offsets of {producer} on this connection may belong to an earlier \
                      transaction: connect again"
                 ),
             ));

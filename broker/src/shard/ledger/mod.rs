@@ -120,7 +120,7 @@ impl<H: HeldAnswer> Ledger<H> {
         if self.partition.leads_in() == Some(self.epoch) {
             tracing::warn!(
                 partition = %self.id,
-                "the coordinator is loaded again: a change was not recorded: {}",
+                "reloading the coordinator after a failed write: {}",
                 cause.message
             );
         }

@@ -130,7 +130,7 @@ impl Router {
         let refuse = |reason: String| {
             Refusal::new(
                 ErrorCode::CoordinatorNotAvailable,
-                format!("topic {name} cannot be made: {reason}"),
+                format!("topic {name} cannot be created: {reason}"),
             )
         };
         match self.control(command).await {

@@ -167,7 +167,7 @@ impl Router {
         let replaced = pin!(self.image_in_which(is_replaced));
         match select(answer, replaced).await {
             Either::Left((answer, _)) => answer,
-            Either::Right(_) => Err(LinkError::Closed("it leads no more".to_owned())),
+            Either::Right(_) => Err(LinkError::Closed("it is no longer the leader".to_owned())),
         }
     }
 

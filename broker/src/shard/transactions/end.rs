@@ -79,7 +79,7 @@ impl Router {
         match written.len() == call.markers.len() {
             true => Ok(written.map(|it| it.map_err(Refusal::from)).collect()),
             false => Err(refusal(
-                &"its answer is not about the markers that were sent",
+                &"its response does not match the markers that were sent",
             )),
         }
     }

@@ -28,8 +28,8 @@ impl IdLimitLog {
         if let Some(count) = self.evicted.add(evicted, now) {
             tracing::warn!(
                 count,
-                "the transactional ids that were idle longest are forgotten before they expire: to \
-                 keep more, raise shard.memory.bytes or transaction.coordinator.ids.max"
+                "evicting the least recently used transactional ids before they expire: to keep \
+                 more, raise shard.memory.bytes or transaction.coordinator.ids.max"
             );
         }
         if let Some(count) = self.refused.add(refused, now) {

@@ -109,7 +109,7 @@ impl Router {
             listing.gap.take().unwrap_or_else(|| {
                 let number = ledger.partition;
                 unavailable(&format!(
-                    "the coordinator of {TRANSACTIONS_TOPIC}-{number} is away or loading"
+                    "the coordinator of {TRANSACTIONS_TOPIC}-{number} is unavailable or loading"
                 ))
             })
         });
