@@ -33,6 +33,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Wish {
     /// Adds partitions to the transaction (V2).
+    #[serde(rename = "Enlist")]
     Enlist(Vec<TopicPartition>),
     Verify(TopicPartition),
     Abort,
@@ -40,9 +41,11 @@ pub(super) enum Wish {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct AskCoordinator {
+    #[serde(rename = "ledger")]
     pub(super) ledger: TopicPartition,
     pub(super) id: TransactionalId,
     pub(super) producer: Identity,
+    #[serde(rename = "wish")]
     pub(super) wish: Wish,
 }
 
@@ -55,6 +58,7 @@ impl Call for AskCoordinator {
 /// leads the partitions.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct WriteMarkers {
+    #[serde(rename = "ledger")]
     pub(super) ledger: TopicPartition,
     pub(super) round: Round,
     pub(super) markers: Vec<(TopicPartition, Marker)>,
@@ -77,6 +81,7 @@ pub(super) struct Open {
     /// Their partition lists are left empty.
     pub(super) ids: Vec<Description>,
     /// The `__transaction_state` partitions whose coordinators responded.
+    #[serde(rename = "ledgers")]
     pub(super) ledgers: Vec<TopicPartition>,
 }
 
