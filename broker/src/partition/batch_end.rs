@@ -8,6 +8,7 @@ use super::request::FetchedData;
 /// Length of a batch header up to and including the last offset delta.
 const HEAD_BYTES: usize = 27;
 const LAST_OFFSET_DELTA_POSITION: usize = 23;
+const _: () = assert!(HEAD_BYTES == LAST_OFFSET_DELTA_POSITION + size_of::<i32>());
 
 /// The end of a sequence of batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -33,6 +33,7 @@ impl Freshness {
             self.waiting.pop_front();
         }
         self.waiting.push_back((at, end));
+        assert!(self.waiting.len() <= WAITING_MAX, "the queue is bounded");
     }
 
     /// Records that the node has applied the metadata log up to `point`.

@@ -116,6 +116,7 @@ impl Mailbox {
         self.step_bytes
             .set(self.step_bytes.get() - step.step.bytes());
         if steps.is_empty() {
+            debug_assert!(self.step_bytes.get() == 0, "an empty queue has no bytes");
             steps.shrink_to(KEPT_COMMANDS);
         }
         Some(step)
@@ -213,6 +214,7 @@ impl Mailbox {
         self.bytes
             .set(self.bytes.get() - produce.command.batches.len());
         if self.count.get() == 0 {
+            debug_assert!(self.bytes.get() == 0, "an empty mailbox has no bytes");
             self.earliest_deadline.set(None);
         }
         if was_full && !self.is_full() {

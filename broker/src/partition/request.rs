@@ -133,6 +133,7 @@ impl Refusal {
 
     /// An error caused by specific records. The message describes the first.
     pub(crate) fn of_records(code: ErrorCode, records: Vec<RecordRefusal>) -> Self {
+        debug_assert!(!records.is_empty(), "at least one record is invalid");
         let message = match records.first() {
             Some(first) => format!("record {}: {}", first.index, first.reason),
             None => String::new(),

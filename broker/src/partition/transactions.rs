@@ -80,6 +80,10 @@ impl<W> Enlistings<W> {
             self.newcomers.pop_front();
         }
         self.newcomers.push_back((producer, lowest));
+        debug_assert!(
+            self.newcomers.len() <= MOST_NEWCOMERS,
+            "unknown producers are bounded"
+        );
         lowest
     }
 

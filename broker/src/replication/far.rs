@@ -21,6 +21,7 @@ pub(super) const SHARE_BYTES: usize = 1 << 20;
 /// A follower that lags by more moves to the catch-up stream. It returns once it lags by at most
 /// one replica batch.
 const FAR_BYTES: u64 = 4 << 20;
+const _: () = assert!(FAR_BYTES > SHARE_BYTES as u64);
 /// Concurrent catch-up reads per shard.
 const FAR_READS: usize = 2;
 /// Under a throttle, each second's quota is split into this many replica batches.

@@ -103,6 +103,10 @@ impl Followed {
     }
 
     pub(super) fn add(&mut self, id: TopicPartition, partition: Rc<Partition>, epoch: LeaderEpoch) {
+        assert!(
+            !self.members.contains_key(&id),
+            "a partition is added to a link once"
+        );
         let now = now();
         let member = Member {
             partition,
@@ -182,6 +186,7 @@ impl Followed {
     /// Records that `credit` was returned to the leader. Returns how much of it counts against the
     /// throttle.
     pub(super) fn granted(&mut self, credit: usize) -> usize {
+        debug_assert!(credit <= self.freed, "only freed credit is returned");
         let throttled = self.throttled.min(credit);
         self.freed -= credit;
         self.throttled -= throttled;

@@ -24,6 +24,7 @@ use crate::runtime::{Alarm, Instant, Notify, now, sleep, timeout, yield_now};
 /// Initial and maximum reconnect backoff. It doubles after each failure.
 const PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const _: () = assert!(PAUSE.as_millis() <= LONGEST_PAUSE.as_millis());
 /// How long a connection without partitions stays open, in case leadership returns or a replica
 /// falls behind again.
 const LINGER: Duration = Duration::from_secs(5);

@@ -113,6 +113,7 @@ pub(crate) enum Duty {
 impl Replication {
     /// Must be called once, before any partition is assigned a role.
     pub(crate) fn start(&self, parts: ReplicationParts, image: Arc<MetadataImage>) {
+        assert!(self.0.get().is_none(), "replication is started once");
         let home = Rc::new(Home {
             parts,
             image: RefCell::new(image),

@@ -120,6 +120,10 @@ impl Forwarder {
     }
 
     fn answered(self: &Rc<Self>) {
+        debug_assert!(
+            self.under_way.get() <= self.places,
+            "requests in flight are bounded"
+        );
         let was_full = self.is_full();
         self.under_way.set(self.under_way.get().saturating_sub(1));
         self.dispatch();

@@ -129,6 +129,7 @@ impl ShardState {
         };
         let none_left = "the cluster has given out all producer ids there are";
         let block = block.ok_or_else(|| Refusal::new(ErrorCode::UnknownServerError, none_left))?;
+        debug_assert!(ids.next.get().left == 0, "no unused block is overwritten");
         ids.next.set(block);
         Ok(())
     }

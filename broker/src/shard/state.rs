@@ -465,6 +465,10 @@ impl ShardState {
 
     /// Starts the housekeeping task. Must be called only once.
     pub(super) fn keep_house(self: &Rc<Self>, interval: Duration) {
+        assert!(
+            self.housekeeping.borrow().is_none(),
+            "housekeeping is started once"
+        );
         let ends = self.housekeeping_ends.clone();
         let task = spawn(keep_house(Rc::clone(self), interval, ends));
         *self.housekeeping.borrow_mut() = Some(task);

@@ -230,6 +230,14 @@ impl<P, F> Replica<P, F> {
         self.high_watermark = shown.max(durable_end.min(elsewhere.durable));
         self.flushed_end_offset = (self.flushed_end_offset).max(flushed_end.min(elsewhere.flushed));
         self.raise_last_stable_offset(log);
+        debug_assert!(
+            self.last_stable_offset <= self.high_watermark,
+            "the last stable offset is at most the high watermark"
+        );
+        debug_assert!(
+            self.high_watermark <= self.log_end_offset,
+            "the high watermark is at most the log end offset"
+        );
         self.answer_produces(durable_end, answers);
         // `readable_bytes` excludes records from earlier epochs, so exposing those wakes every
         // fetch.

@@ -240,6 +240,14 @@ impl<P, F> Replica<P, F> {
     /// Completes the produces whose `acks` are satisfied. `durable_end` is the local durable end
     /// offset.
     pub(super) fn answer_produces(&mut self, durable_end: Offset, answers: &mut Answers<P, F>) {
+        debug_assert!(
+            self.durable_here <= self.unreached.len(),
+            "locally durable appends are a prefix of the pending ones"
+        );
+        debug_assert!(
+            self.readable_bytes <= self.appended_bytes,
+            "only appended bytes are readable"
+        );
         let marks = self.marks();
         let committed_end = durable_end.min(self.high_watermark);
         let is_committed = |it: &UnreachedAppend<P>| it.produced.last_offset < committed_end;
@@ -354,6 +362,10 @@ impl<P, F> Replica<P, F> {
 
     /// Drops the previous role's appends. Their produces must already have been failed.
     pub(super) fn forget_appends(&mut self) {
+        debug_assert!(
+            !self.has_waiting_produces(),
+            "no produce stays pending across a role change"
+        );
         self.unreached.clear();
         self.unreached.shrink_to(KEPT_APPENDS);
         self.durable_here = 0;

@@ -21,6 +21,7 @@ pub(in crate::replication) struct Frame {
 impl Frame {
     /// Starts a frame. It must be new or [released](Self::release).
     pub(in crate::replication) fn begin(&mut self, stamp: u64) {
+        debug_assert!(self.is_empty(), "the previous frame was released");
         self.metadata.clear();
         self.metadata.extend(stamp.to_le_bytes());
     }
@@ -50,6 +51,7 @@ impl Frame {
     }
 
     pub(super) fn push(&mut self, attempt: u64, push: &Push) {
+        debug_assert!(self.items < ITEMS_PER_FRAME, "the frame is not full");
         push.put(attempt, &mut self.metadata);
         self.items += 1;
     }

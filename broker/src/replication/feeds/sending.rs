@@ -233,6 +233,7 @@ impl Feeds {
             self.queue(number);
         }
         if is_news {
+            debug_assert!(self.credit > 0, "batches are sent only with credit");
             self.credit -= cost(batches.bytes) as i64;
             let metrics = self.leading.home.metrics();
             metrics.replication_sent_bytes.add(batches.bytes as u64);

@@ -34,6 +34,10 @@ impl Parked {
         let end = (parked.until, group_id.clone(), member_id.clone());
         self.ends.insert(end);
         let members = self.groups.entry(group_id.clone()).or_default();
+        debug_assert!(
+            !members.contains_key(&member_id),
+            "a member has at most one parked heartbeat"
+        );
         members.insert(member_id, parked);
     }
 

@@ -77,6 +77,7 @@ impl Transactions {
         records: &[GroupRecord],
         reply: Reply<Answer>,
     ) -> Result<(), Refusal> {
+        assert!(!records.is_empty(), "a commit has at least one record");
         for record in records {
             let (key, value) = record.encode().map_err(unwritable)?;
             self.batch.add(&key, value.as_deref())?;

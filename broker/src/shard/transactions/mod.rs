@@ -267,6 +267,10 @@ impl Router {
         id: TransactionalId,
         command: Command,
     ) -> TransactionReply {
+        assert!(
+            place.broker == self.broker_id(),
+            "the coordinator is on this broker"
+        );
         let here = |result| TransactionReply { result, hint: None };
         let ledger = place.partition;
         if place.shard == self.shard_id() {
