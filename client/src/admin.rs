@@ -83,12 +83,13 @@ impl Admin {
 
     /// Returns a client that shares these connections but has different timeouts. `call` replaces
     /// `default.api.timeout.ms`. `change` limits the wait for a response to CreateTopics,
-    /// DeleteTopics and CreatePartitions, which the broker sends once the change is complete.
+    /// DeleteTopics and CreatePartitions, which the broker sends once the change is complete. A
+    /// configured `request.timeout.ms` takes precedence over `change`.
     #[must_use]
     pub fn with_timeouts(&self, call: Duration, change: Duration) -> Self {
         let settings = AdminSettings {
-            api_timeout: call,
-            change_timeout: Some(change),
+            api_timeout: call.min(crate::TIMEOUT_MAX),
+            change_timeout: Some(change.min(crate::TIMEOUT_MAX)),
             ..AdminSettings::clone(&self.settings)
         };
         Self {

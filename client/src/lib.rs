@@ -197,3 +197,6 @@ pub use corelog_protocol::{
     TransactionState, nearest_name,
     record::{Headers, Record},
 };
+
+/// Caps a caller's timeout, because adding `Duration::MAX` to an `Instant` panics.
+const TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(30 * 365 * 86_400);

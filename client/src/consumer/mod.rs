@@ -459,7 +459,7 @@ async fn wait_for(
     timeout: Duration,
     mut look: impl FnMut() -> Result<bool, ConsumeError>,
 ) -> Result<(), ConsumeError> {
-    let deadline = Instant::now() + timeout;
+    let deadline = Instant::now() + timeout.min(crate::TIMEOUT_MAX);
     loop {
         if look()? {
             return Ok(());

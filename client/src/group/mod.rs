@@ -274,7 +274,7 @@ impl GroupConsumer {
         parting: Parting,
         mut take: impl FnMut(&mut Consumer) -> Result<bool, ConsumeError>,
     ) -> Result<bool, GroupError> {
-        let deadline = Instant::now() + timeout;
+        let deadline = Instant::now() + timeout.min(crate::TIMEOUT_MAX);
         let _polling = Polling::begin(&self.member.shared);
         let within = self.member.shared.settings.consumer.api_timeout;
         loop {

@@ -365,7 +365,7 @@ impl Producer {
         let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
         let start = Instant::now();
         shared.ensure_identity().await?;
-        let topic = self.topic(record.topic, record.partition).await?;
+        let topic = self.topic(record.topic, record.partition, start).await?;
         let mut granted: Option<Reservation> = None;
         loop {
             // The topic may have been recreated with a different partition count during the wait.
@@ -397,11 +397,12 @@ impl Producer {
     }
 
     /// Returns a topic's accumulators. Refreshes the metadata if the topic or `partition` is
-    /// unknown.
+    /// unknown, until `max.block.ms` after `start`.
     async fn topic(
         &self,
         name: &str,
         partition: Option<PartitionIndex>,
+        start: Instant,
     ) -> Result<Arc<TopicLanes>, ProduceError> {
         let shared = &self.handle.shared;
         if let Some(topic) = shared.topic(name)
@@ -411,7 +412,6 @@ impl Producer {
         }
         let name: Arc<str> = name.into();
         shared.cluster.track_topic(&name);
-        let start = Instant::now();
         let mut backoff = Backoff::new(shared.settings.connection.retry_backoff);
         let mut seen = shared.cluster.image().version;
         let mut reason = "no broker answered".to_owned();
@@ -466,8 +466,9 @@ impl Producer {
     /// # Errors
     /// [`ProduceError::NoMetadata`].
     pub async fn partitions_for(&self, topic: &str) -> Result<Vec<PartitionInfo>, ProduceError> {
+        let start = Instant::now();
         self.handle.shared.ensure_identity().await?;
-        self.topic(topic, None).await?;
+        self.topic(topic, None, start).await?;
         let image = self.handle.shared.cluster.image();
         Ok(image
             .topics

@@ -116,3 +116,13 @@ async fn the_poll_that_returns_the_last_record_moves_past_the_markers_behind_it(
         Some(Offset::new(STABLE_END))
     );
 }
+
+#[tokio::test]
+async fn a_poll_accepts_the_longest_timeout() {
+    let broker = broker().await;
+    let config = broker.config().set("auto.offset.reset", "earliest");
+    let mut consumer = Consumer::new(&config).await.unwrap();
+    consumer.assign(&[partition()]).await.unwrap();
+    let records = consumer.poll(std::time::Duration::MAX).await.unwrap();
+    assert_eq!(records.iter().next().unwrap().offset, Offset::ZERO);
+}
