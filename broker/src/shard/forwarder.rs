@@ -93,6 +93,7 @@ impl Forwarder {
                 self.start_courier();
                 return;
             }
+            self.metrics.mesh_messages.increment();
         }
     }
 
@@ -102,7 +103,6 @@ impl Forwarder {
         }
         let message = self.line.borrow_mut().pop_front()?;
         self.under_way.set(self.under_way.get() + 1);
-        self.metrics.mesh_messages.increment();
         Some(message)
     }
 
@@ -112,6 +112,7 @@ impl Forwarder {
         let forwarder = Rc::clone(self);
         spawn(async move {
             while let Some(message) = forwarder.next_to_send() {
+                forwarder.metrics.mesh_messages.increment();
                 forwarder.mesh.send(forwarder.to, message).await;
             }
             forwarder.courier_runs.set(false);
